@@ -215,16 +215,14 @@ impl LeaderConnection {
         self.stage == TransactionStage::Open
     }
 
-    /// Whether this node can describe a statement without a linearizable read: it is a leader that
-    /// has recently heard from a quorum, or it has the catalog that the latest statement of a
-    /// writing transaction saw. This proves nothing, so the execution must check the description.
-    pub fn has_recent_catalog(&self) -> bool {
+    /// On a follower, the leader's catalog revision after the latest step of a writing transaction.
+    pub fn find_catalog_revision(&self) -> Option<u64> {
+        if self.is_in_transaction() { self.catalog_revision } else { None }
+    }
+
+    /// Whether this node is a leader that has heard from a quorum within an election timeout.
+    pub fn is_on_recent_leader(&self) -> bool {
         let node = self.handle.node();
-        if self.is_in_transaction()
-            && let Some(revision) = self.catalog_revision
-        {
-            return node.storage.local_view().is_ok_and(|view| view.catalog_revision() >= revision);
-        }
         node.quorum_age().is_some_and(|age| age < node.options.election_min)
     }
 

@@ -17,7 +17,9 @@ use super::execution::{StatementInput, StatementResult};
 use super::sink::{RowOutput, read_packed_row};
 use crate::activity::ListedRow;
 use crate::quota::QuotaLease;
-use crate::session::{CopyInput, SessionStatement, StatementDescription, convert_problem};
+use crate::session::{
+    CopyInput, DescriptionUse, SessionStatement, StatementDescription, convert_problem,
+};
 use crate::wire::errors::ConnectionResult;
 use crate::wire::rows::{FormatList, ResultColumns};
 
@@ -104,12 +106,15 @@ impl ClientConnection<'_> {
     /// Handles `Parse`, which prepares a statement and stores it under its name.
     pub(super) async fn parse_statement(&mut self, message: Parse) -> SqlResult<()> {
         let name = message.name.unwrap_or_default();
-        if name.is_empty() {
+        let usage = if name.is_empty() {
             self.statements.remove("");
-        }
+            DescriptionUse::Immediate
+        } else {
+            DescriptionUse::Lasting
+        };
         let (declared, details) = self.resolve_oids(&message.type_oids).await?;
         let mut statement = self.parse_single(&message.query).await?;
-        if let Err(error) = self.describe_types(&mut statement, &declared, &details).await {
+        if let Err(error) = self.describe_types(&mut statement, &declared, &details, usage).await {
             if let (Some(source), None) = (&statement.source, &statement.command) {
                 self.error_position = source.locate_error(&error);
             }
@@ -177,7 +182,8 @@ impl ClientConnection<'_> {
         details: &[DeclaredType],
     ) -> SqlResult<ClientStatement> {
         let mut statement = self.parse_single(text).await?;
-        Box::pin(self.describe_types(&mut statement, declared, details)).await?;
+        Box::pin(self.describe_types(&mut statement, declared, details, DescriptionUse::Lasting))
+            .await?;
         Ok(statement)
     }
 
@@ -187,6 +193,7 @@ impl ClientConnection<'_> {
         statement: &mut ClientStatement,
         declared: &[Option<SqlType>],
         details: &[DeclaredType],
+        usage: DescriptionUse,
     ) -> SqlResult<()> {
         let source = match &statement.command {
             None => statement.source.clone(),
@@ -196,7 +203,7 @@ impl ClientConnection<'_> {
             Some(_) => None,
         };
         let Some(source) = source else { return Ok(()) };
-        let description = self.session.describe(&source, declared, details).await?;
+        let description = self.session.describe(&source, declared, details, usage).await?;
         statement.parameters = self.identify_parameters(&description)?;
         if let Some(row_type) = &description.columns {
             let columns = self.identify_columns(&source, &description, row_type).await?;

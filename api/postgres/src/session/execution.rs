@@ -14,7 +14,7 @@ use super::queries::{BoundQuery, returns_rows};
 use super::reads::{choose_explain_mode, describe_explain};
 use super::settings::describe_show;
 use super::statement::StatementAction;
-use super::{CopyInput, DatabaseSession, SessionStatement};
+use super::{CopyInput, DatabaseSession, DescriptionUse, SessionStatement};
 
 /// The types of a statement's parameters and result.
 #[derive(Clone, Debug, Default)]
@@ -102,6 +102,7 @@ impl DatabaseSession {
         statement: &Arc<SessionStatement>,
         declared: &[Option<SqlType>],
         details: &[DeclaredType],
+        usage: DescriptionUse,
     ) -> SqlResult<StatementDescription> {
         if !statement.can_run_after_failure() {
             self.check_usable()?;
@@ -114,14 +115,20 @@ impl DatabaseSession {
         let StatementAction::Command(command) = &statement.action else { return Ok(description) };
         match command {
             SessionCommand::Query(verb) => {
-                description = self.describe_query(statement.text(), declared, details).await?;
+                description =
+                    self.describe_query(statement.text(), declared, details, usage).await?;
                 if !returns_rows(verb) {
                     description.columns = None;
                 }
             }
             SessionCommand::Explain { is_analyzed, query_offset } => {
                 description = self
-                    .describe_query(&statement.text()[*query_offset..], declared, details)
+                    .describe_query(
+                        &statement.text()[*query_offset..],
+                        declared,
+                        details,
+                        DescriptionUse::Lasting,
+                    )
                     .await?;
                 description.columns = Some(describe_explain(choose_explain_mode(*is_analyzed))?);
             }

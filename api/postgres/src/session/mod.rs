@@ -8,6 +8,7 @@
 //! string, or the messages up to `Sync`. A *step* is one request within the leader's transaction.
 
 mod definitions;
+mod descriptions;
 mod errors;
 mod execution;
 mod idle;
@@ -41,6 +42,7 @@ use aerodb_sql::{ConnectionSettings, ConnectionState, SqlError, SqlResult, sqlst
 use tokio::time::Instant;
 
 use crate::quota::{ByteQuota, QuotaLease};
+pub use descriptions::DescriptionUse;
 pub use errors::convert_problem;
 pub(crate) use errors::is_transient;
 pub use execution::{ResultSink, StatementDescription, StatementOutcome, StatementRun};

@@ -31,9 +31,7 @@ use super::errors::is_transient;
 use super::execution::send_rows;
 use super::interrupt::FailoverRetries;
 use super::statement::INLINE_SOURCE_BYTES_MAX;
-use super::{
-    CopyInput, DatabaseSession, ResultSink, StatementDescription, StatementOutcome, StatementRun,
-};
+use super::{CopyInput, DatabaseSession, ResultSink, StatementOutcome, StatementRun};
 
 /// An autocommit write with more text and parameters runs as a transaction. As one command, it
 /// would delay all other writes, and could not be cancelled.
@@ -145,53 +143,6 @@ impl DatabaseSession {
             schema.catalog().prepare_with_tables(&text, &types, &details, path.as_deref(), &tables)
         };
         self.run_on_thread(prepare).await
-    }
-
-    /// Prepares a statement in order to describe it. The local catalog is enough if it is recent
-    /// and the statement binds. Otherwise this node catches up, which the execution can rely on.
-    async fn prepare_description(
-        &mut self,
-        text: &str,
-        types: &[SqlType],
-        details: &[DeclaredType],
-    ) -> SqlResult<Arc<PreparedStatement>> {
-        if self.is_caught_up
-            || self.transaction.view().is_some()
-            || self.leader.has_recent_catalog()
-        {
-            let view = self.view()?;
-            if let Ok(prepared) = self.prepare(&view, text, types, details).await
-                && prepared.describe().is_ok()
-            {
-                return Ok(prepared);
-            }
-        }
-        let view = Box::pin(self.read_session_view()).await?;
-        self.is_caught_up = true;
-        self.prepare(&view, text, types, details).await
-    }
-
-    /// Returns the parameter and column types of a query under the current schema.
-    pub(super) async fn describe_query(
-        &mut self,
-        text: &str,
-        declared: &[Option<SqlType>],
-        details: &[DeclaredType],
-    ) -> SqlResult<StatementDescription> {
-        let types = declared.iter().map(|it| it.clone().unwrap_or(SqlType::Unknown));
-        let types: Vec<_> = types.collect();
-        let prepared = self.prepare_description(text, &types, details).await?;
-        let columns = prepared.describe()?;
-        let declared_parameters = (0..prepared.parameter_types().len()).map(|index| {
-            let is_declared = declared.get(index).is_some_and(Option::is_some);
-            let source = if is_declared { details } else { prepared.declared_parameters() };
-            source.get(index).cloned().unwrap_or_default()
-        });
-        Ok(StatementDescription {
-            columns,
-            parameters: prepared.parameter_types().to_vec(),
-            declared_parameters: declared_parameters.collect(),
-        })
     }
 
     /// Determines the effect of a statement. Fails if the transaction or login does not allow it.
@@ -446,7 +397,9 @@ impl DatabaseSession {
             is_point,
             ..TransactionStep::default()
         };
-        let results = self.run_hinted_step(step).await?;
+        let sent = self.run_hinted_step(step).await;
+        let results = sent.map_err(|error| self.blame_description(error))?;
+        self.confirm_description().await?;
         self.accept_results(results).await
     }
 

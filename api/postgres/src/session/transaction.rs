@@ -18,6 +18,7 @@ use aerodb_sql::{
 use tokio::time::Instant;
 
 use super::DatabaseSession;
+use super::descriptions::UnconfirmedDescription;
 use super::errors::build_hinted_error;
 use super::leader::LeaderTransaction;
 use super::memory::NAMED_ENTRY_BYTES;
@@ -53,6 +54,8 @@ pub(super) struct SessionTransaction {
     pub(super) is_autocommit: bool,
     /// Whether the running statement is the last one before an implicit commit.
     is_last_statement: bool,
+    /// The description that the next statement on the leader must confirm.
+    pub(super) unconfirmed: Option<UnconfirmedDescription>,
     pub(super) is_failed: bool,
     /// A refusal by the leader between statements, which fails the next one or the commit.
     pub(super) refusal: Option<SqlError>,

@@ -1,0 +1,124 @@
+//! Describes queries, where possible without a linearizable read.
+//!
+//! A follower's catalog can lack DDL that has just committed. In a writing transaction, it still
+//! describes an unnamed statement locally, because the next step reveals the leader's catalog.
+
+use std::sync::Arc;
+
+use aerodb_sql::{DeclaredType, PreparedStatement, SqlError, SqlResult, SqlType, sqlstate};
+
+use super::{DatabaseSession, StatementDescription};
+
+/// How long a client relies on a description.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DescriptionUse {
+    /// Until its next statement, as for the unnamed statement of `Parse`.
+    Immediate,
+    /// For any time.
+    Lasting,
+}
+
+/// A statement that was described with a catalog that may have been outdated.
+pub(super) struct UnconfirmedDescription {
+    catalog_revision: u64,
+    text: String,
+    types: Vec<SqlType>,
+    details: Vec<DeclaredType>,
+    prepared: Arc<PreparedStatement>,
+}
+
+fn refuse_outdated_description() -> SqlError {
+    let message = "could not serialize access due to concurrent change of definitions";
+    SqlError::new(sqlstate::SERIALIZATION_FAILURE, message)
+}
+
+impl DatabaseSession {
+    /// Returns the parameter and column types of a query under the current schema.
+    pub(super) async fn describe_query(
+        &mut self,
+        text: &str,
+        declared: &[Option<SqlType>],
+        details: &[DeclaredType],
+        usage: DescriptionUse,
+    ) -> SqlResult<StatementDescription> {
+        let types = declared.iter().map(|it| it.clone().unwrap_or(SqlType::Unknown));
+        let types: Vec<_> = types.collect();
+        let prepared = self.prepare_description(text, &types, details, usage).await?;
+        let columns = prepared.describe()?;
+        let declared_parameters = (0..prepared.parameter_types().len()).map(|index| {
+            let is_declared = declared.get(index).is_some_and(Option::is_some);
+            let source = if is_declared { details } else { prepared.declared_parameters() };
+            source.get(index).cloned().unwrap_or_default()
+        });
+        Ok(StatementDescription {
+            columns,
+            parameters: prepared.parameter_types().to_vec(),
+            declared_parameters: declared_parameters.collect(),
+        })
+    }
+
+    /// Prepares a statement in order to describe it. The local catalog is enough if it is recent
+    /// and the statement binds. Otherwise this node catches up, which the execution can rely on.
+    async fn prepare_description(
+        &mut self,
+        text: &str,
+        types: &[SqlType],
+        details: &[DeclaredType],
+        usage: DescriptionUse,
+    ) -> SqlResult<Arc<PreparedStatement>> {
+        let is_current = self.is_caught_up
+            || self.transaction.view().is_some()
+            || self.leader.is_on_recent_leader();
+        let view = self.view()?;
+        let catalog_revision = view.catalog_revision();
+        let can_confirm_later = usage == DescriptionUse::Immediate
+            && self.transaction.unconfirmed.is_none()
+            && self.leader.find_catalog_revision().is_some_and(|it| it <= catalog_revision);
+        if (is_current || can_confirm_later)
+            && let Ok(prepared) = self.prepare(&view, text, types, details).await
+            && prepared.describe().is_ok()
+        {
+            if !is_current {
+                self.transaction.unconfirmed = Some(UnconfirmedDescription {
+                    catalog_revision,
+                    text: text.to_owned(),
+                    types: types.to_vec(),
+                    details: details.to_vec(),
+                    prepared: prepared.clone(),
+                });
+            }
+            return Ok(prepared);
+        }
+        drop(view);
+        let view = Box::pin(self.read_session_view()).await?;
+        self.is_caught_up = true;
+        self.prepare(&view, text, types, details).await
+    }
+
+    /// Must follow the step of a statement. Fails if DDL had outdated the latest description, so
+    /// that parameters may have been rounded to the wrong types.
+    pub(super) async fn confirm_description(&mut self) -> SqlResult<()> {
+        let Some(described) = self.transaction.unconfirmed.take() else { return Ok(()) };
+        let UnconfirmedDescription { catalog_revision, text, types, details, prepared } = described;
+        if self.leader.find_catalog_revision().is_some_and(|it| it <= catalog_revision) {
+            return Ok(());
+        }
+        let view = Box::pin(self.read_session_view()).await?;
+        let current = self.prepare(&view, &text, &types, &details).await?;
+        if current.parameter_types() == prepared.parameter_types() {
+            Ok(())
+        } else {
+            Err(refuse_outdated_description())
+        }
+    }
+
+    /// Makes a step's `error` retryable if the columns of an unconfirmed description caused it.
+    pub(super) fn blame_description(&mut self, error: SqlError) -> SqlError {
+        let was_unconfirmed = self.transaction.unconfirmed.take().is_some();
+        let mut names = error.object_names.iter();
+        if was_unconfirmed && names.any(|(_, name)| name == "RevalidateCachedQuery") {
+            return refuse_outdated_description();
+        }
+        error
+    }
+}

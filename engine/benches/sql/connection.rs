@@ -11,7 +11,7 @@ use aerodb_engine::sql::{
 use aerodb_proto::command::Op;
 use aerodb_proto::{Outcome, RunSql, SqlConnectionCall, SqlResults, outcome};
 use aerodb_sql::wire::{pack_parameter_types, pack_values, unpack_rows};
-use aerodb_sql::{ConnectionState, RowType, SqlType, SqlValue, sqlstate};
+use aerodb_sql::{ConnectionSettings, ConnectionState, RowType, SqlType, SqlValue, sqlstate};
 
 use crate::Result;
 use crate::leader::{Leader, NOW_MS, SEED, describe_refusal, require_success};
@@ -28,6 +28,7 @@ pub(crate) struct Connection<'a> {
 struct TransactionBlock {
     /// The transaction on the leader, which the first write or lock starts.
     open: Option<OpenTransaction>,
+    leader_settings: Option<ConnectionSettings>,
 }
 
 /// A statement with its parameters.
@@ -143,11 +144,12 @@ impl<'a> Connection<'a> {
             Some(batches) => values.extend_from_slice(batches),
             None => pack_values(query.values, &mut values),
         }
+        let known = self.block.as_ref().and_then(|block| block.leader_settings.as_ref());
         let mut call = SqlConnectionCall {
             parameter_types: types.into(),
             parameters: values.into(),
             has_row_batches: query.batches.is_some(),
-            state: Some(encode_connection_state(&self.state)),
+            state: Some(encode_connection_state(&self.state, known)),
             row_type: columns.map(pack_columns).unwrap_or_default(),
             ..SqlConnectionCall::default()
         };
@@ -166,7 +168,9 @@ impl<'a> Connection<'a> {
         if let Some(changes) = &output.state {
             update_connection_state(&mut self.state, changes);
         }
-        if self.block.is_none() {
+        if let Some(block) = &mut self.block {
+            block.leader_settings = output.keeps_settings.then(|| self.state.settings.clone());
+        } else {
             self.state.settings.end_transaction();
         }
         if let Some(columns) = unpack_columns(&output.row_type)? {

@@ -29,6 +29,8 @@ pub struct SessionState {
     pub parameter_parts: crate::ParameterSpool,
     /// The queries that compute their rows when the connection fetches them.
     pub portals: crate::SuspendedPortals,
+    /// The settings that the latest statement of a connection has left.
+    pub connection_settings: Option<crate::ConnectionSettings>,
 }
 
 impl SessionState {
@@ -152,6 +154,7 @@ impl SqlSession<'_> {
             deferred_triggers: Vec::new(),
             parameter_parts: crate::ParameterSpool::default(),
             portals: crate::SuspendedPortals::default(),
+            connection_settings: None,
         }
     }
 

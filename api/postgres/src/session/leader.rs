@@ -18,7 +18,7 @@ use aerodb_proto::savepoint_change::Change;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{Command, Outcome, SavepointChange, SqlResults, TransactionStep};
 use aerodb_raft::{StatementControl, TransactionError};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::{ConnectionSettings, SqlError, SqlResult, sqlstate};
 use futures::FutureExt;
 use tokio::time::Instant;
 
@@ -38,6 +38,9 @@ pub(super) struct LeaderTransaction {
     /// How many of the leader's savepoints are still open in the session.
     kept_savepoints: usize,
     last_step: Instant,
+    /// The settings that the leader is known to have. Every step resets this, because a failure or
+    /// a rollback can restore earlier ones there.
+    pub(super) settings: Option<ConnectionSettings>,
 }
 
 impl LeaderTransaction {
@@ -143,10 +146,14 @@ impl DatabaseSession {
     ) -> Result<Result<SqlResults, Problem>, TransactionError> {
         let step = TransactionStep { caller: Some(self.caller.identity()), ..step };
         let isolation = self.isolation();
+        if let Some(leader) = &mut self.transaction.leader {
+            leader.settings = None;
+        }
         // On the leader, this task changes the shared lock table, so a panic must stop the node.
         let result = panics::of_cluster(self.leader.step(step, isolation, control)).await;
         let last_step = Instant::now();
-        let begun = LeaderTransaction { sent_savepoints: 0, kept_savepoints: 0, last_step };
+        let begun =
+            LeaderTransaction { sent_savepoints: 0, kept_savepoints: 0, last_step, settings: None };
         if self.leader.is_in_transaction() {
             self.transaction.leader.get_or_insert(begun).last_step = last_step;
         }

@@ -89,7 +89,7 @@ pub struct DatabaseSession {
     /// Accounts for `variables` and the channels of `listener`.
     state_memory: QuotaLease,
     leader: LeaderConnection,
-    /// The settings and sequence values, which are sent with every statement.
+    /// The settings and sequence values. The leader has a copy only during a transaction.
     variables: ConnectionState,
     /// The values that `RESET` restores.
     initial_settings: ConnectionSettings,

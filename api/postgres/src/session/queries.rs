@@ -24,7 +24,8 @@ use aerodb_proto::{
 };
 use aerodb_sql::wire::{pack_parameter_types, pack_values, unpack_rows};
 use aerodb_sql::{
-    DeclaredType, PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+    ConnectionSettings, DeclaredType, PreparedStatement, RowType, SqlError, SqlResult, SqlType,
+    SqlValue, sqlstate,
 };
 
 use super::errors::is_transient;
@@ -387,7 +388,8 @@ impl DatabaseSession {
         query: &BoundQuery<'_>,
         is_point: bool,
     ) -> SqlResult<SqlResultSet> {
-        let mut request = self.build_request(query);
+        let known = self.transaction.leader.as_ref().and_then(|leader| leader.settings.as_ref());
+        let mut request = self.build_request_after(query, known);
         if let Some(call) = &mut request.connection {
             self.send_leading_parts(call, query.copy).await?;
         }
@@ -400,11 +402,27 @@ impl DatabaseSession {
         let sent = self.run_hinted_step(step).await;
         let results = sent.map_err(|error| self.blame_description(error))?;
         self.confirm_description().await?;
-        self.accept_results(results).await
+        let result = self.accept_results(results).await?;
+        // A sleep sends further steps.
+        if result.connection.as_ref().is_some_and(|it| it.keeps_settings && it.sleep_micros == 0)
+            && let Some(leader) = &mut self.transaction.leader
+        {
+            leader.settings = Some(self.variables.settings.clone());
+        }
+        Ok(result)
     }
 
     /// Encodes a statement with its parameters and the connection's settings, for any node to run.
     pub(super) fn build_request(&self, query: &BoundQuery<'_>) -> RunSql {
+        self.build_request_after(query, None)
+    }
+
+    /// Like [`Self::build_request`], for a leader that has the `known` settings.
+    fn build_request_after(
+        &self,
+        query: &BoundQuery<'_>,
+        known: Option<&ConnectionSettings>,
+    ) -> RunSql {
         let mut types = Vec::new();
         pack_parameter_types(query.types, query.details, &mut types);
         let mut values = Vec::new();
@@ -412,7 +430,7 @@ impl DatabaseSession {
         let mut call = SqlConnectionCall {
             parameter_types: types.into(),
             parameters: values.into(),
-            state: Some(encode_connection_state(&self.variables)),
+            state: Some(encode_connection_state(&self.variables, known)),
             process_id: self.process_id,
             rows_max: query.rows_max,
             fetch: query.fetch.cloned(),

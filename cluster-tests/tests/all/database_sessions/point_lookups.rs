@@ -47,3 +47,28 @@ async fn a_cached_plan_carries_no_privileges() -> Result<()> {
     assert_eq!(error.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE));
     Ok(())
 }
+
+#[tokio::test]
+async fn the_leader_follows_each_change_of_settings() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    let show = "select current_setting('app.mode')";
+    for (sql, expected) in [
+        ("create table pages (id int primary key)", OK),
+        ("set app.mode = 'a'", OK),
+        ("begin", OK),
+        ("insert into pages values (1)", OK),
+        (show, "a"),
+        ("set app.mode = 'b'", OK),
+        ("savepoint s", OK),
+        (show, "b"),
+        ("rollback to s", OK),
+        (show, "b"),
+        ("select set_config('app.mode', 'c', true)", "c"),
+        (show, "c"),
+        ("commit", OK),
+    ] {
+        expect(&client, sql, expected).await?;
+    }
+    Ok(())
+}

@@ -52,15 +52,6 @@ impl ConnectionSettings {
         self.0.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
     }
 
-    /// Whether [`Self::to_map`] would return `values`.
-    pub fn equals_map(&self, values: &BTreeMap<String, String>) -> bool {
-        self.0.len() == values.len()
-            && self
-                .0
-                .iter()
-                .all(|(name, value)| values.get(&**name).is_some_and(|it| **it == **value))
-    }
-
     /// The estimated memory of the settings.
     pub fn count_bytes(&self) -> usize {
         self.0.iter().map(|(name, value)| name.len() + value.len() + SETTING_OVERHEAD_BYTES).sum()

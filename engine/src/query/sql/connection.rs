@@ -88,17 +88,12 @@ fn encode_late_reads(session: &mut SqlSession<'_>) -> Vec<SqlLateRead> {
     reads.collect()
 }
 
-/// The form of `state` that a request carries.
-pub fn encode_connection_state(state: &ConnectionState) -> SqlConnectionState {
-    encode_state_after(state, None)
-}
-
-/// Encodes `state`, without its settings if they equal the `known` ones.
-fn encode_state_after(
+/// The form of `state` that a request carries. Omits the settings if they equal the `known` ones.
+pub fn encode_connection_state(
     state: &ConnectionState,
-    known: Option<&SqlConnectionSettings>,
+    known: Option<&ConnectionSettings>,
 ) -> SqlConnectionState {
-    let are_known = known.is_some_and(|known| state.settings.equals_map(&known.values));
+    let are_known = known == Some(&state.settings);
     SqlConnectionState {
         settings: (!are_known).then(|| SqlConnectionSettings { values: state.settings.to_map() }),
         sequence_values: state.sequence_values.clone(),
@@ -203,9 +198,11 @@ impl ConnectionStatement<'_> {
         let source_bytes = self.run.statements.first().map_or(0, String::len) as u64;
         let steps = session.meter().steps() + source_bytes * PARSE_STEPS_PER_BYTE;
         super::trace_session(session.meter());
-        let lasting_state = session.save_lasting_state();
         let has_failed = result.is_err() && self.who.is_developer();
-        let lasting_changes = has_failed.then(|| Box::new(self.list_changes(&lasting_state)));
+        let lasting_changes = has_failed.then(|| {
+            let lasting = session.save_lasting_state();
+            Box::new(self.list_changes(&lasting, &lasting.settings))
+        });
         host.close_savepoint(result.is_ok());
         SqlOutput {
             result: result.map(|set| vec![set]),
@@ -222,7 +219,10 @@ impl ConnectionStatement<'_> {
         session: &mut SqlSession<'_>,
         mut mode: StatementMode<'_>,
     ) -> SqlResult<SqlResultSet> {
-        let (settings, tables) = self.resume(session)?;
+        let state = self.decode_state(&mode)?;
+        let settings = state.settings.clone();
+        let tables = state.temporary_tables.clone();
+        self.resume(session, state)?;
         let _scope = SettingScope::inherit(settings.clone());
         let mut result = SqlConnectionResult::default();
         let mut row_count = 0;
@@ -258,6 +258,8 @@ impl ConnectionStatement<'_> {
             StatementMode::Step(_) if is_too_large => return Err(self.refuse_large_result()),
             StatementMode::Step(transaction) => {
                 result.has_deferred_triggers = transaction.has_deferred_triggers();
+                transaction.connection_settings = Some(state.settings.clone());
+                result.keeps_settings = true;
             }
             StatementMode::Autocommit | StatementMode::Read(_) => {}
         }
@@ -268,31 +270,43 @@ impl ConnectionStatement<'_> {
         }
         result.is_suspended = context.is_suspended;
         result.last_writing_row = context.last_writing_row as u64;
-        result.state = Some(self.list_changes(&state));
+        result.state = Some(self.list_changes(&state, &settings));
         Ok(SqlResultSet { row_count, connection: Some(Box::new(result)), ..Default::default() })
     }
 
-    /// Gives `session` the state of the connection, and returns its settings and temporary tables.
-    fn resume(&self, session: &mut SqlSession<'_>) -> SqlResult<(ConnectionSettings, SavedTables)> {
+    /// Returns the connection's state. Settings that the request omits come from its transaction.
+    fn decode_state(&self, mode: &StatementMode<'_>) -> SqlResult<ConnectionState> {
+        let mut state = ConnectionState::default();
+        let Some(sent) = &self.call.state else { return Ok(state) };
+        update_connection_state(&mut state, sent);
+        if sent.settings.is_some() {
+            return Ok(state);
+        }
+        if let StatementMode::Step(transaction) = mode
+            && let Some(kept) = &transaction.connection_settings
+        {
+            state.settings = kept.clone();
+            return Ok(state);
+        }
+        // The defaults would restore the rights that `SET ROLE` has given up.
+        Err(SqlError::new(sqlstate::INTERNAL_ERROR, "the request lacks the connection's settings"))
+    }
+
+    /// Gives `session` the `state` of the connection.
+    fn resume(&self, session: &mut SqlSession<'_>, state: ConnectionState) -> SqlResult<()> {
         if self.who.is_developer() {
             session.allow_identity_changes();
         } else if !self.who.is_read_only_key() {
             let message = "only service keys and read-only keys can run SQL on a connection";
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message));
         }
-        let mut state = ConnectionState::default();
-        if let Some(sent) = &self.call.state {
-            update_connection_state(&mut state, sent);
-        }
-        let settings = state.settings.clone();
-        let tables = state.temporary_tables.clone();
         let context = ConnectionContext {
             process_id: self.call.process_id,
             elapsed_micros: self.call.statement_start_micros - self.call.transaction_start_micros,
             rows_max: self.call.rows_max.map(|count| count as usize),
             ..ConnectionContext::default()
         };
-        session.resume_connection(state, context).map(|()| (settings, tables))
+        session.resume_connection(state, context)
     }
 
     /// Returns the values of the parameters. Batches of rows go to `session` instead.
@@ -401,9 +415,12 @@ impl ConnectionStatement<'_> {
 
     /// Returns the parts of `state` that the statement has changed. The rest is omitted, because
     /// the result of an autocommit write is stored in the log.
-    fn list_changes(&self, state: &ConnectionState) -> SqlConnectionState {
-        let known = self.call.state.as_ref().and_then(|sent| sent.settings.as_ref());
-        let mut changes = encode_state_after(state, known);
+    fn list_changes(
+        &self,
+        state: &ConnectionState,
+        former_settings: &ConnectionSettings,
+    ) -> SqlConnectionState {
+        let mut changes = encode_connection_state(state, Some(former_settings));
         if let Some(sent) = &self.call.state {
             if changes.temporary_tables == sent.temporary_tables {
                 changes.temporary_tables = None;

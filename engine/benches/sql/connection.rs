@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use aerodb_engine::decide::{OpenTransaction, WorkGrant};
 use aerodb_engine::sql::{
-    ConnectionRead, SqlInspection, SqlReadContext, encode_connection_state, pack_columns,
-    unpack_columns, update_connection_state,
+    ConnectionRead, PreparedRead, SqlInspection, SqlReadContext, encode_connection_state,
+    pack_columns, unpack_columns, update_connection_state,
 };
 use aerodb_proto::command::Op;
 use aerodb_proto::{Outcome, RunSql, SqlConnectionCall, SqlResults, outcome};
@@ -81,12 +81,15 @@ impl<'a> Connection<'a> {
         let prepared =
             catalog.prepare_with_tables(query.source, query.types, &[], path.as_deref(), tables)?;
         let columns = prepared.describe()?;
+        let is_short_read = prepared.is_short_read(query.values);
         let results = if prepared.can_write()
             || catalog.can_statement_lock(prepared.statement())
             || self.block.as_ref().is_some_and(|block| block.open.is_some())
         {
+            let is_point =
+                self.block.is_some() && (is_short_read || view.is_point_write(&prepared));
             drop(view);
-            match require_success(self.run_on_leader(query, columns.as_ref())?)? {
+            match require_success(self.run_on_leader(query, columns.as_ref(), is_point)?)? {
                 outcome::Result::Sql(results) => results,
                 other => return Err(format!("expected SQL results, but got {other:?}").into()),
             }
@@ -98,10 +101,21 @@ impl<'a> Connection<'a> {
                 SqlReadContext { who: &who, now_ms: NOW_MS, seed: SEED, is_cancelled: &|| false };
             let mut read = ConnectionRead {
                 sink: Some(&mut StreamedRows(sink)),
+                prepared: is_short_read.then_some(PreparedRead {
+                    statement: &prepared,
+                    values: query.values,
+                    columns: columns.as_ref(),
+                    state: &self.state,
+                }),
                 wrap_catalog: &|catalog| catalog,
                 audited: Vec::new(),
             };
-            let request = self.build_request(query, columns.as_ref());
+            let request = if is_short_read {
+                let statements = vec![query.source.to_owned()];
+                RunSql { statements, connection: Some(Box::default()), ..RunSql::default() }
+            } else {
+                self.build_request(query, columns.as_ref())
+            };
             let outcome =
                 view.stream_sql(&request, &context, &SqlInspection::default(), Some(&mut read))?;
             outcome.result.map_err(describe_refusal)?
@@ -115,6 +129,7 @@ impl<'a> Connection<'a> {
         &mut self,
         query: &Query<'_>,
         columns: Option<&Arc<RowType>>,
+        is_point: bool,
     ) -> Result<Outcome> {
         let request = self.build_request(query, columns);
         if let Some(block) = &mut self.block {
@@ -122,14 +137,15 @@ impl<'a> Connection<'a> {
                 Some(transaction) => transaction,
                 None => block.open.insert(self.leader.begin_transaction()?),
             };
-            return self.leader.run_step(transaction, request);
+            return self.leader.run_step(transaction, request, is_point);
         }
         let outcome = self.leader.propose(Op::RunSql(request), WorkGrant::Large)?;
         if !needs_transaction(&outcome) {
             return Ok(outcome);
         }
         let mut transaction = self.leader.begin_transaction()?;
-        let outcome = self.leader.run_step(&mut transaction, self.build_request(query, columns))?;
+        let outcome =
+            self.leader.run_step(&mut transaction, self.build_request(query, columns), is_point)?;
         if matches!(outcome.result, Some(outcome::Result::Sql(_))) {
             self.leader.commit(transaction)?;
         }
@@ -164,7 +180,7 @@ impl<'a> Connection<'a> {
     /// Updates the connection's state, and passes on the rows that the leader has returned.
     fn accept_results(&mut self, mut results: SqlResults, sink: &mut dyn RowSink) -> Result<u64> {
         let result = results.results.pop().unwrap_or_default();
-        let output = result.connection.ok_or("the statement has no result")?;
+        let Some(output) = result.connection else { return Ok(result.row_count) };
         if let Some(changes) = &output.state {
             update_connection_state(&mut self.state, changes);
         }

@@ -141,12 +141,20 @@ impl Leader {
         &self,
         transaction: &mut OpenTransaction,
         request: proto::RunSql,
+        is_point: bool,
     ) -> Result<Outcome> {
         let step = proto::TransactionStep {
             caller: Some(self.caller.clone()),
             action: Some(proto::transaction_step::Action::Run(request)),
+            is_point,
             ..Default::default()
         };
+        // An inline attempt that needs the disk is repeated without its limits.
+        if transaction.can_step_inline(&step)
+            && let StepProgress::Done(outcome) = transaction.step(&step, NOW_MS, Arc::default())?
+        {
+            return Ok(outcome);
+        }
         require_done(transaction.step(&step, NOW_MS, Arc::default())?)
     }
 

@@ -104,6 +104,7 @@ impl DatabaseSession {
         details: &[DeclaredType],
         usage: DescriptionUse,
     ) -> SqlResult<StatementDescription> {
+        self.undescribed_read = None;
         if !statement.can_run_after_failure() {
             self.check_usable()?;
         }
@@ -148,6 +149,7 @@ impl DatabaseSession {
         sink: S,
     ) -> SqlResult<StatementOutcome<S>> {
         self.has_committed = false;
+        self.undescribed_read = None;
         let deadline = self.find_statement_deadline();
         self.interrupt = StatementInterrupt { cancel: run.cancel.clone(), deadline };
         // Boxed, so that an idle connection does not hold the memory of this future.

@@ -38,7 +38,9 @@ use aerodb_engine::StateView;
 use aerodb_proto::SqlNotice;
 use aerodb_raft::LeaderConnection;
 use aerodb_sql::system::SystemCatalog;
-use aerodb_sql::{ConnectionSettings, ConnectionState, SqlError, SqlResult, sqlstate};
+use aerodb_sql::{
+    ConnectionSettings, ConnectionState, PreparedStatement, SqlError, SqlResult, sqlstate,
+};
 use tokio::time::Instant;
 
 use crate::quota::{ByteQuota, QuotaLease};
@@ -107,6 +109,8 @@ pub struct DatabaseSession {
     /// Whether a linearizable read has begun after the current message arrived and the previous
     /// statement ended. This node's state is then current enough for that message.
     is_caught_up: bool,
+    /// The plan of a short read that has just run without a description, which comes next.
+    undescribed_read: Option<Arc<PreparedStatement>>,
     /// The cancellation token and the deadline of the running statement.
     interrupt: StatementInterrupt,
     listener: NotificationListener,
@@ -140,6 +144,7 @@ impl DatabaseSession {
             restored_savepoint: None,
             has_committed: false,
             is_caught_up: false,
+            undescribed_read: None,
             interrupt: StatementInterrupt::default(),
             listener: NotificationListener::default(),
             notices: Vec::new(),

@@ -22,21 +22,19 @@ impl DatabaseSession {
     /// Finds the table columns that `columns`, the result of `statement`, come from. In `SELECT id,
     /// id + 1 FROM t`, only the first column has an origin.
     pub(crate) async fn trace_columns(
-        &self,
+        &mut self,
         statement: &SessionStatement,
         description: &StatementDescription,
         columns: &Arc<RowType>,
     ) -> SqlResult<TracedColumns> {
         if matches!(statement.action, StatementAction::Command(SessionCommand::Query(_))) {
             let view = self.view()?;
-            let prepared = self
-                .prepare(
-                    &view,
-                    statement.text(),
-                    &description.parameters,
-                    &description.declared_parameters,
-                )
-                .await?;
+            let prepared = if let Some(prepared) = self.undescribed_read.take() {
+                prepared
+            } else {
+                let StatementDescription { parameters, declared_parameters, .. } = description;
+                self.prepare(&view, statement.text(), parameters, declared_parameters).await?
+            };
             // The definitions may have changed since the statement was described or run.
             if let Ok(Some(row_type)) = prepared.describe()
                 && row_type == *columns

@@ -1,18 +1,20 @@
-//! Runs point lookups, such as `SELECT name FROM users WHERE id = $1`, on the connection's own
-//! task, because waking a query thread takes longer than reading one row from memory.
+//! Runs short reads, such as `SELECT name FROM users WHERE id = $1`, on the connection's own
+//! task, because waking a query thread takes longer than reading a few rows from memory.
 //!
 //! The task must not block. An attempt therefore stops if it needs the disk, much memory or much
 //! time, and the query then runs on a query thread with the same snapshot. Both use the same
-//! executor and privilege checks, and a point lookup has no side effects to repeat.
+//! executor and privilege checks, and a short read has no side effects to repeat.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aerodb_api_core::sql::note_collection_reads;
 use aerodb_engine::StateView;
-use aerodb_engine::sql::{ConnectionRead, SqlInspection, SqlReadContext};
-use aerodb_proto::SqlResults;
-use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlValue, sqlstate, with_memory_pool};
+use aerodb_engine::sql::{ConnectionRead, PreparedRead, SqlInspection, SqlReadContext};
+use aerodb_proto::{RunSql, SqlConnectionCall, SqlResults};
+use aerodb_sql::{
+    PreparedStatement, RowType, SqlError, SqlMeter, SqlResult, SqlValue, sqlstate, with_memory_pool,
+};
 
 use super::queries::BoundQuery;
 use super::statement::INLINE_SOURCE_BYTES_MAX;
@@ -20,23 +22,27 @@ use super::{DatabaseSession, ResultSink};
 
 /// The time after which an attempt stops, as when the index of its key is still being built.
 const INLINE_TIME_MAX: Duration = Duration::from_millis(1);
-/// The maximum size of an attempt's parameters, and of its row.
+/// The maximum size of an attempt's parameters, and of all its rows.
 const INLINE_VALUE_BYTES_MAX: usize = 64 << 10;
 
-/// Forwards rows to the connection, and fails if one is too large to encode on its task.
-struct SmallRowSink<'a>(&'a mut dyn ResultSink);
+/// Forwards rows to the connection, and fails if they are too large to encode on its task.
+struct SmallRowSink<'a> {
+    connection: &'a mut dyn ResultSink,
+    bytes: usize,
+}
 
 impl aerodb_sql::ResultSink for SmallRowSink<'_> {
     fn begin_result(&mut self, row_type: &Arc<RowType>) -> SqlResult<()> {
-        self.0.begin(row_type)
+        self.connection.begin(row_type)
     }
 
     fn push_row(&mut self, row: &[SqlValue], _: &mut SqlMeter) -> SqlResult<bool> {
-        if SqlValue::count_bytes(row) > INLINE_VALUE_BYTES_MAX {
-            let message = "the row needs a query thread";
+        self.bytes += SqlValue::count_bytes(row);
+        if self.bytes > INLINE_VALUE_BYTES_MAX {
+            let message = "the rows need a query thread";
             return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        self.0.push(row).map(|()| true)
+        self.connection.push(row).map(|()| true)
     }
 }
 
@@ -49,12 +55,13 @@ impl DatabaseSession {
             && SqlValue::count_bytes(query.values) <= INLINE_VALUE_BYTES_MAX
     }
 
-    /// Attempts a point lookup without blocking. Returns `None` if it fails for any reason. The
+    /// Attempts a short read without blocking. Returns `None` if it fails for any reason. The
     /// caller must then use [`Self::run_read`], which reports the error if there is a real one.
-    pub(super) fn try_point_lookup(
+    pub(super) fn try_short_read(
         &self,
         view: &StateView,
         query: &BoundQuery<'_>,
+        statement: &PreparedStatement,
         sink: &mut dyn ResultSink,
     ) -> Option<SqlResults> {
         if !self.can_run_inline(query) {
@@ -62,7 +69,12 @@ impl DatabaseSession {
         }
 
         let who = self.caller.who(view).ok()?;
-        let request = self.build_request(query);
+        let call = SqlConnectionCall { rows_max: query.rows_max, ..SqlConnectionCall::default() };
+        let request = RunSql {
+            statements: vec![query.text.to_owned()],
+            connection: Some(Box::new(call)),
+            ..RunSql::default()
+        };
         let deadline = Instant::now() + INLINE_TIME_MAX;
         let is_cancelled = || Instant::now() >= deadline;
         let context = SqlReadContext {
@@ -72,9 +84,15 @@ impl DatabaseSession {
             is_cancelled: &is_cancelled,
         };
         let inspection = SqlInspection::default();
-        let mut sink = SmallRowSink(sink);
+        let mut sink = SmallRowSink { connection: sink, bytes: 0 };
         let mut read = ConnectionRead {
             sink: Some(&mut sink),
+            prepared: Some(PreparedRead {
+                statement,
+                values: query.values,
+                columns: query.columns,
+                state: &self.variables,
+            }),
             wrap_catalog: &|catalog| catalog,
             audited: Vec::new(),
         };

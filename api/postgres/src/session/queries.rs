@@ -10,6 +10,7 @@
 //! an implicit transaction that has not started on the leader.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_engine::StateView;
@@ -32,13 +33,17 @@ use super::errors::is_transient;
 use super::execution::send_rows;
 use super::interrupt::FailoverRetries;
 use super::statement::INLINE_SOURCE_BYTES_MAX;
-use super::{CopyInput, DatabaseSession, ResultSink, StatementOutcome, StatementRun};
+use super::{
+    CopyInput, DatabaseSession, ResultSink, SessionStatement, StatementOutcome, StatementRun,
+};
 
 /// An autocommit write with more text and parameters runs as a transaction. As one command, it
 /// would delay all other writes, and could not be cancelled.
 const AUTOCOMMIT_BYTES_MAX: usize = 64 << 10;
 /// The statements that always write rows.
 const WRITE_VERBS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
+/// The statements that need the leader like writes, but are allowed in a read-only transaction.
+const LEADER_VERBS: [&str; 2] = ["NOTIFY", "SET CONSTRAINTS"];
 
 /// A statement with the values of its parameters.
 #[derive(Clone, Copy, Default)]
@@ -46,6 +51,8 @@ pub(super) struct BoundQuery<'a> {
     /// The command tag without its row count.
     pub(super) verb: &'static str,
     pub(super) text: &'a str,
+    /// Absent if the session has generated `text`.
+    pub(super) statement: Option<&'a SessionStatement>,
     /// Set if it is an `INSERT` that stands for `COPY ... FROM`.
     pub(super) copy: Option<&'a CopyInput>,
     pub(super) types: &'a [SqlType],
@@ -65,8 +72,8 @@ pub(super) struct BoundQuery<'a> {
 enum QueryEffect {
     /// It reads relations such as `pg_locks`, and no tables.
     Inspect,
-    /// It reads one row by a unique key, and calls no functions.
-    PointLookup,
+    /// It reads a few rows by a unique key, and calls no functions.
+    ShortRead,
     Read,
     /// It is a read in parts that can notify or change settings. Only the leader can suspend it.
     Fetch,
@@ -97,6 +104,7 @@ impl<'a> BoundQuery<'a> {
         Self {
             verb,
             text: run.statement.text(),
+            statement: Some(run.statement.as_ref()),
             copy: run.copy,
             types: run.description.map(|it| it.parameters.as_slice()).unwrap_or_default(),
             details: run
@@ -147,33 +155,37 @@ impl DatabaseSession {
     }
 
     /// Determines the effect of a statement. Fails if the transaction or login does not allow it.
-    async fn classify(&self, view: &StateView, query: &BoundQuery<'_>) -> SqlResult<QueryEffect> {
+    /// `prepared` is absent if the verb alone makes it a write.
+    fn classify(
+        &self,
+        view: &StateView,
+        query: &BoundQuery<'_>,
+        prepared: Option<&PreparedStatement>,
+    ) -> SqlResult<QueryEffect> {
         let is_read_only = self.is_read_only();
         let is_login_read_only = !self.caller.is_developer();
-        // These need the leader like writes, but are allowed in a read-only transaction.
-        if matches!(query.verb, "NOTIFY" | "SET CONSTRAINTS") {
+        if LEADER_VERBS.contains(&query.verb) {
             if is_login_read_only {
                 return Err(self.refuse_write(query.verb));
             }
             return Ok(QueryEffect::Write);
         }
         let mut effect = QueryEffect::Write;
-        if !WRITE_VERBS.contains(&query.verb) {
-            let prepared = self.prepare(view, query.text, query.types, query.details).await?;
-            if !prepared.can_write() {
-                let catalog = view.sql_schema().catalog();
-                effect = if catalog.can_statement_lock(prepared.statement()) {
-                    QueryEffect::Lock
-                } else if catalog.only_inspects_connections(prepared.statement()) {
-                    QueryEffect::Inspect
-                } else if query.fetch.is_some_and(|it| prepared.has_effects_after(it.row_count)) {
-                    QueryEffect::Fetch
-                } else if prepared.is_point_lookup() {
-                    QueryEffect::PointLookup
-                } else {
-                    QueryEffect::Read
-                };
-            }
+        if let Some(prepared) = prepared
+            && !prepared.can_write()
+        {
+            let catalog = view.sql_schema().catalog();
+            effect = if catalog.can_statement_lock(prepared.statement()) {
+                QueryEffect::Lock
+            } else if catalog.only_inspects_connections(prepared.statement()) {
+                QueryEffect::Inspect
+            } else if query.fetch.is_some_and(|it| prepared.has_effects_after(it.row_count)) {
+                QueryEffect::Fetch
+            } else if prepared.is_short_read(query.values) {
+                QueryEffect::ShortRead
+            } else {
+                QueryEffect::Read
+            };
         }
         match effect {
             QueryEffect::Write if is_read_only => Err(self.refuse_write(query.verb)),
@@ -231,7 +243,14 @@ impl DatabaseSession {
         } else {
             self.read_session_view().await?
         };
-        let mut effect = self.classify(&view, query).await?;
+        let prepared = if WRITE_VERBS.contains(&query.verb) || LEADER_VERBS.contains(&query.verb) {
+            None
+        } else {
+            Some(self.prepare(&view, query.text, query.types, query.details).await?)
+        };
+        let mut effect = self.classify(&view, query, prepared.as_deref())?;
+        // Any other plan can be large, so it is not kept while the statement runs.
+        let short_read = (effect == QueryEffect::ShortRead).then_some(prepared).flatten();
         let mut runs_ahead = false;
         if query.fetch.is_some_and(|fetch| fetch.number > 0) {
             // The leader has the suspended query, whatever has changed since it was opened.
@@ -243,7 +262,7 @@ impl DatabaseSession {
             effect = QueryEffect::Read;
         }
 
-        let is_read = matches!(effect, QueryEffect::Read | QueryEffect::PointLookup);
+        let is_read = matches!(effect, QueryEffect::Read | QueryEffect::ShortRead);
         let is_local_read = is_read && !self.reads_on_leader();
         // Above `READ COMMITTED`, the first read fixes the snapshot for all later ones.
         if is_local_read && self.isolation() != IsolationLevel::ReadCommitted {
@@ -254,9 +273,10 @@ impl DatabaseSession {
             if self.transaction.leader.is_some() {
                 Box::pin(self.confirm_transaction()).await?;
             }
-            if effect == QueryEffect::PointLookup
-                && let Some(results) = self.try_point_lookup(&view, query, &mut sink)
+            if let Some(prepared) = short_read
+                && let Some(results) = self.try_short_read(&view, query, &prepared, &mut sink)
             {
+                self.undescribed_read = query.columns.is_none().then_some(prepared);
                 // A long pipeline of lookups might otherwise never yield to other tasks.
                 tokio::task::coop::consume_budget().await;
                 let result = self.accept_results(results).await?;
@@ -339,14 +359,23 @@ impl DatabaseSession {
         if query.copy.is_some() || query.fetch.is_some() || !self.can_run_inline(query) {
             return false;
         }
-        if matches!(query.verb, "INSERT" | "UPDATE")
+        if matches!(query.verb, "INSERT" | "UPDATE" | "DELETE")
+            && let Some(statement) = query.statement
             && let Ok(view) = self.view()
         {
+            let revision = view.catalog_revision();
+            if statement.point_write_revision.load(Ordering::Relaxed) == revision {
+                return true;
+            }
             // The leader reports any error, because this node's catalog can lag.
             let prepared = self.prepare(&view, query.text, query.types, query.details).await;
-            return prepared.is_ok_and(|it| it.is_point_write(view.sql_schema().catalog()));
+            let is_point = prepared.is_ok_and(|it| view.is_point_write(&it));
+            if is_point {
+                statement.point_write_revision.store(revision, Ordering::Relaxed);
+            }
+            return is_point;
         }
-        effect == QueryEffect::PointLookup
+        effect == QueryEffect::ShortRead
     }
 
     /// Submits a write as one command. The cluster resends it across a failover, exactly once.

@@ -115,6 +115,7 @@ impl DatabaseSession {
             let mut forwarder = ForwardingSink(if has_rows { Some(&mut sink) } else { None });
             let mut read = ConnectionRead {
                 sink: Some(&mut forwarder),
+                prepared: None,
                 wrap_catalog: &|inner| activity.wrap_catalog(inner),
                 audited: Vec::new(),
             };

@@ -1,6 +1,7 @@
 //! Splits a query string into statements, and decides what runs each.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use aerodb_ddl::{StatementKind, classify_script, read_full_vacuum, split_mixed_statement};
 use aerodb_sql::{
@@ -23,6 +24,8 @@ pub struct SessionStatement {
     /// The number of characters before the statement in the query string.
     preceding_characters: usize,
     pub(super) action: StatementAction,
+    /// The latest catalog revision at which it was found to write one row, or else `u64::MAX`.
+    pub(super) point_write_revision: AtomicU64,
 }
 
 /// How a statement is executed.
@@ -136,7 +139,12 @@ fn split_statements(script: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
             other => StatementAction::Command(other),
         };
         let text = text.to_owned();
-        statements.push(Arc::new(SessionStatement { text, preceding_characters, action }));
+        statements.push(Arc::new(SessionStatement {
+            text,
+            preceding_characters,
+            action,
+            point_write_revision: AtomicU64::new(u64::MAX),
+        }));
     }
     Ok(statements)
 }

@@ -373,7 +373,12 @@ async fn run_on_view(
             Some(extension) => extension.extend(state, caller, inner),
             None => inner,
         };
-        let mut read = ConnectionRead { sink: None, wrap_catalog: &extend, audited: Vec::new() };
+        let mut read = ConnectionRead {
+            sink: None,
+            prepared: None,
+            wrap_catalog: &extend,
+            audited: Vec::new(),
+        };
         view.stream_sql(&sql, &context, &inspection, Some(&mut read)).map(Some)
     };
     let Some(outcome) = state.blocking_of(Some(caller), run).await? else { return Ok(None) };

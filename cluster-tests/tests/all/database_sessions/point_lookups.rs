@@ -14,6 +14,10 @@ async fn point_lookups_return_rows_of_any_size_and_respect_roles() -> Result<()>
     expect(&client, "select body from pages where id = 1", "a").await?;
     expect(&client, "select body from pages where id = 2", &"b".repeat(100_000)).await?;
     expect(&client, "select body from pages where id = 3", OK).await?;
+    expect(&client, "select sum(id) from pages where id between 1 and 100", "3").await?;
+    // The first row is already encoded when the second one turns out to need a thread.
+    let range = "select body from pages where id between $1 and $2 order by id";
+    assert_eq!(client.query(range, &[&1_i32, &100_i32]).await?.len(), 2);
 
     expect(&client, "revoke all on pages from anon", OK).await?;
     expect(&client, "set role anon", OK).await?;

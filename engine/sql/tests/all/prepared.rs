@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_sql::testing::MemoryDatabase;
-use aerodb_sql::{SqlResult, SqlType, sqlstate};
+use aerodb_sql::{SqlResult, SqlType, SqlValue, sqlstate};
 
 fn create_database() -> MemoryDatabase {
     let mut database = MemoryDatabase::default();
@@ -106,12 +106,15 @@ fn the_cache_is_bounded_and_keeps_what_is_used() {
 }
 
 #[test]
-fn point_lookups_use_a_unique_key_and_compute_nothing() {
+fn short_reads_use_a_unique_key_and_call_no_functions() {
     let catalog = create_database().catalog;
     for (source, expected) in [
         ("select price from t where id = 1", true),
         ("select * from t where id = $1 limit 1", true),
         ("select price from t where id > 1", false),
+        ("select sum(id) from t where id between $1 and $2", true),
+        ("select distinct price from t where id between $1 and $2 order by price", true),
+        ("select price from t where id between $1 and 1000", false),
         ("select price from t where day = $1", false),
         ("select twice(id) from t where id = 1", false),
         ("select price from t where id = (select max(id) from t)", false),
@@ -119,7 +122,25 @@ fn point_lookups_use_a_unique_key_and_compute_nothing() {
         ("delete from t where id = 1 returning price", false),
     ] {
         let prepared = catalog.prepare(source, &[], None).unwrap();
-        assert_eq!(prepared.is_point_lookup(), expected, "{source}");
+        let values = [SqlValue::Int(1), SqlValue::Int(100)];
+        assert_eq!(prepared.is_short_read(&values), expected, "{source}");
+    }
+}
+
+#[test]
+fn point_writes_change_one_row_without_cascades() {
+    let catalog = create_database().catalog;
+    for (source, is_referenced, expected) in [
+        ("insert into t (id) values ($1)", true, true),
+        ("insert into t (id) values (2), (3)", false, false),
+        ("update t set price = price + 1 where id = $1", true, true),
+        ("update t set id = 2 where id = $1", true, false),
+        ("delete from t where id = $1", false, true),
+        ("delete from t where id = $1", true, false),
+        ("delete from t where id > $1", false, false),
+    ] {
+        let prepared = catalog.prepare(source, &[], None).unwrap();
+        assert_eq!(prepared.is_point_write(&catalog, |_| is_referenced), expected, "{source}");
     }
 }
 

@@ -23,7 +23,7 @@ fn observe(database: &mut MemoryDatabase, prepared: &PreparedStatement) -> SqlRe
     let columns = prepared.describe()?;
     let result = database.with_session(|session| session.execute_prepared(prepared, &[]))?;
     let parameters = prepared.parameter_types();
-    Ok(format!("{parameters:?} {columns:?} {result:?} {}", prepared.is_point_lookup()))
+    Ok(format!("{parameters:?} {columns:?} {result:?} {}", prepared.is_short_read(&[])))
 }
 
 /// Runs `pattern` with each literal for `?`, and compares that with the statement as written.

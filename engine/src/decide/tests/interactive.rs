@@ -316,6 +316,23 @@ fn a_step_checks_its_caller_and_survives_cancellation() {
 }
 
 #[test]
+fn an_abandoned_inline_attempt_leaves_no_gap_in_a_sequence() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    let sql = "update c set n = nextval('tickets') where id = '1'
+               returning n, (select count(*) from generate_series(1, 100000))";
+    let run = proto::RunSql { statements: vec![sql.into()], ..Default::default() };
+    let step = TransactionStep {
+        caller: script(&[]).caller,
+        action: Some(Action::Run(run)),
+        is_point: true,
+        ..Default::default()
+    };
+    assert_eq!(clients.attempt(b'a'.into(), Some(step)), "[[1,100000]]");
+    clients.play("a select nextval('tickets') => [[2]] \n a commit");
+    clients.finish();
+}
+
+#[test]
 fn a_long_transaction_has_a_budget_for_each_statement() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     for code in 3..=2_000 {

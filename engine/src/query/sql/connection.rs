@@ -16,8 +16,8 @@ use aerodb_sql::wire::{
 };
 use aerodb_sql::{
     CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, PortalFetch,
-    ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError, SqlHost, SqlLimits,
-    SqlResult, SqlSession, SqlType, SqlValue, sqlstate,
+    PreparedStatement, ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError,
+    SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue, sqlstate,
 };
 
 use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
@@ -27,10 +27,26 @@ use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::SqlSchema;
 use crate::catalog::sql::errors::with_hint;
 
+/// A [short read](PreparedStatement::is_short_read) that the snapshot's own catalog has prepared.
+/// It cannot change the connection's state, so nothing is encoded in either direction.
+#[derive(Clone, Copy)]
+pub struct PreparedRead<'a> {
+    /// The statement.
+    pub statement: &'a PreparedStatement,
+    /// The values of its parameters.
+    pub values: &'a [SqlValue],
+    /// The columns that the client expects.
+    pub columns: Option<&'a Arc<RowType>>,
+    /// The state of the connection.
+    pub state: &'a ConnectionState,
+}
+
 /// Where a statement runs.
 pub(crate) enum StatementMode<'a> {
     /// On a snapshot, with a sink for its rows.
     Read(&'a mut dyn ResultSink),
+    /// Like `Read`, but the request has only the statement's text.
+    PreparedRead(PreparedRead<'a>, &'a mut dyn ResultSink),
     /// On the leader, as a command of its own.
     Autocommit,
     /// On the leader, in a transaction with this state.
@@ -173,6 +189,19 @@ fn is_same_wire_type(expected: &SqlType, current: &SqlType) -> bool {
     }
 }
 
+/// Fails if the client expects columns, and cannot decode the `current` ones as those.
+fn check_columns(expected: Option<Arc<RowType>>, current: Option<Arc<RowType>>) -> SqlResult<()> {
+    let Some(expected) = expected.map(SqlType::Row) else { return Ok(()) };
+    if current.is_some_and(|it| is_same_wire_type(&expected, &SqlType::Row(it))) {
+        return Ok(());
+    }
+    let message = "cached plan must not change result type";
+    let mut error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
+    // Drivers recognize the error by this name, and prepare the statement again.
+    error.object_names.push(("routine", "RevalidateCachedQuery".to_owned()));
+    Err(error)
+}
+
 /// Makes the connection run an autocommit statement again, as a transaction.
 fn require_transaction() -> SqlError {
     SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "the statement needs a transaction")
@@ -219,6 +248,9 @@ impl ConnectionStatement<'_> {
         session: &mut SqlSession<'_>,
         mut mode: StatementMode<'_>,
     ) -> SqlResult<SqlResultSet> {
+        if let StatementMode::PreparedRead(read, sink) = mode {
+            return self.run_prepared_read(session, read, sink);
+        }
         let state = self.decode_state(&mode)?;
         let settings = state.settings.clone();
         let tables = state.temporary_tables.clone();
@@ -261,7 +293,9 @@ impl ConnectionStatement<'_> {
                 transaction.connection_settings = Some(state.settings.clone());
                 result.keeps_settings = true;
             }
-            StatementMode::Autocommit | StatementMode::Read(_) => {}
+            StatementMode::Autocommit
+            | StatementMode::Read(_)
+            | StatementMode::PreparedRead(..) => {}
         }
         result.sleep_micros = context.sleep_micros.unsigned_abs();
         if context.sleep_micros > 0 {
@@ -272,6 +306,21 @@ impl ConnectionStatement<'_> {
         result.last_writing_row = context.last_writing_row as u64;
         result.state = Some(self.list_changes(&state, &settings));
         Ok(SqlResultSet { row_count, connection: Some(Box::new(result)), ..Default::default() })
+    }
+
+    fn run_prepared_read(
+        &self,
+        session: &mut SqlSession<'_>,
+        read: PreparedRead<'_>,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<SqlResultSet> {
+        self.resume(session, read.state.clone())?;
+        let _scope = SettingScope::inherit(read.state.settings.clone());
+        check_columns(read.columns.cloned(), read.statement.describe()?)?;
+        let mut values = read.values.to_vec();
+        session.resolve_parameters(&mut values, read.statement.parameter_types())?;
+        let streamed = session.execute_prepared_into(read.statement, &values, Some(sink))?;
+        Ok(SqlResultSet { row_count: streamed.row_count, ..Default::default() })
     }
 
     /// Returns the connection's state. Settings that the request omits come from its transaction.
@@ -360,15 +409,8 @@ impl ConnectionStatement<'_> {
         let columns = prepared.describe()?;
         // Packing is cheaper than unpacking, and the columns have rarely changed.
         let row_type = columns.as_ref().map(pack_columns).unwrap_or_default();
-        if row_type != self.call.row_type
-            && let Some(expected) = unpack_columns(&self.call.row_type)?.map(SqlType::Row)
-            && !columns.clone().is_some_and(|it| is_same_wire_type(&expected, &SqlType::Row(it)))
-        {
-            let message = "cached plan must not change result type";
-            let mut error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
-            // Drivers recognize the error by this name, and prepare the statement again.
-            error.object_names.push(("routine", "RevalidateCachedQuery".to_owned()));
-            return Err(error);
+        if row_type != self.call.row_type {
+            check_columns(unpack_columns(&self.call.row_type)?, columns.clone())?;
         }
 
         session.resolve_parameters(&mut values, &types)?;

@@ -49,6 +49,8 @@ pub struct SqlReadContext<'a> {
 pub struct ConnectionRead<'a> {
     /// Receives the rows. Without it, they are returned as JSON.
     pub sink: Option<&'a mut dyn aerodb_sql::ResultSink>,
+    /// With a sink, replaces the encoded statement of the request.
+    pub prepared: Option<sql::PreparedRead<'a>>,
     /// Adds the relations about connections to the system catalog.
     pub wrap_catalog: CatalogWrapper<'a>,
     /// Receives the audited collections, even if the read is cancelled after it has sent rows.
@@ -101,6 +103,15 @@ impl StateView {
     /// See [`Catalog::has_sql_behavior`].
     pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
         self.catalog.has_sql_behavior(collection, operation)
+    }
+
+    /// See [`aerodb_sql::PreparedStatement::is_point_write`].
+    pub fn is_point_write(&self, prepared: &aerodb_sql::PreparedStatement) -> bool {
+        let schema = self.sql_schema();
+        prepared.is_point_write(schema.catalog(), |table| {
+            !self.catalog.referrers(table.definition.id).is_empty()
+                || !schema.mapped(table).is_ok_and(|mapped| mapped.referenced_by().is_empty())
+        })
     }
 
     /// The last value of the sequence `schema.name`, unless it has never been used.
@@ -232,13 +243,18 @@ impl StateView {
         let mut trace = observer.map(SqlTrace::begin);
         let mut output = sql::run_traced(&mut trace, || {
             let result_bytes_max = READ_RESULT_BYTES_MAX;
+            let prepared = connection.as_ref().and_then(|read| read.prepared);
             let sink = connection.as_mut().and_then(|read| read.sink.as_mut());
             let (Some(sink), Some(call)) = (sink, &run.connection) else {
                 return sql::execute(schema, &mut host, run, requester, limits, result_bytes_max);
             };
             let statement =
                 sql::ConnectionStatement { schema, run, call, who: requester, result_bytes_max };
-            statement.execute(&mut host, limits, sql::StatementMode::Read(&mut **sink))
+            let mode = match prepared {
+                Some(read) => sql::StatementMode::PreparedRead(read, &mut **sink),
+                None => sql::StatementMode::Read(&mut **sink),
+            };
+            statement.execute(&mut host, limits, mode)
         });
         if let Some(read) = connection {
             read.audited.extend(host.audited.values().cloned());

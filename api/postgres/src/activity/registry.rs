@@ -284,9 +284,11 @@ impl ActivityEntry {
 
     /// Returns the token that cancel requests trigger from now on.
     pub(crate) fn renew_cancellation(&self) -> CancellationToken {
-        let token = CancellationToken::new();
-        *self.shared.statement.lock() = token.clone();
-        token
+        let mut token = self.shared.statement.lock();
+        if token.is_cancelled() {
+            *token = CancellationToken::new();
+        }
+        token.clone()
     }
 
     pub(crate) fn set_application_name(&self, name: &str) {

@@ -222,13 +222,15 @@ impl ClientConnection<'_> {
         };
         let sink = SpoolingSink::new(&self.storage, input.output);
         let transport = &mut *self.transport;
+        let timer = &mut self.disconnect_timer;
         let disconnected = async {
-            tokio::time::sleep(DISCONNECT_GRACE).await;
+            timer.as_mut().reset(tokio::time::Instant::now() + DISCONNECT_GRACE);
+            timer.as_mut().await;
             transport.wait_for_disconnect().await;
         };
         let outcome = tokio::select! {
             biased;
-            outcome = Box::pin(self.session.execute(run, sink)) => outcome,
+            outcome = self.session.execute(run, sink) => outcome,
             () = disconnected => return Err(ConnectionError::Disconnected),
         };
         // Record the commit before any error is returned, so that the client does not take a

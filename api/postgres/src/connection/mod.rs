@@ -16,6 +16,7 @@ mod suspension;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use aerodb_api_core::caller::Caller;
@@ -26,6 +27,7 @@ use pgwire::messages::response::{
     NotificationResponse, ReadyForQuery, TransactionStatus as ReadyStatus,
 };
 use pgwire::messages::startup::{BackendKeyData, ParameterStatus, SecretKey};
+use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use self::portals::ClientPortal;
@@ -78,8 +80,10 @@ pub(crate) struct ClientConnection<'a> {
     /// The number of transactions whose portals have been closed.
     ended_transactions: u64,
     phase: ExchangePhase,
-    /// Triggered by a cancel request. Each exchange gets a new token.
+    /// Triggered by a cancel request. The next exchange then gets a new token.
     cancel: CancellationToken,
+    /// Expires when the running statement must start to watch for a disconnect.
+    disconnect_timer: Pin<Box<Sleep>>,
     /// The character position, in its query, of the next error to report.
     error_position: Option<usize>,
 }
@@ -143,6 +147,7 @@ impl<'a> ClientConnection<'a> {
             last_portal_id: 0,
             phase: ExchangePhase::Ready,
             cancel: CancellationToken::new(),
+            disconnect_timer: Box::pin(sleep_until(Instant::now())),
             error_position: None,
         })
     }

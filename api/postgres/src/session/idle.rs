@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use aerodb_raft::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};
 use aerodb_sql::{SqlError, SqlResult, SqlState, sqlstate};
-use futures::future::OptionFuture;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::{ChannelNotification, DatabaseSession};
 
@@ -59,8 +58,11 @@ impl DatabaseSession {
                 self.enforce_deadline(deadline)?;
             }
             let wakeup = deadlines.iter().flatten().map(|it| it.since + it.limit).min();
+            if let Some(wakeup) = wakeup {
+                self.idle_timer.as_mut().reset(wakeup);
+            }
             tokio::select! {
-                Some(()) = OptionFuture::from(wakeup.map(sleep_until)) => {}
+                () = self.idle_timer.as_mut(), if wakeup.is_some() => {}
                 Ok(()) = changed.changed(), if self.listener.is_listening() => {}
                 else => std::future::pending::<()>().await,
             }

@@ -29,6 +29,7 @@ mod statement;
 mod transaction;
 mod transaction_id;
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use aerodb_api_core::caller::Caller;
@@ -41,7 +42,7 @@ use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     ConnectionSettings, ConnectionState, PreparedStatement, SqlError, SqlResult, sqlstate,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::quota::{ByteQuota, QuotaLease};
 pub use descriptions::DescriptionUse;
@@ -117,6 +118,8 @@ pub struct DatabaseSession {
     notices: Vec<SqlNotice>,
     /// Set while the session waits for a message outside a statement.
     idle_since: Option<Instant>,
+    /// Shared by all waits, because postponing a timer does not lock the runtime's timer wheel.
+    idle_timer: Pin<Box<Sleep>>,
     is_closed: bool,
 }
 
@@ -149,6 +152,7 @@ impl DatabaseSession {
             listener: NotificationListener::default(),
             notices: Vec::new(),
             idle_since: None,
+            idle_timer: Box::pin(sleep_until(Instant::now())),
             is_closed: false,
         };
         if session.caller.is_developer() {

@@ -344,7 +344,7 @@ impl HostedConnection {
             0
         } else {
             // A follower may have shown a committed entry that this node has not applied yet.
-            self.context.node.consensus.committed_index()
+            self.context.node.consensus.lease.announced_commit()
         };
         self.context.wait_for_applied(index).await?;
 

@@ -60,6 +60,11 @@ impl LeaderLease {
     pub(crate) fn new(announced_commit: Arc<AtomicU64>) -> Self {
         Self { latest: ArcSwapOption::empty(), announced_commit }
     }
+
+    /// The highest index that this node has let another one apply. Raft's metrics can lag behind.
+    pub(crate) fn announced_commit(&self) -> u64 {
+        self.announced_commit.load(Ordering::SeqCst)
+    }
 }
 
 impl RaftNode {

@@ -430,8 +430,8 @@ impl DatabaseSession {
         };
         let sent = self.run_hinted_step(step).await;
         let results = sent.map_err(|error| self.blame_description(error))?;
-        self.confirm_description().await?;
         let result = self.accept_results(results).await?;
+        self.confirm_description().await?;
         // A sleep sends further steps.
         if result.connection.as_ref().is_some_and(|it| it.keeps_settings && it.sleep_micros == 0)
             && let Some(leader) = &mut self.transaction.leader

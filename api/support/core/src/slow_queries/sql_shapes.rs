@@ -1,6 +1,7 @@
 //! Classifies, hashes and describes SQL without its literal values, so that slow query statistics
 //! group the calls that differ only in values.
 
+use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use aerodb_engine::sql::interpreter::RowOperation;
@@ -12,6 +13,19 @@ use crate::redaction::{RedactedValues, redact_literals};
 
 /// The multiplier of the 64-bit FNV hash.
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
+/// The number of statements whose shapes each thread remembers.
+const RECENT_SHAPES_MAX: usize = 128;
+
+#[derive(Clone, Copy)]
+struct RecentShape {
+    source_hash: u64,
+    shape_hash: u64,
+}
+
+thread_local! {
+    static RECENT_SHAPES: RefCell<[Option<RecentShape>; RECENT_SHAPES_MAX]> =
+        const { RefCell::new([None; RECENT_SHAPES_MAX]) };
+}
 
 /// The function that `run` calls, unless it only selects from the rows of an earlier call.
 fn find_call(run: &RunSql) -> Option<&SqlCall> {
@@ -40,10 +54,30 @@ pub(super) fn hash_origin(origin: SqlOrigin<'_>) -> u64 {
             None if run.is_generated => {
                 run.statements.iter().for_each(|it| hasher.write_u64(hash_generated(it)));
             }
-            None => (classify_origin(origin), describe_origin(origin)).hash(&mut hasher),
+            None => return hash_statements(origin, &run.statements),
         },
     }
     hasher.finish()
+}
+
+fn hash_value(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Hashes the redacted `statements` of `origin`. A short one that repeats is redacted only once.
+fn hash_statements(origin: SqlOrigin<'_>, statements: &[String]) -> u64 {
+    let hash_shape = || hash_value((classify_origin(origin), describe_origin(origin)));
+    if !matches!(statements, [source] if source.len() <= SHAPE_BYTES_MAX) {
+        return hash_shape();
+    }
+    let source_hash = hash_value((classify_origin(origin), statements));
+    RECENT_SHAPES.with_borrow_mut(|shapes| {
+        let slot = &mut shapes[source_hash as usize % RECENT_SHAPES_MAX];
+        slot.take_if(|recent| recent.source_hash != source_hash);
+        slot.get_or_insert_with(|| RecentShape { source_hash, shape_hash: hash_shape() }).shape_hash
+    })
 }
 
 /// Hashes generated SQL without its values. It has no comments or escape strings.
@@ -119,6 +153,18 @@ mod tests {
         assert_eq!(hash, hash_generated(r#"select "a'1" from t where b = 'it''s "' limit 70"#));
         assert_ne!(hash, hash_generated(r#"select "a'2" from t where b = 'x' limit 5"#));
         assert_ne!(hash, hash_generated(r#"select "a'1" from t where b > 'x' limit 5"#));
+    }
+
+    #[test]
+    fn remembered_shapes_equal_computed_ones() {
+        let hash = |source: String| {
+            let run = RunSql { statements: vec![source], ..RunSql::default() };
+            hash_origin(SqlOrigin::Request(&run))
+        };
+        for number in 0..2 * RECENT_SHAPES_MAX {
+            assert_eq!(hash(format!("select {number}")), hash("select 0".to_owned()));
+            assert_ne!(hash(format!("select a, {number}")), hash("select 0".to_owned()));
+        }
     }
 
     #[test]

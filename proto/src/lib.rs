@@ -102,6 +102,12 @@ impl StateMeta {
         self.catalog_revision = self.revision;
     }
 
+    /// Increases with every change that can start or unblock an index build: of the catalog, its
+    /// marks or the feature level.
+    pub fn catalog_version(&self) -> u64 {
+        self.catalog_revision + self.marks_version + u64::from(self.feature_level)
+    }
+
     /// Whether DDL that was planned at `catalog_revision` is still valid.
     pub fn has_definitions_of(&self, catalog_revision: u64) -> bool {
         let first = self.definitions_revision.unwrap_or(self.catalog_revision);

@@ -72,7 +72,7 @@ pub(crate) struct NodeStorage {
     /// The applied revision. The state machine sends it directly, because a relaying task would
     /// wake a worker thread for every write even if no subscriber is waiting.
     pub(crate) revision: watch::Receiver<u64>,
-    /// The revision of the applied catalog, published by the state machine. Index builds and
+    /// The version of the applied catalog, published by the state machine. Index builds and
     /// document expiry wait on it, so that they sleep while idle.
     pub(crate) catalog: watch::Receiver<u64>,
     /// Whether this node has the files that documents refer to. Set through `Handle::note_files`.

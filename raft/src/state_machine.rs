@@ -39,7 +39,7 @@ pub(crate) struct StateMachine {
     pub(crate) applied: Arc<watch::Sender<AppliedPosition>>,
     /// The applied revision, for `Handle::watch_revision`.
     pub(crate) revision: Arc<watch::Sender<u64>>,
-    /// The revision of the catalog: wakes tasks that depend on collections and indexes, but not on
+    /// The version of the catalog: wakes tasks that depend on collections and indexes, but not on
     /// other writes.
     pub(crate) catalog: Arc<watch::Sender<u64>>,
     pub(crate) spawner: Arc<dyn Spawner>,
@@ -62,7 +62,7 @@ impl StateMachine {
         self.identity.set_cluster_level(meta.level_in_force());
         send_if_changed(&self.revision, meta.revision);
         self.applied.send_replace(AppliedPosition::from_meta(meta));
-        send_if_changed(&self.catalog, meta.catalog_revision);
+        send_if_changed(&self.catalog, meta.catalog_version());
     }
 
     fn apply_batch(&self, entries: &[ReplicatedEntry]) -> io::Result<Vec<EntryResult>> {

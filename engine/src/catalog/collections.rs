@@ -318,9 +318,10 @@ impl Catalog {
             .indexes
             .iter()
             .flat_map(|(&id, indexes)| indexes.all.iter().map(move |index| (id, index)));
-        // No user waits for a conversion, so those come last.
+        // No user waits for a conversion, so it yields to other builds and to schema checks.
         all.filter(|(id, index)| index.is_building() && self.marks().find_open(*id).is_none())
             .min_by_key(|(_, index)| index.definition.is_conversion)
+            .filter(|(_, it)| !it.definition.is_conversion || self.unchecked_schema().is_none())
     }
 
     /// References to a collection: the referring collections and their indexes.

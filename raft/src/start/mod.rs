@@ -372,7 +372,7 @@ impl StartingNode {
         let OpenStorage { engine, log, snapshots, .. } = &self.storage;
         let (applied_tx, applied) = watch::channel(AppliedPosition::from_meta(&engine.meta()));
         let (revision_tx, revision) = watch::channel(engine.meta().revision);
-        let (catalog_tx, catalog) = watch::channel(engine.meta().catalog_revision);
+        let (catalog_tx, catalog) = watch::channel(engine.meta().catalog_version());
         let machine = StateMachine {
             engine: engine.clone(),
             snapshots: snapshots.clone(),

@@ -150,14 +150,13 @@ fn find_due_rebuild(view: &StateView) -> Result<Option<ChangeSettings>, QueryErr
     Ok(due)
 }
 
-/// Starts a pending index rebuild, whose catalog change wakes [`build_indexes`] on the leader. A
-/// follower requests one only for indexes that lack entries on this node.
-pub(super) async fn request_index_rebuild(node: &Arc<RaftNode>) {
+/// On a follower, requests a rebuild of indexes that lack entries only on this node.
+async fn request_index_rebuild(node: &Arc<RaftNode>) {
     let engine = node.storage.engine.clone();
     let find = move || find_due_rebuild(&*engine.view()?);
     let due = run_blocking(node.storage.spawner.as_ref(), find).await;
     if let Ok(Some(change)) = due
-        && (node.consensus.is_leader() || !change.lacking_indexes.is_empty())
+        && !change.lacking_indexes.is_empty()
     {
         submit(&node.consensus, Op::ChangeSettings(change)).await;
     }

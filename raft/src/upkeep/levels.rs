@@ -9,7 +9,6 @@ use proto::command::Op;
 use tokio::time::{Instant, sleep};
 
 use super::COMMAND_TIMEOUT;
-use super::build::request_index_rebuild;
 use crate::members::reports::{REFRESH_TIMEOUT, STATUS_REUSE_AGE_MAX, refresh_statuses};
 use crate::node::RaftNode;
 
@@ -57,8 +56,6 @@ async fn raise_level(node: &Arc<RaftNode>, feature_level: u32) {
         node.consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT).await;
     if node.storage.engine.meta().level_in_force() >= feature_level {
         tracing::info!(feature_level, "all members support this feature level: it is now active");
-        // Build the indexes that the new level enables. A new leader resumes this if needed.
-        request_index_rebuild(node).await;
     } else {
         tracing::debug!(?decided, "the feature level has not been raised yet");
     }

@@ -44,7 +44,8 @@ impl StateView {
         if self.feature_level() < aerodb_proto::FEATURE_LEVEL_11 {
             return Ok(None);
         }
-        let mut candidates = self.catalog.list_rebuild_candidates().filter(is_available);
+        let available = self.catalog.list_rebuild_candidates().filter(is_available);
+        let mut candidates = available.filter(|it| self.catalog.marks().find_open(it.id).is_none());
         Ok(candidates.find(|it| key_conversions::is_due(it)).map(|collection| ChangeSettings {
             collection: collection.name.clone(),
             converts_keys: true,

@@ -125,6 +125,10 @@ impl IndexBuilder {
         self.discard_ended_sorts(view);
         let build = position.build;
         let Some(index) = build.find_index(view) else { return Ok(None) };
+        let is_next = view.catalog.building().is_some_and(|(_, next)| Arc::ptr_eq(next, index));
+        if index.definition.is_conversion && !is_next {
+            return Ok(None);
+        }
         let start = BuildIndex {
             collection_id: build.collection,
             index_id: build.index,

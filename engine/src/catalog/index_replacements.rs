@@ -66,6 +66,7 @@ fn settle_automatic(
                 state: IndexState::Building.into(),
                 created_revision: revision,
                 ready_revision: 0,
+                original_ready_revision: None,
                 // Use the current format: exact values, and timestamps compared as instants.
                 tells_values: true,
                 reads_times: true,
@@ -191,6 +192,7 @@ fn rebuild_references(collection: &mut Collection, revision: u64) -> Vec<u32> {
             collection.next_index_id += 1;
             index.id = collection.next_index_id;
             (index.created_revision, index.ready_revision) = (revision, 0);
+            index.original_ready_revision = None;
             (index.state, index.lacks_entries) = (IndexState::Building.into(), false);
         }
     }

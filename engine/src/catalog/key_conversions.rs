@@ -15,7 +15,9 @@ fn is_complete(index: &Index) -> bool {
 /// The indexes that need a conversion, and have no replacement of any kind.
 pub(super) fn list_outdated(collection: &Collection) -> impl Iterator<Item = &Index> {
     collection.indexes.iter().filter(move |index| {
-        index.replaces == 0
+        // Reads of earlier revisions cannot use a converted index, so they need full scans.
+        !collection.full_scans_forbidden
+            && index.replaces == 0
             && is_complete(index)
             && index.key_encoding != choose_encoding(collection, index)
             && collection.indexes.iter().all(|other| other.replaces != index.id)
@@ -44,6 +46,7 @@ pub(crate) fn advance(
     for conversion in finished {
         if let Some(index) = collection.indexes.iter_mut().find(|it| it.id == conversion.replaces) {
             index.id = conversion.id;
+            index.original_ready_revision.get_or_insert(index.ready_revision);
             index.ready_revision = conversion.ready_revision;
             index.key_encoding = conversion.key_encoding;
         }
@@ -56,6 +59,7 @@ pub(crate) fn advance(
             state: IndexState::Building.into(),
             created_revision: revision,
             ready_revision: 0,
+            original_ready_revision: None,
             replaces: original.id,
             is_conversion: true,
             key_encoding: choose_encoding(collection, &original),
@@ -95,6 +99,7 @@ pub(crate) fn is_conversion_step(before: &Collection, after: &Collection) -> boo
         for index in &mut definition.indexes {
             index.id = 0;
             index.ready_revision = 0;
+            index.original_ready_revision = None;
             index.key_encoding = None;
         }
         definition

@@ -91,6 +91,7 @@ pub(super) fn create(
         state: IndexState::Building.into(),
         created_revision: stamp.revision,
         ready_revision: 0,
+        original_ready_revision: None,
         failure: String::new(),
         key_encoding: None,
         is_conversion: false,

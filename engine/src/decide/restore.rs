@@ -323,6 +323,7 @@ fn new_collection(
         // values before it writes, as for any index that is newer than the snapshot.
         if index.state() != IndexState::Ready || index.lacks_entries {
             index.ready_revision = revision;
+            index.original_ready_revision = None;
         }
         index.state = IndexState::Ready.into();
         index.lacks_entries = false;

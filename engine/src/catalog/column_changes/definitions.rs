@@ -129,6 +129,7 @@ impl CollectionEditor<'_> {
                 *next_index_id += 1;
                 index.id = *next_index_id;
                 (index.created_revision, index.ready_revision) = (self.revision, 0);
+                index.original_ready_revision = None;
                 (index.state, index.lacks_entries) = (IndexState::Building.into(), false);
             }
         }

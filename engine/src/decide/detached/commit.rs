@@ -127,7 +127,7 @@ fn check_built_references(overlay: &Overlay, first_revision: u64) -> Result<(), 
     for (target, id) in overlay.staged_deletions() {
         for (collection, index) in overlay.catalog().referrers(target) {
             let was_checked =
-                index.serves(first_revision) || overlay.is_new_index(*collection, index);
+                index.is_enforced_since(first_revision) || overlay.is_new_index(*collection, index);
             if was_checked {
                 continue;
             }

@@ -128,7 +128,7 @@ impl Overlay {
         let catalog = self.catalog();
         let Some(table) = catalog.by_id(collection) else { return false };
         let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {
-            index.serves(self.spill.first_revision) || self.is_new_index(*child, index)
+            index.is_enforced_since(self.spill.first_revision) || self.is_new_index(*child, index)
         };
         // Steps do not check unique values, and statements may have missed some during a build.
         let needs_check = |index: &Arc<CompiledIndex>| {
@@ -136,7 +136,7 @@ impl Overlay {
             // The original of a conversion does the checking.
             !index.definition.is_conversion
                 && ((index.is_incomplete() && index.reference().is_some())
-                    || (is_unique && !index.serves(self.spill.first_revision)))
+                    || (is_unique && !index.is_enforced_since(self.spill.first_revision)))
         };
         self.spill.is_allowed
             && table.restore().is_none()

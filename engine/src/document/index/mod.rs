@@ -250,6 +250,16 @@ impl CompiledIndex {
             && !self.definition.lacks_entries
     }
 
+    /// The revision at which its build ended, regardless of later conversions of its keys.
+    pub(crate) fn first_ready_revision(&self) -> u64 {
+        self.definition.original_ready_revision.unwrap_or(self.definition.ready_revision)
+    }
+
+    /// Whether its constraint has covered all documents from `revision` on.
+    pub(crate) fn is_enforced_since(&self, revision: u64) -> bool {
+        self.is_kept() && !self.is_incomplete() && self.first_ready_revision() <= revision
+    }
+
     /// The entries that `document` has.
     pub(crate) fn entries(&self, document: &Value) -> Result<IndexEntries, IndexingError> {
         if self.filter.as_ref().is_some_and(|filter| !filter.matches(document)) {

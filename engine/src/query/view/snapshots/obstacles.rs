@@ -111,8 +111,10 @@ impl ObstacleSearch<'_> {
         }
         let indexes = view.catalog.indexes(collection.id).iter();
         for index in indexes.filter(|index| index.is_kept() && index.definition.unique) {
-            // An index that was complete at that revision had no duplicates.
-            if index.is_building() || index.definition.ready_revision > source.revision {
+            // An index that was complete at that revision had no duplicates. A conversion has the
+            // same constraint as its original.
+            let is_newer = index.is_building() || index.first_ready_revision() > source.revision;
+            if is_newer && !index.definition.is_conversion {
                 self.check_unique(index, name, source)?;
             }
         }

@@ -90,9 +90,15 @@ pub(super) fn drop_obsolete(collection: &mut Collection) -> Vec<u32> {
     collection.indexes.extract_if(.., is_obsolete).map(|index| index.id).collect()
 }
 
-/// Whether two records of a collection differ only in the progress of conversions. Replicas store
-/// the result, so a change of this rule needs a feature level.
+/// Whether a change of a collection's record only advances its conversions. Replicas store the
+/// result, so a change of this rule needs a feature level.
 pub(crate) fn is_conversion_step(before: &Collection, after: &Collection) -> bool {
+    before.indexes.iter().chain(&after.indexes).any(|index| index.is_conversion)
+        && has_same_definition(before, after)
+}
+
+/// Whether two records of a collection are equal, apart from running and finished conversions.
+pub(crate) fn has_same_definition(before: &Collection, after: &Collection) -> bool {
     let extract_definition = |collection: &Collection| {
         let mut definition = Collection { next_index_id: 0, ..collection.clone() };
         cancel(&mut definition);
@@ -104,6 +110,5 @@ pub(crate) fn is_conversion_step(before: &Collection, after: &Collection) -> boo
         }
         definition
     };
-    before.indexes.iter().chain(&after.indexes).any(|index| index.is_conversion)
-        && extract_definition(before) == extract_definition(after)
+    extract_definition(before) == extract_definition(after)
 }

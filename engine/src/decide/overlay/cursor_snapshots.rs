@@ -7,6 +7,7 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::Overlay;
 use super::write_log::LogPosition;
+use crate::catalog::key_conversions::has_same_definition;
 use crate::catalog::sql::errors::unsupported;
 use crate::query::view::StateView;
 use crate::storage::kv::KvSnapshot;
@@ -19,7 +20,8 @@ pub(in crate::decide) struct CursorSnapshot {
     position: Arc<LogPosition>,
 }
 
-/// Whether the indexes or stored columns of a table differ between two states.
+/// Whether the indexes or stored columns of a table differ between two states. Key conversions do
+/// not count, because each read is planned again with the indexes that were ready in its snapshot.
 fn has_layout_changes(earlier: &StateView, latest: &StateView) -> bool {
     if earlier.catalog_revision() == latest.catalog_revision() {
         return false;
@@ -28,7 +30,8 @@ fn has_layout_changes(earlier: &StateView, latest: &StateView) -> bool {
     let (_, latest, _) = latest.share_state();
     earlier.iter().any(|before| {
         latest.by_id(before.id).is_some_and(|after| {
-            after.indexes != before.indexes || after.column_changes != before.column_changes
+            (after.indexes != before.indexes || after.column_changes != before.column_changes)
+                && !has_same_definition(before, after)
         })
     })
 }

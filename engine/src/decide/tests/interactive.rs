@@ -9,6 +9,7 @@ mod hazards;
 mod hermitage;
 pub(super) mod hidden;
 mod hidden_commits;
+mod key_conversions;
 mod locking;
 mod sorted_builds;
 mod truncation;

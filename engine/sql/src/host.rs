@@ -379,6 +379,9 @@ pub trait SqlHost {
         Ok(())
     }
 
+    /// Announces that the running statement has several parts that write, such as CTEs.
+    fn expect_several_writers(&mut self) {}
+
     /// The row with this key, regardless of policies.
     fn read_row(&mut self, _table: &SqlTable, _key: &str) -> SqlResult<Option<StoredRow>> {
         Err(read_only())

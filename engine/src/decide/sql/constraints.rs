@@ -75,6 +75,8 @@ pub(super) struct ConstraintQueue {
     pub(super) is_replica: bool,
     /// Set once the statement has written its own rows. Later writes come from foreign key actions.
     pub(super) is_cascading: bool,
+    /// Whether several parts of the statement write, such as CTEs.
+    pub(super) has_several_writers: bool,
     pub(super) scope: ConstraintScope,
     pub(super) write_count: usize,
     pub(super) actions: ActionState,
@@ -137,6 +139,19 @@ impl ConstraintQueue {
         {
             self.changes.push(Arc::new(change));
         }
+    }
+
+    /// Whether the statement of `change`, or an action that it causes, may remove a key of the
+    /// collection `referenced` before `change` has its turn.
+    pub(super) fn may_remove_keys(
+        &self,
+        catalog: &Catalog,
+        change: &DocumentChange,
+        referenced: u32,
+    ) -> bool {
+        self.has_several_writers
+            || referenced == change.collection
+            || may_affect_keys(catalog, change, KeyDirection::Incoming)
     }
 
     /// The write that was counted last, if it is queued and no pass has reached it.

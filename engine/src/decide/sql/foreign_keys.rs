@@ -172,6 +172,14 @@ impl OverlayHost<'_, '_> {
                 && child.is_some_and(|it| !self.schema.catalog().triggers(&it.table).is_empty());
             return Ok(!may_fire && !self.has_row(&key.referencing, value, meter)?);
         }
+        // If the statement removes the value, the check must fail before an action hides that.
+        let queue = &self.statement.constraints;
+        let catalog = self.writer.overlay.catalog();
+        if key.has_actions()
+            && queue.may_remove_keys(catalog, &task.change, key.referenced.collection())
+        {
+            return Ok(false);
+        }
         let Some(parent) = self.find_key_holder(&key.referenced, value, meter)? else {
             return Ok(false);
         };

@@ -95,6 +95,9 @@ impl SqlSession<'_> {
         assigned: &[&TableField],
         events: &mut StatementEvents,
     ) -> SqlResult<()> {
+        if !events.table_ids.is_empty() {
+            self.host.expect_several_writers();
+        }
         let triggers = self.catalog.triggers(table);
         if triggers.iter().all(|it| it.syntax.firing.is_per_row) {
             return Ok(());

@@ -56,6 +56,11 @@ pub(in crate::decide::sql) struct ForeignKey {
 }
 
 impl ForeignKey {
+    /// Whether the removal of a referenced value can change the referencing rows.
+    pub(super) fn has_actions(&self) -> bool {
+        self.on_update != SqlKeyAction::Restrict || self.on_delete != SqlKeyAction::Restrict
+    }
+
     fn new(name: &str, referencing: KeySide, referenced: KeySide) -> Self {
         Self {
             name: name.to_owned(),

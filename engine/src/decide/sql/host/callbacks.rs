@@ -300,6 +300,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
+    fn expect_several_writers(&mut self) {
+        self.statement.constraints.has_several_writers = true;
+    }
+
     fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
         let table = self.schema.mapped(table)?;
         if let Some(row) = &self.statement.service_row {

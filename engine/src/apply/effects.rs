@@ -15,6 +15,7 @@ use super::indexes::IndexWrites;
 use super::sessions::SessionOutcomes;
 use crate::base::hash_maps::HashMap;
 use crate::base::packed_keys::PackedKeys;
+use crate::base::shared_bytes::SharedBytes;
 use crate::catalog;
 use crate::catalog::key_conversions::is_conversion_step;
 use crate::storage::document_cache::DocumentCache;
@@ -33,7 +34,9 @@ pub(super) struct EffectWriter<'a> {
     /// them.
     pending: HashMap<Vec<u8>, Option<Bytes>>,
     /// Last version of each document that this run writes (`None`: deleted), by its key in `doc`.
-    documents: HashMap<Vec<u8>, Option<Bytes>>,
+    documents: HashMap<Bytes, Option<Bytes>>,
+    /// The memory of document keys and change events.
+    shared: SharedBytes,
     /// For each insert of the current log entry, in order: whether the document was absent from the
     /// store before this run. `copy_to_history` consumes one flag per insert.
     absent: std::vec::IntoIter<bool>,
@@ -72,6 +75,7 @@ impl<'a> EffectWriter<'a> {
             batch: WriteBatch::new(),
             pending: HashMap::new(),
             documents: HashMap::new(),
+            shared: SharedBytes::default(),
             absent: Vec::new().into_iter(),
             history: Vec::new(),
             indexes: IndexWrites::default(),
@@ -105,10 +109,7 @@ impl<'a> EffectWriter<'a> {
         let mut documents: Vec<_> = self.documents.into_iter().collect();
         documents.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         for (key, document) in documents {
-            match document {
-                Some(document) => self.batch.put(DOC, key, document),
-                None => self.batch.delete(DOC, key),
-            }
+            self.batch.set(DOC, key, document);
         }
         self.history.sort_unstable();
         for (key, past) in self.history {
@@ -278,9 +279,19 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
+    /// The key of a document in `doc`.
+    #[inline]
+    fn build_key(&mut self, collection: u32, id: &[u8]) -> Bytes {
+        self.shared.build(|key| {
+            for part in keys::doc_parts(&collection.to_be_bytes(), id) {
+                key.extend_from_slice(part);
+            }
+        })
+    }
+
     pub(super) fn put_doc(&mut self, put: proto::PutDoc, position: u32) -> Result<(), Error> {
         let (collection, revision) = (put.collection_id, self.meta.revision);
-        let key = keys::doc(collection, &put.id);
+        let key = self.build_key(collection, &put.id);
         let replaced = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
         let document = RecordView::from_put(&put, revision);
         let added_bytes = document.measure_json()?;
@@ -313,7 +324,7 @@ impl<'a> EffectWriter<'a> {
                 "a log entry contains a deletion of a document that does not exist".into(),
             ));
         }
-        let key = keys::doc(collection, &delete.id);
+        let key = self.build_key(collection, &delete.id);
         let replaced = self.copy_to_history(collection, &delete.id, &key, previous)?;
         self.documents.insert(key, None);
         let former_entries = self.indexes.change(
@@ -342,14 +353,14 @@ impl<'a> EffectWriter<'a> {
         let document = RecordView::parse(stored)?;
         let previous = document.revision;
         let replaced = self.push_history(collection, &id, &document, stored)?;
-        self.documents.insert(key.to_vec(), None);
+        self.documents.insert(self.shared.copy(key), None);
         let event =
             ChangeRecord { kind: ChangeKind::Delete, previous, written: 0, id, former_entries };
         self.record_event(collection, position, event, None, Some(replaced))
     }
 
     fn rewrite_doc(&mut self, rewrite: proto::RewriteDoc) -> Result<(), Error> {
-        let key = keys::doc(rewrite.collection_id, &rewrite.id);
+        let key = self.build_key(rewrite.collection_id, &rewrite.id);
         let stored = self.read_document(&key)?;
         let stored = stored.as_deref().map(RecordView::parse).transpose()?;
         let Some(stored) = stored.filter(|stored| stored.revision == rewrite.revision) else {
@@ -399,11 +410,8 @@ impl<'a> EffectWriter<'a> {
                 event.bytes() + replaced.map_or(0, |replaced| replaced.history) as u64;
             event.written = counts.history_bytes_written;
         }
-        self.batch.put(
-            CHANGE,
-            keys::change(collection, self.meta.revision, position),
-            event.encode(),
-        );
+        let key = self.shared.copy(&keys::encode_change(collection, self.meta.revision, position));
+        self.batch.set(CHANGE, key, Some(self.shared.build(|bytes| event.write(bytes))));
         Ok(())
     }
 

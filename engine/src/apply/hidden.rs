@@ -120,7 +120,8 @@ impl EffectWriter<'_> {
                 let (key, stored) = entries.next()?.ok_or_else(missing)?;
                 let index = keys::entry_index(key).ok_or_else(missing)?;
                 let entry = IndexEntry::decode(stored)?;
-                let past = self.indexes.remove((collection, index), key.to_vec(), entry, revision);
+                let key = Bytes::copy_from_slice(key);
+                let past = self.indexes.remove((collection, index), key, entry, revision);
                 former_entries.push(past);
             }
             let (key, stored) = rows.next()?.ok_or_else(missing)?;
@@ -193,7 +194,7 @@ impl EffectWriter<'_> {
             self.batch.put(META, counter.key.to_vec(), counter.value);
         }
         for key in undo.added_index_keys {
-            self.batch.delete(INDEX, key.to_vec());
+            self.batch.set(INDEX, key, None);
         }
         let from = keys::change(collection, undo.revision, 0);
         let to = keys::change(collection, undo.revision + 1, 0);

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use hashbrown::hash_map::Entry;
 
 use super::effects::put_counters;
@@ -30,13 +31,13 @@ const PREFETCH_BATCH_ENTRIES: usize = 256;
 #[derive(Default)]
 pub(super) struct IndexWrites {
     /// The current entry for each key in [`INDEX`] (`None`: removed).
-    entries: HashMap<Vec<u8>, Option<IndexEntry>>,
+    entries: HashMap<Bytes, Option<IndexEntry>>,
     /// The stored values of the entries that the current command removes.
-    prefetched: HashMap<Vec<u8>, IndexEntry>,
+    prefetched: HashMap<Bytes, IndexEntry>,
     /// Entries of documents that had none before. Most entries are of this kind, so they are
     /// appended here and sorted once at the end. A change to an existing document first merges them
     /// into `entries`.
-    fresh: Vec<(Vec<u8>, IndexEntry)>,
+    fresh: Vec<(Bytes, IndexEntry)>,
     /// Historical entries, with their keys in [`INDEX_HISTORY`].
     historical: Vec<(Vec<u8>, IndexEntry)>,
     /// The changes to the counters, by collection ID and index ID.
@@ -47,6 +48,8 @@ pub(super) struct IndexWrites {
     pub(super) can_rebuild: bool,
     /// The indexes that the last change found to be inconsistent.
     inconsistent: Vec<u32>,
+    /// The memory of the keys.
+    shared: SharedBytes,
 }
 
 /// Changes to one index in this run.
@@ -126,6 +129,19 @@ impl IndexDelta {
 }
 
 impl IndexWrites {
+    #[inline]
+    fn build_key(
+        &mut self,
+        collection: u32,
+        change: &IndexChange,
+        values: &[u8],
+        id: &[u8],
+    ) -> Bytes {
+        self.shared.build(|key| {
+            keys::write_index_entry(collection, change.index_id, values, id, change.id_form(), key);
+        })
+    }
+
     /// Loads the entries that `effects` remove into `prefetched`. Reads them in key order, so that
     /// adjacent keys share a block read.
     pub(super) fn prefetch(
@@ -143,17 +159,11 @@ impl IndexWrites {
         if count < PREFETCHED_ENTRIES_MIN {
             return Ok(());
         }
-        let mut removed = Vec::with_capacity(count);
+        let mut removed: Vec<Bytes> = Vec::with_capacity(count);
         for (collection, id, changes) in documents {
             for change in changes {
                 for entry in &change.removed {
-                    removed.push(keys::index_entry(
-                        collection,
-                        change.index_id,
-                        split_entry(entry)?.1,
-                        id,
-                        change.id_form(),
-                    ));
+                    removed.push(self.build_key(collection, change, split_entry(entry)?.1, id));
                 }
             }
         }
@@ -163,7 +173,7 @@ impl IndexWrites {
         self.historical.reserve(count);
         let snapshot = store.snapshot();
         for batch in removed.chunks_mut(PREFETCH_BATCH_ENTRIES) {
-            let batch_keys: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
+            let batch_keys: Vec<&[u8]> = batch.iter().map(|key| &key[..]).collect();
             let found = snapshot.get_many(INDEX, &batch_keys)?;
             for (key, stored) in batch.iter_mut().zip(found) {
                 if let Some(stored) = stored {
@@ -190,10 +200,9 @@ impl IndexWrites {
         }
         for change in changes {
             let index = change.index_id;
-            let id_form = change.id_form();
             for entry in &change.removed {
                 let (_, values) = split_entry(entry)?;
-                let key = keys::index_entry(collection, index, values, id, id_form);
+                let key = self.build_key(collection, change, values, id);
                 let Some(entry) = self.read_entry(store, &key)? else {
                     // An index that is still being built may not have reached this document.
                     if change.building {
@@ -211,7 +220,7 @@ impl IndexWrites {
             }
             for entry in &change.added {
                 let (role, values) = split_entry(entry)?;
-                let key = keys::index_entry(collection, index, values, id, id_form);
+                let key = self.build_key(collection, change, values, id);
                 let entry = IndexEntry { revision, role };
                 match fresh {
                     true => self.fresh.push((key, entry)),
@@ -236,7 +245,7 @@ impl IndexWrites {
     pub(super) fn add_step(&mut self, step: &IndexStep, revision: u64) -> Result<(), Error> {
         let delta = self.counts.entry((step.collection_id, step.index_id)).or_default();
         visit_step_keys(step, |key, role| {
-            self.fresh.push((key, IndexEntry { revision, role }));
+            self.fresh.push((self.shared.copy(&key), IndexEntry { revision, role }));
             delta.add(role, self.counts_roles);
         })
     }
@@ -246,7 +255,7 @@ impl IndexWrites {
     pub(super) fn remove(
         &mut self,
         (collection, index): (u32, u32),
-        key: Vec<u8>,
+        key: Bytes,
         entry: IndexEntry,
         revision: u64,
     ) -> Vec<u8> {
@@ -269,7 +278,7 @@ impl IndexWrites {
     /// and is ignored if this run has changed the key.
     fn add(
         &mut self,
-        key: Vec<u8>,
+        key: Bytes,
         entry: IndexEntry,
         stored: Option<IndexEntry>,
     ) -> Result<(), Error> {
@@ -321,15 +330,12 @@ impl IndexWrites {
                 return Err(duplicate_entry_error(&pair[0].0));
             }
             for (key, entry) in std::mem::take(&mut self.fresh) {
-                batch.put(INDEX, key, values.copy(&entry.to_bytes()));
+                batch.set(INDEX, key, Some(values.copy(&entry.to_bytes())));
             }
         }
         self.merge_fresh()?;
         for (key, entry) in take_sorted(&mut self.entries) {
-            match entry {
-                Some(entry) => batch.put(INDEX, key, values.copy(&entry.to_bytes())),
-                None => batch.delete(INDEX, key),
-            }
+            batch.set(INDEX, key, entry.map(|entry| values.copy(&entry.to_bytes())));
         }
         self.historical.sort_by(|(a, _), (b, _)| a.cmp(b));
         for (key, entry) in std::mem::take(&mut self.historical) {
@@ -358,7 +364,7 @@ impl IndexWrites {
 }
 
 /// Empties `map` in key order, which is deterministic and the fastest to insert into the store.
-fn take_sorted<V>(map: &mut HashMap<Vec<u8>, V>) -> Vec<(Vec<u8>, V)> {
+fn take_sorted<V>(map: &mut HashMap<Bytes, V>) -> Vec<(Bytes, V)> {
     let mut pairs: Vec<_> = std::mem::take(map).into_iter().collect();
     pairs.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
     pairs

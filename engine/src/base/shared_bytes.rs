@@ -6,15 +6,30 @@ use bytes::{Bytes, BytesMut};
 const CHUNK_BYTES: usize = 8 << 10;
 /// This many strings get their own allocations first, which is cheaper for a small write.
 const UNSHARED_COUNT: usize = 8;
+/// The initial capacity for a string under construction.
+const SCRATCH_BYTES: usize = 128;
 
 /// Allocates strings that are freed at about the same time. Each keeps its whole chunk alive.
 #[derive(Default)]
 pub(crate) struct SharedBytes {
     count: usize,
     chunk: Option<BytesMut>,
+    scratch: Vec<u8>,
 }
 
 impl SharedBytes {
+    /// Returns what `write` appends to an empty buffer.
+    #[inline]
+    pub(crate) fn build(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+        let mut scratch = std::mem::take(&mut self.scratch);
+        scratch.clear();
+        scratch.reserve(SCRATCH_BYTES);
+        write(&mut scratch);
+        let built = self.copy(&scratch);
+        self.scratch = scratch;
+        built
+    }
+
     /// Returns a copy of `bytes`.
     #[inline]
     pub(crate) fn copy(&mut self, bytes: &[u8]) -> Bytes {

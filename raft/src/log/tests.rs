@@ -63,7 +63,7 @@ async fn contract_1_votes_and_entries_are_one_ordered_stream() {
 
 fn put_key(write: &StoreWrite) -> Vec<u8> {
     match write {
-        StoreWrite::Put { key, .. } => key.clone(),
+        StoreWrite::Put { key, .. } => key.to_vec(),
         other => panic!("{other:?} is no put"),
     }
 }

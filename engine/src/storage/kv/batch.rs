@@ -12,7 +12,7 @@ pub enum StoreWrite {
         /// The column family.
         cf: Cf,
         /// The key.
-        key: Vec<u8>,
+        key: Bytes,
         /// Its new value.
         value: Bytes,
     },
@@ -21,7 +21,7 @@ pub enum StoreWrite {
         /// The column family.
         cf: Cf,
         /// The key.
-        key: Vec<u8>,
+        key: Bytes,
     },
     /// Removes all keys in `from..to`.
     DeleteRange {
@@ -48,12 +48,23 @@ impl WriteBatch {
 
     /// Adds a put.
     pub fn put(&mut self, cf: Cf, key: impl Into<Vec<u8>>, value: impl Into<Bytes>) {
-        self.writes.push(StoreWrite::Put { cf, key: key.into(), value: value.into() });
+        let key: Vec<u8> = key.into();
+        self.set(cf, key.into(), Some(value.into()));
     }
 
     /// Adds a delete.
     pub fn delete(&mut self, cf: Cf, key: impl Into<Vec<u8>>) {
-        self.writes.push(StoreWrite::Delete { cf, key: key.into() });
+        let key: Vec<u8> = key.into();
+        self.set(cf, key.into(), None);
+    }
+
+    /// Adds a put, or a delete if there is no `value`. `key` can share its allocation.
+    #[inline]
+    pub(crate) fn set(&mut self, cf: Cf, key: Bytes, value: Option<Bytes>) {
+        self.writes.push(match value {
+            Some(value) => StoreWrite::Put { cf, key, value },
+            None => StoreWrite::Delete { cf, key },
+        });
     }
 
     /// Adds the deletion of all keys in `from..to`. If `from > to`, the whole batch is rejected.

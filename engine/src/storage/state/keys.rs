@@ -124,7 +124,13 @@ pub(crate) fn split_history_key(key: &[u8]) -> Option<(&[u8], u64)> {
 }
 
 pub(crate) fn change(collection: u32, revision: u64, position: u32) -> Vec<u8> {
-    key(&[&collection.to_be_bytes(), &revision.to_be_bytes(), &position.to_be_bytes()])
+    encode_change(collection, revision, position).to_vec()
+}
+
+/// Like [`change`], without an allocation.
+pub(crate) fn encode_change(collection: u32, revision: u64, position: u32) -> [u8; 16] {
+    ((u128::from(collection) << 96) | (u128::from(revision) << 32) | u128::from(position))
+        .to_be_bytes()
 }
 
 /// Revision and position in a `change` key.

@@ -344,7 +344,8 @@ impl ChangeRecord {
         (CHANGE_KEY_BYTES + CHANGE_HEADER_BYTES + self.id.len() + entries.sum::<usize>()) as u64
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// Appends the stored form to `bytes`.
+    pub(crate) fn write(&self, bytes: &mut Vec<u8>) {
         let kind = match self.kind {
             ChangeKind::Insert => 1,
             ChangeKind::Update => 2,
@@ -358,7 +359,7 @@ impl ChangeRecord {
             (true, true) => VERSION_WITH_BYTES,
             (true, false) => VERSION_WITH_BYTES_AND_ENTRIES,
         };
-        let mut bytes = Vec::with_capacity(CHANGE_HEADER_BYTES + self.id.len());
+        bytes.reserve(CHANGE_HEADER_BYTES + self.id.len());
         bytes.extend_from_slice(&[version, kind]);
         bytes.extend_from_slice(&self.previous.to_le_bytes());
         if self.written != 0 {
@@ -366,14 +367,13 @@ impl ChangeRecord {
         }
         if self.former_entries.is_empty() {
             bytes.extend_from_slice(&self.id);
-            return bytes;
+            return;
         }
         for part in std::iter::once(&*self.id).chain(self.former_entries.iter().map(Vec::as_slice))
         {
             bytes.extend_from_slice(&(part.len() as u32).to_le_bytes());
             bytes.extend_from_slice(part);
         }
-        bytes
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
@@ -496,7 +496,9 @@ mod tests {
                     id,
                     former_entries,
                 };
-                assert_eq!(ChangeRecord::decode(&change.encode()).ok(), Some(change));
+                let mut stored = Vec::new();
+                change.write(&mut stored);
+                assert_eq!(ChangeRecord::decode(&stored).ok(), Some(change));
             }
         }
         let entry = IndexEntry { revision: 7, role: EntryRole::WHOLE };

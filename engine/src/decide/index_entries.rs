@@ -8,7 +8,7 @@ use aerodb_proto::{IndexChange, Refusal, Violation};
 use bytes::Bytes;
 
 use self::packed::EntryBuffers;
-pub(super) use self::packed::read_unique_value;
+pub(super) use self::packed::{bound_entry_bytes, read_unique_value};
 use super::error::DecideError;
 use super::overlay::Overlay;
 use super::{references, refusal};

@@ -14,6 +14,9 @@ use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::row_cell::RowCell;
 
+/// An upper bound of what the log adds to an entry: tags, lengths and the index ID.
+const ENTRY_OVERHEAD_BYTES: usize = 20;
+
 fn read_key<'r>(body: &PackedView<'r>, field: &str) -> Option<TypedKey<'r>> {
     let cell = match body.row.find(field) {
         Some(cell) => cell,
@@ -53,6 +56,17 @@ pub(in crate::decide) fn read_unique_value(
     let mut values = Vec::new();
     index.encode_typed_entry(|field| read_key(&body, field), &mut values)?;
     index.claims(&values).then_some(values)
+}
+
+/// An upper bound of the log bytes for the entry of `row`, unless that needs the general rules.
+pub(in crate::decide) fn bound_entry_bytes(
+    index: &CompiledIndex,
+    row: &DocumentRecord,
+    scratch: &mut Vec<u8>,
+) -> Option<usize> {
+    scratch.clear();
+    append_entry(index, row, scratch)?;
+    Some(ENTRY_OVERHEAD_BYTES + scratch.len())
 }
 
 fn list_entry(entry: &[u8], shared: &mut SharedBytes) -> Vec<Bytes> {

@@ -50,7 +50,7 @@ impl Overlay {
         let (mut substrings, substrings_max) = (0, limits.command_substring_entries_max);
         for ((collection, id), staged) in &self.staged {
             let (base, now) = (staged.base.as_ref(), staged.now.as_ref());
-            let logged_id = Bytes::copy_from_slice(id.as_bytes());
+            let logged_id = field_reader.copy_id(id);
             if let Some(Some(indexes)) = precomputed.next() {
                 effects.extend(describe_write(*collection, logged_id, (base, now), indexes));
                 continue;
@@ -59,12 +59,13 @@ impl Overlay {
                 index_entries::compute_changes(self, &mut field_reader, *collection, id, base, now);
             let mut changes = changes.map_err(|error| error.with_document_id(id))?;
             let indexes = std::mem::take(&mut changes.indexes);
-            added_references.extend(references::list_added_references(
+            references::list_added_references(
                 self.catalog(),
                 *collection,
                 id,
                 &indexes,
-            ));
+                &mut added_references,
+            );
             // Entries of substring indexes count against a separate limit.
             let compiled = self.catalog().indexes(*collection);
             for change in &indexes {

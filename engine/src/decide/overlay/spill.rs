@@ -116,7 +116,9 @@ impl Overlay {
         if self.staged_bytes + self.staged.len() * RECORD_BYTES > self.choose_spill_bytes() {
             return Some(self.measure_tables());
         }
-        if self.staged_bytes < MEASURED_BYTES_MIN {
+        if self.staged_bytes < MEASURED_BYTES_MIN
+            || self.bound_effect_bytes().is_some_and(|bytes| bytes <= ENTRY_BYTES_MAX)
+        {
             return None;
         }
         let mut sizes = BTreeMap::<u32, usize>::new();
@@ -128,6 +130,21 @@ impl Overlay {
             }
         }
         (sizes.values().sum::<usize>() > ENTRY_BYTES_MAX).then_some(sizes)
+    }
+
+    /// An upper bound of the size of all effects, if it can be found without building them.
+    fn bound_effect_bytes(&self) -> Option<usize> {
+        let mut bytes = 0;
+        let mut scratch = Vec::new();
+        for ((collection, id), staged) in &self.staged {
+            bytes += RECORD_BYTES + id.len() + measure_body(staged.now.as_ref());
+            for index in self.catalog().indexes(*collection) {
+                for version in staged.base.iter().chain(&staged.now) {
+                    bytes += index_entries::bound_entry_bytes(index, version, &mut scratch)?;
+                }
+            }
+        }
+        Some(bytes)
     }
 
     /// The memory of the rows that a commit with steps may carry itself. It implies a row limit.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use aerodb_proto::IndexChange;
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::catalog::Catalog;
 use crate::document::index::{CompiledIndex, encode};
@@ -15,8 +16,8 @@ use crate::storage::state::entry_id::decode_id;
 use crate::storage::state::{INDEX, keys};
 
 /// An index entry of a reference: its key prefix (see [`CompiledIndex::referrers_key`]) and the
-/// referring document's ID.
-pub(in crate::decide) type ReferenceEntry = (Vec<u8>, String);
+/// referring document's ID. UUIDs need no allocation.
+pub(in crate::decide) type ReferenceEntry = (SmallVec<[u8; 64]>, SmallVec<[u8; 36]>);
 
 /// The reference entries among those that a document adds to an index. Each of `added` is one byte
 /// for the entry's kind, followed by the encoded values.
@@ -25,32 +26,34 @@ pub(in crate::decide) fn list_reference_entries(
     index: &CompiledIndex,
     id: &str,
     added: &[Bytes],
-) -> Vec<ReferenceEntry> {
+) -> impl Iterator<Item = ReferenceEntry> {
     // A conversion can become a reference before these entries are applied.
-    if index.reference().is_none() && !index.definition.is_conversion {
-        return Vec::new();
-    }
+    let is_reference = index.reference().is_some() || index.definition.is_conversion;
+    let added = if is_reference { added } else { &[] };
     let values =
         added.iter().filter_map(|entry| entry.get(1..)).filter(|values| encode::is_string(values));
-    let key = |values: &[u8]| keys::index_position(collection, index.definition.id, values);
-    values.map(|values| (key(values), id.to_owned())).collect()
+    values.map(move |values| {
+        let prefix = keys::encode_index_prefix(collection, index.definition.id);
+        let mut key = SmallVec::<[u8; 64]>::from_slice(&prefix);
+        key.extend_from_slice(values);
+        (key, SmallVec::from_slice(id.as_bytes()))
+    })
 }
 
-/// The reference entries of a document in all indexes that its new version changes.
+/// Appends the reference entries of a document in all indexes that its new version changes.
 pub(in crate::decide) fn list_added_references(
     catalog: &Catalog,
     collection: u32,
     id: &str,
     changes: &[IndexChange],
-) -> Vec<ReferenceEntry> {
-    let index = |change: &IndexChange| {
+    entries: &mut Vec<ReferenceEntry>,
+) {
+    for change in changes {
         let mut indexes = catalog.indexes(collection).iter();
-        indexes.find(|index| index.definition.id == change.index_id)
-    };
-    let list_entries = |change: &IndexChange| {
-        Some(list_reference_entries(collection, index(change)?, id, &change.added))
-    };
-    changes.iter().filter_map(list_entries).flatten().collect()
+        if let Some(index) = indexes.find(|index| index.definition.id == change.index_id) {
+            entries.extend(list_reference_entries(collection, index, id, &change.added));
+        }
+    }
 }
 
 /// The index entries of references that are not applied yet.
@@ -82,7 +85,8 @@ struct ReferrerLookup {
 impl ReferrerLookup {
     fn add_newest(&mut self, command: &DecidedReferences) {
         for (key, id) in &command.entries {
-            self.ids.entry(key.clone()).or_default().insert(id.clone(), command.seq);
+            let id = String::from_utf8_lossy(id).into_owned();
+            self.ids.entry(key.to_vec()).or_default().insert(id, command.seq);
         }
         self.command_count += 1;
     }
@@ -90,12 +94,13 @@ impl ReferrerLookup {
     /// Keeps the entries that a later log entry adds again.
     fn remove_oldest(&mut self, command: &DecidedReferences) {
         for (key, id) in &command.entries {
-            let Some(ids) = self.ids.get_mut(key) else { continue };
-            if ids.get(id).is_some_and(|added_seq| *added_seq <= command.seq) {
-                ids.remove(id);
+            let Some(ids) = self.ids.get_mut(key.as_slice()) else { continue };
+            let id = String::from_utf8_lossy(id);
+            if ids.get(&*id).is_some_and(|added_seq| *added_seq <= command.seq) {
+                ids.remove(&*id);
             }
             if ids.is_empty() {
-                self.ids.remove(key);
+                self.ids.remove(key.as_slice());
             }
         }
         self.command_count -= 1;
@@ -104,7 +109,7 @@ impl ReferrerLookup {
 
 impl PendingReferrers {
     /// Stages entries of the current command.
-    pub(in crate::decide) fn stage(&mut self, entries: Vec<ReferenceEntry>) {
+    pub(in crate::decide) fn stage(&mut self, entries: impl IntoIterator<Item = ReferenceEntry>) {
         self.staged.extend(entries);
     }
 
@@ -212,7 +217,8 @@ mod tests {
         for searched_seq in 0..=3 {
             let mut referrers = PendingReferrers::default();
             for (seq, id) in [(1, "a"), (1, "b"), (2, "c"), (3, "a")] {
-                referrers.stage(vec![(b"key".to_vec(), id.to_owned())]);
+                referrers
+                    .stage([(SmallVec::from_slice(b"key"), SmallVec::from_slice(id.as_bytes()))]);
                 referrers.commit(seq);
                 if seq == searched_seq {
                     assert!(referrers.list_decided(b"other").is_empty());

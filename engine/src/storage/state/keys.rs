@@ -141,7 +141,12 @@ pub(crate) fn change_parts(key: &[u8]) -> Option<(u64, u32)> {
 
 /// The prefix of an index's entries in `index` and `index_history`.
 pub(crate) fn index_prefix(collection: u32, index: u32) -> Vec<u8> {
-    key(&[&collection.to_be_bytes(), &index.to_be_bytes()])
+    encode_index_prefix(collection, index).to_vec()
+}
+
+/// Like [`index_prefix`], without an allocation.
+pub(crate) fn encode_index_prefix(collection: u32, index: u32) -> [u8; 8] {
+    ((u64::from(collection) << 32) | u64::from(index)).to_be_bytes()
 }
 
 /// The exclusive upper bound of an index's entries.

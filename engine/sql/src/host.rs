@@ -382,6 +382,11 @@ pub trait SqlHost {
     /// Announces that the running statement has several parts that write, such as CTEs.
     fn expect_several_writers(&mut self) {}
 
+    /// Announces that the rows with these keys are about to be updated or deleted.
+    fn prefetch_rows(&mut self, _table: &SqlTable, _keys: Vec<&str>) -> SqlResult<()> {
+        Ok(())
+    }
+
     /// The row with this key, regardless of policies.
     fn read_row(&mut self, _table: &SqlTable, _key: &str) -> SqlResult<Option<StoredRow>> {
         Err(read_only())

@@ -11,7 +11,7 @@ use prost::Message;
 use proto::{CollectionCounts, Effects, IdempotencyRecord, StateMeta, effect::Kind};
 
 use super::hidden::{find_hidden_step, list_hidden_effects};
-use super::indexes::IndexWrites;
+use super::indexes::{IndexWrites, PREFETCH_BATCH_ENTRIES};
 use super::sessions::SessionOutcomes;
 use crate::base::hash_maps::HashMap;
 use crate::base::packed_keys::PackedKeys;
@@ -40,6 +40,8 @@ pub(super) struct EffectWriter<'a> {
     /// For each insert of the current log entry, in order: whether the document was absent from the
     /// store before this run. `copy_to_history` consumes one flag per insert.
     absent: std::vec::IntoIter<bool>,
+    /// The stored version for each update and deletion of the current hidden step, in order.
+    replaced: std::vec::IntoIter<Option<Bytes>>,
     /// The keys and values that this run adds to the `history` column family.
     history: Vec<(Vec<u8>, Vec<u8>)>,
     pub(super) indexes: IndexWrites,
@@ -77,6 +79,7 @@ impl<'a> EffectWriter<'a> {
             documents: HashMap::new(),
             shared: SharedBytes::default(),
             absent: Vec::new().into_iter(),
+            replaced: Vec::new().into_iter(),
             history: Vec::new(),
             indexes: IndexWrites::default(),
             counts: HashMap::new(),
@@ -188,6 +191,33 @@ impl<'a> EffectWriter<'a> {
         }
         let found = self.store.snapshot().get_many(DOC, &keys)?;
         Ok(found.iter().map(Option::is_none).collect())
+    }
+
+    /// Reads the documents that `effects` replace, in batches. They must be applied next.
+    pub(super) fn prefetch_replaced(&mut self, effects: &[proto::Effect]) -> Result<(), Error> {
+        let mut packed = PackedKeys::default();
+        for effect in effects {
+            let (collection, id) = match &effect.kind {
+                Some(Kind::PutDoc(it)) if it.previous_revision != 0 => (it.collection_id, &it.id),
+                Some(Kind::DeleteDoc(it)) => (it.collection_id, &it.id),
+                _ => continue,
+            };
+            packed.push(keys::doc_parts(&collection.to_be_bytes(), id));
+        }
+        let keys: Vec<&[u8]> = packed.iter().collect();
+        let mut found = self.cached.get_many(&keys);
+        let mut misses: Vec<usize> = (0..found.len()).filter(|at| found[*at].is_none()).collect();
+        misses.sort_unstable_by_key(|at| keys[*at]);
+        let snapshot = self.store.snapshot();
+        for batch in misses.chunks(PREFETCH_BATCH_ENTRIES) {
+            let batch_keys: Vec<&[u8]> = batch.iter().map(|at| keys[*at]).collect();
+            for (at, stored) in batch.iter().zip(snapshot.get_many(DOC, &batch_keys)?) {
+                found[*at] = stored.map(Bytes::from);
+            }
+        }
+        self.replaced = found.into_iter();
+        self.documents.reserve(effects.len());
+        Ok(())
     }
 
     /// Applies one command. Its revision is 0 if it changes nothing that readers see.
@@ -426,9 +456,15 @@ impl<'a> EffectWriter<'a> {
         key: &[u8],
         previous: u64,
     ) -> Result<Option<HistoryRecordSize>, Error> {
-        let is_absent =
-            previous == 0 && self.absent.next() == Some(true) && !self.documents.contains_key(key);
-        let stored = if is_absent { None } else { self.read_document(key)? };
+        let prefetched = if previous == 0 {
+            (self.absent.next() == Some(true)).then_some(None)
+        } else {
+            self.replaced.next()
+        };
+        let stored = match prefetched {
+            Some(stored) if !self.documents.contains_key(key) => stored,
+            _ => self.read_document(key)?,
+        };
         let old = stored.as_deref().map(RecordView::parse).transpose()?;
         let found = old.as_ref().map_or(0, |document| document.revision);
         if found != previous || found == self.meta.revision {

@@ -140,6 +140,7 @@ impl EffectWriter<'_> {
         effects: Vec<Effect>,
     ) -> Result<(), Error> {
         self.record_undo(raw, collection, list_added_index_keys(collection, &effects)?)?;
+        self.prefetch_replaced(&effects)?;
         self.indexes.prefetch(self.store, &effects)?;
         for (position, effect) in effects.into_iter().enumerate() {
             match effect.kind {

@@ -25,7 +25,7 @@ use aerodb_proto::{Effect, IndexChange, IndexCounts, IndexStep};
 /// The number of entries that a command must remove for them to be read in batches.
 const PREFETCHED_ENTRIES_MIN: usize = 64;
 /// The number of entries read in one batch. Each pins a storage block during the read.
-const PREFETCH_BATCH_ENTRIES: usize = 256;
+pub(super) const PREFETCH_BATCH_ENTRIES: usize = 256;
 
 /// Changes to indexes by a run of log entries.
 #[derive(Default)]

@@ -43,6 +43,7 @@ use proto::{Command, Effect, Outcome, Refusal, outcome};
 
 use super::error::DecideError;
 use super::locks::{CommandLocks, LockTable, RunSequence, is_failed_statement, is_migration_step};
+use super::overlay::prefetch::PrefetchedRows;
 use super::overlay::{Overlay, OwnSteps, StagedWrites};
 use super::sql::OverlaySql;
 use super::writer::{CommitStamp, OverlayWriter};
@@ -84,6 +85,7 @@ pub(super) struct DetachedState {
     pub(super) view: Arc<StateView>,
     /// The same state, for all other reads.
     pub(super) snapshot: Arc<RecordingSnapshot>,
+    pub(super) prefetched: PrefetchedRows,
     pub(super) limits: Arc<Limits>,
     pub(super) sql_limits: SqlLimits,
     pub(super) result_bytes_max: usize,

@@ -16,6 +16,7 @@ mod lock_targets;
 mod outcomes;
 mod own_marks;
 mod pending_columns;
+pub(super) mod prefetch;
 mod run_steps;
 mod spill;
 mod transfer;

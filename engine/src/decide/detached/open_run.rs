@@ -143,6 +143,7 @@ impl OpenRun {
             result_bytes_max: WRITE_RESULT_BYTES_MAX,
             loaded_tables: BTreeSet::new(),
             loaded_bytes: 0,
+            prefetched: Default::default(),
             effect_bytes: 0,
             checked_document: None,
             is_inline: false,

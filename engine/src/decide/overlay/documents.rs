@@ -129,6 +129,9 @@ impl Overlay {
             return self.engine.current().document(key);
         };
         state.snapshot.record_document(key)?;
+        if let Some(record) = state.prefetched.find(&state.view, key) {
+            return Ok(Some(record.clone()));
+        }
         state.view.read_stored_document(key)
     }
 

@@ -85,6 +85,9 @@ impl Overlay {
                 self.request_lock(LockTarget::Table(collection), LockMode::Exclusive);
             }
         }
+        if is_marked {
+            return;
+        }
         self.request_lock(LockTarget::Row(collection, id.into()), mode);
         for value in values {
             self.request_lock(value, LockMode::Exclusive);

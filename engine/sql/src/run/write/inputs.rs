@@ -22,6 +22,8 @@ const XMAX_WITHOUT_CONFLICT: i64 = 0;
 const XMAX_AFTER_DELETE: i64 = 2;
 /// The number of slots that can be copied for one step of the work budget.
 const COPIED_SLOTS_PER_STEP: usize = 4;
+/// The number of target rows that the host reads together.
+const PREFETCHED_ROWS: usize = 64;
 /// A session's write count before its first write.
 const INITIAL_WRITE_COUNT: u64 = 0;
 
@@ -242,7 +244,10 @@ impl<'a> SqlSession<'a> {
         queue: &mut WriteQueue<'_>,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<()> {
-        for mut write in std::mem::take(&mut queue.pending) {
+        let mut pending = std::mem::take(&mut queue.pending).into_iter();
+        loop {
+            self.prefetch_targets(pending.as_slice())?;
+            let Some(mut write) = pending.next() else { break };
             self.recount_computed_bytes(frame, queue.outer_bytes, queue.outer_bytes);
             let plan = write.plan;
             let carried = std::mem::take(&mut write.carried);
@@ -266,6 +271,17 @@ impl<'a> SqlSession<'a> {
             self.meter.release(std::mem::take(bytes));
         }
         Ok(())
+    }
+
+    /// Announces the next target rows, if the `remaining` writes are a whole number of batches.
+    fn prefetch_targets(&mut self, remaining: &[QueuedWrite<'_>]) -> SqlResult<()> {
+        let ([batch, ..], []) = remaining.as_chunks::<PREFETCHED_ROWS>() else { return Ok(()) };
+        let plan = batch[0].plan;
+        if batch[0].old.is_none() || plan.has_instead_trigger || plan.table.is_temporary {
+            return Ok(());
+        }
+        let targets = batch.iter().filter_map(|write| write.old.as_ref());
+        self.host.prefetch_rows(&plan.table, targets.map(|old| &*old.key).collect())
     }
 
     /// Writes one row, and returns it unless a trigger or a conflict skips it.

@@ -26,6 +26,8 @@ use crate::document::json::Value;
 
 /// The approximate memory of an entry of [`ActionState::captured`].
 const CAPTURED_TASK_BYTES: usize = 128;
+/// The number of referencing rows that are read together.
+const PREFETCHED_ROWS: usize = 64;
 
 /// New values by field, where `None` is the default.
 type FieldValues = Vec<(TableField, Option<SqlValue>)>;
@@ -87,6 +89,8 @@ struct RunningAction {
     task: KeyTask,
     /// The referencing rows that remain.
     ids: Range<usize>,
+    /// The prefetched rows that precede `ids`.
+    batch: std::vec::IntoIter<String>,
     /// Whether the interpreter has received at least one write.
     has_written: bool,
 }
@@ -246,9 +250,33 @@ impl<'h> OverlayHost<'h, '_> {
             Some(ids) => ids,
             None => self.queue_referrers(&task, meter)?,
         };
-        let running = Box::new(RunningAction { task, ids, has_written: false });
+        let running = Box::new(RunningAction {
+            task,
+            ids,
+            batch: Vec::new().into_iter(),
+            has_written: false,
+        });
         self.statement.constraints.actions.running = Some(running);
         Ok(())
+    }
+
+    /// Takes the ID of the next referencing row.
+    fn take_referrer(&mut self, running: &mut RunningAction) -> Result<Option<String>, HostError> {
+        if let Some(id) = running.batch.next() {
+            return Ok(Some(id));
+        }
+        let mut batch: Vec<String> = Vec::new();
+        for at in running.ids.by_ref().take(PREFETCHED_ROWS) {
+            batch.push(self.statement.constraints.actions.ids.read(at)?.clone());
+        }
+        if batch.len() > 1 {
+            let collection = running.task.key.referencing.collection();
+            self.writer
+                .overlay
+                .prefetch_rows(collection, batch.iter().map(String::as_str).collect())?;
+        }
+        running.batch = batch.into_iter();
+        Ok(running.batch.next())
     }
 
     /// The next write of the running action.
@@ -259,8 +287,7 @@ impl<'h> OverlayHost<'h, '_> {
         let Some(mut running) = self.statement.constraints.actions.running.take() else {
             return Ok(None);
         };
-        while let Some(at) = running.ids.next() {
-            let id = self.statement.constraints.actions.ids.read(at)?.clone();
+        while let Some(id) = self.take_referrer(&mut running)? {
             if let Some(action) = self.describe_action(&running.task, &id, meter)? {
                 running.has_written = true;
                 self.statement.constraints.actions.running = Some(running);

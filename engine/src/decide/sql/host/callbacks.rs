@@ -304,6 +304,14 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.statement.constraints.has_several_writers = true;
     }
 
+    fn prefetch_rows(&mut self, table: &SqlTable, keys: Vec<&str>) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        if table.kind != TableKind::Collection {
+            return Ok(());
+        }
+        self.attempt(|host| Ok(host.writer.overlay.prefetch_rows(table.id(), keys)?))
+    }
+
     fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
         let table = self.schema.mapped(table)?;
         if let Some(row) = &self.statement.service_row {
@@ -422,6 +430,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.statement = self.outer_statements.pop().unwrap_or_default();
         // The nested statement may have removed a referenced row.
         self.statement.constraints.found_keys.clear();
+        if self.outer_statements.is_empty() {
+            self.writer.overlay.forget_prefetched_rows();
+        }
     }
 
     // Each statement counts its own writes, so the position of its start is not needed.

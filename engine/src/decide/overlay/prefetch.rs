@@ -1,0 +1,70 @@
+//! Reads the rows that a statement is about to change in one sorted batch, so that neighbors share
+//! their lookups in the store.
+
+use std::sync::{Arc, Weak};
+
+use smallvec::SmallVec;
+
+use super::Overlay;
+use crate::base::packed_keys::PackedKeys;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+use crate::storage::state::record::DocumentRecord;
+
+struct PrefetchedRow {
+    key: SmallVec<[u8; 64]>,
+    record: DocumentRecord,
+}
+
+/// Some stored rows of one snapshot, in key order.
+#[derive(Default)]
+pub(in crate::decide) struct PrefetchedRows {
+    /// It keeps another snapshot from getting the same memory address.
+    view: Weak<StateView>,
+    rows: Vec<PrefetchedRow>,
+}
+
+impl PrefetchedRows {
+    /// The row at `key`, if it has been read from `view`.
+    #[inline]
+    pub(super) fn find(&self, view: &Arc<StateView>, key: &[u8]) -> Option<&DocumentRecord> {
+        if !std::ptr::eq(self.view.as_ptr(), Arc::as_ptr(view)) {
+            return None;
+        }
+        let at = self.rows.binary_search_by(|row| row.key.as_slice().cmp(key)).ok()?;
+        Some(&self.rows[at].record)
+    }
+}
+
+impl Overlay {
+    /// Replaces the prefetched rows, if the command has a snapshot. This does not count as a read.
+    pub(in crate::decide) fn prefetch_rows(
+        &mut self,
+        collection: u32,
+        mut ids: Vec<&str>,
+    ) -> Result<(), Error> {
+        ids.retain(|id| !self.is_changed(collection, id));
+        let Some(state) = &mut self.detached else { return Ok(()) };
+        ids.sort_unstable();
+        let mut packed = PackedKeys::with_capacity(ids.len());
+        for id in ids {
+            packed.push(keys::doc_parts(&collection.to_be_bytes(), id.as_bytes()));
+        }
+        let mut rows = Vec::with_capacity(packed.len());
+        for (key, record) in packed.iter().zip(state.view.read_stored(&packed)?) {
+            rows.extend(
+                record.map(|record| PrefetchedRow { key: SmallVec::from_slice(key), record }),
+            );
+        }
+        state.prefetched = PrefetchedRows { view: Arc::downgrade(&state.view), rows };
+        Ok(())
+    }
+
+    /// Frees the prefetched rows, which an idle transaction must not keep.
+    pub(in crate::decide) fn forget_prefetched_rows(&mut self) {
+        if let Some(state) = &mut self.detached {
+            state.prefetched = PrefetchedRows::default();
+        }
+    }
+}

@@ -67,7 +67,8 @@ pub struct Options {
     pub log_keep_bytes: u64,
     /// The limits of the log store.
     pub log: LogOptions,
-    /// The maximum size of a log entry.
+    /// The maximum size of a log entry. From feature level 11, a larger batch is split into parts.
+    /// Below that level, it exceeds this size.
     pub entry_bytes_max: usize,
     /// The minimum pipeline depth: the number of entries that the leader can always have submitted
     /// but not yet applied (see `propose/pipeline_depth.rs`).
@@ -135,7 +136,7 @@ impl Options {
             log_keep_entries: 20_000,
             log_keep_bytes: 256 << 20,
             log: LogOptions::default(),
-            entry_bytes_max: 16 << 20,
+            entry_bytes_max: 4 << 20,
             entries_in_flight_min: 1,
             entries_in_flight_max: 4,
             intake_max: 16_384,

@@ -5,6 +5,7 @@
 mod effects;
 mod hidden;
 mod indexes;
+mod parts;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,8 @@ use crate::storage::error::Error;
 use crate::storage::kv::{KvStore, WriteBatch};
 use crate::storage::state::{META, keys};
 use effects::EffectWriter;
+pub(crate) use parts::join_parts;
+pub use parts::split_batch;
 
 /// A committed entry of the Raft log.
 #[derive(Clone, Debug)]
@@ -44,7 +47,7 @@ pub enum ApplyPayload {
 /// Result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyResult {
-    /// The entry is blank or a membership change.
+    /// The entry is blank, a membership change, or a part that does not complete its batch.
     Internal,
     /// It took effect.
     Effective,
@@ -94,8 +97,14 @@ pub(crate) fn plan(
                 ApplyResult::Internal
             }
             ApplyPayload::Batch(bytes) => {
-                let batch = proto::Batch::decode(bytes.clone())
+                let mut batch = proto::Batch::decode(bytes.clone())
                     .map_err(|e| Error::malformed("a log entry", e))?;
+                if let Some(part) = &batch.part
+                    && matches_state(&writer.meta, entry.log_id.term, &batch)
+                    && let Some(whole) = join_parts(&writer.meta, part, |key| writer.get_meta(key))?
+                {
+                    batch = whole;
+                }
                 has_hidden_step = hidden::find_hidden_step(&batch).is_some();
                 if has_hidden_step && !applied.is_empty() {
                     break;
@@ -116,6 +125,12 @@ pub(crate) fn plan(
     Ok(ApplyBatch { batch, meta, applied, changed, reverted })
 }
 
+/// An entry takes effect only if it was logged in the term in which it was decided, and if the
+/// number of batches applied so far (`seq`) is what the leader assumed.
+fn matches_state(meta: &StateMeta, term: u64, batch: &proto::Batch) -> bool {
+    batch.decided_term == term && batch.base_seq == meta.seq
+}
+
 fn apply_batch(
     writer: &mut EffectWriter<'_>,
     term: u64,
@@ -129,12 +144,13 @@ fn apply_batch(
         );
         return Err(Error::UnknownOperation(problem));
     }
-    // An entry takes effect only if it was logged in the term in which it was decided, and if the
-    // number of batches applied so far (`seq`) is what the leader assumed.
-    let matches_state = batch.decided_term == term && batch.base_seq == writer.meta.seq;
-    if !matches_state && !planted!("base-seq-ignored") {
+    if !matches_state(&writer.meta, term, &batch) && !planted!("base-seq-ignored") {
         return Ok(ApplyResult::Void);
     }
+    if let Some(part) = &batch.part {
+        return Ok(writer.store_part(part));
+    }
+    writer.delete_parts();
     writer.apply_batch(batch)?;
     Ok(ApplyResult::Effective)
 }

@@ -8,5 +8,6 @@ use crate::testing::{
 };
 
 mod hidden;
+mod parts;
 mod refuses;
 mod replicas;

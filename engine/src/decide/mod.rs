@@ -651,6 +651,7 @@ impl Decider {
             clock_ms: self.times.reset_clock_ms(),
             effects: building.effects,
             acks: building.acks,
+            part: None,
             feature_level: self.overlay.feature_level(),
         };
         self.seq += 1;

@@ -12,7 +12,7 @@ mod verify;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aerodb_proto::{BackupNote, LogId, StateMeta, StoredMembership};
+use aerodb_proto::{BackupNote, Batch, BatchPart, LogId, StateMeta, StoredMembership};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use prost::Message;
@@ -172,6 +172,17 @@ impl Engine {
             results.extend(next);
         }
         Ok(results)
+    }
+
+    /// The batch that `part` completes, if it is in the next entry and that entry is not void.
+    ///
+    /// # Errors
+    /// When the storage fails, or the stored parts are corrupt.
+    pub fn join_parts(&self, part: &BatchPart) -> Result<Option<Batch>, Error> {
+        let current = self.current();
+        apply::join_parts(&current.meta, part, |key| {
+            Ok(current.store.get(META, key)?.map(Into::into))
+        })
     }
 
     /// Applies as many of `entries` as can be written in one batch.

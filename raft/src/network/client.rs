@@ -182,6 +182,7 @@ impl PeerLink {
 
     /// Sends `request` in a call of its own, without copying its entries on the calling thread.
     /// tonic serializes a message on the threads of its connection, here the client threads.
+    /// Only entries written below feature level 11 need this.
     pub(super) async fn append_large(
         self,
         request: Append,

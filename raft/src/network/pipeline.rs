@@ -7,7 +7,8 @@
 //!
 //! A large entry bypasses the stream. Encoding copies it several times for each follower, which on
 //! the consensus thread can delay heartbeats beyond the election timeout. To keep the order, it is
-//! sent once all earlier requests are acknowledged, and later ones wait for its response.
+//! sent once all earlier requests are acknowledged, and later ones wait for its response. Only
+//! entries written below feature level 11 are that large.
 
 use std::collections::VecDeque;
 use std::time::Duration;

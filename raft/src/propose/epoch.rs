@@ -23,6 +23,7 @@
 mod commands;
 mod large_commit;
 mod large_writes;
+mod proposals;
 mod turns;
 
 use std::collections::{HashMap, VecDeque};
@@ -32,11 +33,8 @@ use std::time::Duration;
 use aerodb_engine::decide::Decider;
 use aerodb_engine::{Error, planted};
 use aerodb_proto::{NumberRange, Outcome};
-use bytes::Bytes;
 use openraft::errors::{ClientWriteError, ForwardReason};
-use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
-use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -50,9 +48,10 @@ use super::{IntakeQueue, PendingCommand, ProposeResult, ProposerContext, Propose
 use crate::connections::ConnectionRegistry;
 use crate::leadership::Leadership;
 use crate::read::read_index::LeaderReads;
-use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
+use crate::types::{EntryResult, TypeConfig};
 use large_commit::LargeCommit;
 use large_writes::LargeWrite;
+use proposals::EncodedBatch;
 
 /// The pause between two attempts to reach a quorum during a stall.
 const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -71,7 +70,7 @@ type CommitReceiver = oneshot::Receiver<ClientWriteResult<TypeConfig>>;
 /// An entry that was submitted to Raft.
 struct InFlightEntry {
     seq: u64,
-    batch: Bytes,
+    batch: EncodedBatch,
     began: Instant,
     /// The weight of its bulk commands.
     bulk: usize,
@@ -325,12 +324,10 @@ impl<'a> Epoch<'a> {
         let Some((seq, batch)) = self.decider.close() else { return };
         self.batch_delay.entry_sent();
         let tasks = std::mem::take(&mut self.building);
-        let batch = Bytes::from(batch.encode_to_vec());
+        let batch = self.encode_batch(&batch);
         self.context.metrics.entry_commands.observe(tasks.len() as f64);
-        self.context.metrics.entry_bytes.observe(batch.len() as f64);
-        self.depth.record_submission(batch.len());
         let began = Instant::now();
-        let result = self.propose(batch.clone()).await;
+        let result = self.propose(&batch).await;
         let is_free_of_bulk = self.bulk_in_flight() == 0;
         let bulk = std::mem::take(&mut self.building_bulk);
         self.in_flight.push_back(InFlightEntry {
@@ -349,26 +346,10 @@ impl<'a> Epoch<'a> {
     async fn resubmit_stalled(&mut self) {
         tracing::debug!(entries = self.stalled.len(), "resubmitting stalled entries");
         for entry in std::mem::take(&mut self.stalled) {
-            let result = self.propose(entry.batch.clone()).await;
+            let result = self.propose(&entry.batch).await;
             self.in_flight.push_back(InFlightEntry { began: Instant::now(), result, ..entry });
         }
         self.context.metrics.entries_in_flight.set(self.in_flight.len() as i64);
-    }
-
-    /// Passes an encoded batch to Raft, bound to this term.
-    async fn propose(&mut self, batch: Bytes) -> CommitReceiver {
-        let (responder, result) = ProgressResponder::complete_only();
-        let request = self
-            .context
-            .raft
-            .write(Proposal(batch))
-            .with_leader(CommittedLeaderId::new(self.decider.term()))
-            .responder(responder);
-        if let Err(fatal) = request.await {
-            tracing::error!(%fatal, "the Raft log no longer accepts entries");
-            self.end = Some(EpochEnd::TermOver);
-        }
-        result
     }
 
     /// Handles the result of the oldest entry in flight.
@@ -400,7 +381,10 @@ impl<'a> Epoch<'a> {
                     task.reply.send(ProposeResult::Outcome(outcome, Some(stages)));
                 }
             }
-            Some(Ok(_)) if self.end.is_none() && self.stalled.is_empty() => {
+            // A split batch is also void if Raft has rejected one of its own parts.
+            Some(Ok(_))
+                if self.end.is_none() && self.stalled.is_empty() && !entry.batch.is_split() =>
+            {
                 let problem = "an entry was voided although no earlier entry was rejected";
                 return Err(Error::Inconsistent(format!("{problem} (seq {})", entry.seq)));
             }

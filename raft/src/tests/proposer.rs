@@ -1,4 +1,4 @@
-//! The proposer when replication stops.
+//! The proposer when replication stops, and with batches that exceed a log entry.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -74,4 +74,23 @@ async fn proposer_abandons_entries_in_flight_when_replication_stops() {
     assert_eq!(result.await.unwrap(), ProposeResult::Unknown);
     tokio::time::timeout(PATIENCE, proposer.ended()).await.expect("the proposer stops");
     member.disk.sync_ms.store(0, Ordering::Relaxed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_batch_is_replicated_in_small_entries() {
+    let group = RaftGroup::start(3, |options| options.entry_bytes_max = 2_000).await;
+    let member = group.node(group.leader().await.leader.unwrap());
+    let has_level = || (member.handle.feature_level() >= proto::FEATURE_LEVEL_11).then_some(());
+    until("feature level 11", has_level).await;
+    member.write(create()).await;
+
+    let applied_index = || member.handle.applied().applied.unwrap().index;
+    let before = applied_index();
+    let proto::command::Op::Insert(mut large) = insert("a") else { panic!("expected an insert") };
+    large.documents[0].fields = format!(r#"{{"text":"{}"}}"#, "x".repeat(40_000)).into();
+    let written = member.write(proto::command::Op::Insert(large)).await;
+    assert!(applied_index() > before + 20);
+    for id in 1..=3 {
+        assert!(group.node(id).read(PATIENCE).await.unwrap() >= written.revision);
+    }
 }

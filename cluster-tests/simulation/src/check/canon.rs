@@ -31,6 +31,8 @@ pub struct CommittedHistory {
     marks: BTreeSet<(u32, u64)>,
     /// Effects of each revision, from revision 1 on.
     revisions: Vec<proto::Effects>,
+    /// The parts of the incomplete batch.
+    parts: Vec<proto::BatchPart>,
     /// Entries that were void.
     pub voids: u64,
     /// Idempotency keys that were forgotten.
@@ -138,6 +140,10 @@ impl CommittedHistory {
             self.voids += 1;
             return Ok(());
         }
+        if let Some(part) = batch.part {
+            return self.add_part(at, part);
+        }
+        self.parts.clear();
         self.seq += 1;
         if batch.time_ms < self.time_ms {
             return Err(format!("the time goes back at {at:?}"));
@@ -158,6 +164,23 @@ impl CommittedHistory {
             ));
         }
         Ok(())
+    }
+
+    fn add_part(&mut self, at: SimLogId, part: proto::BatchPart) -> Result<(), String> {
+        let expected = self.parts.last().map(|last| (last.batch_id, last.position + 1));
+        if part.position == 0 {
+            self.parts.clear();
+        } else if expected != Some((part.batch_id, part.position)) {
+            self.voids += 1;
+            return Ok(());
+        }
+        let is_last = part.is_last;
+        self.parts.push(part);
+        if !is_last {
+            return Ok(());
+        }
+        let joined: Bytes = self.parts.drain(..).flat_map(|part| part.content).collect();
+        self.batch(at, joined)
     }
 
     fn effects_of(&mut self, at: SimLogId, effects: proto::Effects) -> Result<(), String> {

@@ -29,6 +29,7 @@ fn batch(kinds: Vec<Kind>) -> Batch {
         acks: Vec::new(),
         feature_level: proto::FEATURE_LEVEL,
         clock_ms: 0,
+        part: None,
     }
 }
 

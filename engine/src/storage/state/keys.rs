@@ -44,6 +44,7 @@ const WALK_PROGRESS: u8 = b'p';
 const REVISION_TIME: u8 = b'r';
 const MARKS: u8 = b'm';
 const HIDDEN_UNDO: u8 = b'u';
+const BATCH_PART: u8 = b'P';
 
 fn key(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
@@ -272,6 +273,11 @@ pub(crate) fn all_marks() -> (Vec<u8>, Vec<u8>) {
 /// The [`aerodb_proto::HiddenUndo`] of a write step. Ordinals start at 0 with each mark.
 pub(crate) fn hidden_undo(collection: u32, ordinal: u32) -> Vec<u8> {
     key(&[&[HIDDEN_UNDO], &collection.to_be_bytes(), &ordinal.to_be_bytes()])
+}
+
+/// A part of a batch that is not complete yet.
+pub(crate) fn batch_part(position: u32) -> Vec<u8> {
+    key(&[&[BATCH_PART], &position.to_be_bytes()])
 }
 
 pub(crate) fn collection(id: u32) -> Vec<u8> {

@@ -8,7 +8,7 @@ use aerodb_backup_target::{
 };
 use aerodb_engine::Engine;
 use aerodb_engine::apply::{ApplyEntry, ApplyPayload};
-use aerodb_proto::{Batch, LogEntry, LogSegment, log_entry};
+use aerodb_proto::{Batch, BatchPart, LogEntry, LogSegment, log_entry};
 use anyhow::Context;
 use prost::Message;
 use tokio::runtime::Handle;
@@ -74,8 +74,13 @@ struct ReplayCursor {
 }
 
 impl ReplayCursor {
-    /// The entry as it is to be applied; `None` once the moment is reached.
-    fn take(&mut self, entry: LogEntry) -> anyhow::Result<Option<ApplyEntry>> {
+    /// The entry as it is to be applied; `None` once the moment is reached. `join_parts` returns
+    /// the batch that a part completes.
+    fn take(
+        &mut self,
+        entry: LogEntry,
+        join_parts: impl FnOnce(&BatchPart) -> anyhow::Result<Option<Batch>>,
+    ) -> anyhow::Result<Option<ApplyEntry>> {
         let log_id = entry.log_id.context("a log entry has no index")?;
         // Whatever the entry holds: segments go on behind a backup.
         if matches!(self.point, RestorePoint::Backup(backup) if log_id.index > backup.index) {
@@ -101,6 +106,10 @@ impl ReplayCursor {
         if batch.decided_term != log_id.term || batch.base_seq != self.seq {
             // It is void, as it was on every node.
             return Ok(Some(whole));
+        }
+        if let Some(part) = batch.part.take() {
+            let Some(joined) = join_parts(&part)? else { return Ok(Some(whole)) };
+            batch = joined;
         }
         if let RestorePoint::Time(time_ms) = self.point {
             let clock_ms = if batch.clock_ms == 0 { batch.time_ms } else { batch.clock_ms };
@@ -154,7 +163,7 @@ pub(super) fn replay(
             }
             entries => entries?,
         };
-        let mut batch = Vec::new();
+        let mut batch: Vec<ApplyEntry> = Vec::new();
         let mut next = engine.meta().applied.map_or(0, |last| last.index + 1);
         let mut is_there = false;
         for entry in entries {
@@ -164,7 +173,14 @@ pub(super) fn replay(
             }
             next += 1;
             is_there = cursor.is_there();
-            let taken = if is_there { None } else { cursor.take(entry)? };
+            // The engine joins them, because the first parts can be in the backup itself.
+            let join_parts = |part: &BatchPart| -> anyhow::Result<Option<Batch>> {
+                if !batch.is_empty() {
+                    engine.apply(&std::mem::take(&mut batch))?;
+                }
+                Ok(engine.join_parts(part)?)
+            };
+            let taken = if is_there { None } else { cursor.take(entry, join_parts)? };
             let Some(entry) = taken else {
                 is_there = true;
                 break;
@@ -215,7 +231,7 @@ pub(super) fn fetch(
 
 #[cfg(test)]
 mod tests {
-    use aerodb_proto::LogId;
+    use aerodb_proto::{Effects, LogId};
 
     use super::*;
 
@@ -230,6 +246,25 @@ mod tests {
     }
 
     #[test]
+    fn replay_can_end_inside_a_split_batch() {
+        let mut cursor = ReplayCursor { point: RestorePoint::Revision(4), seq: 0, revision: 3 };
+        let part = Batch { decided_term: 1, part: Some(BatchPart::default()), ..Batch::default() };
+        let entry = |index| LogEntry {
+            log_id: Some(LogId { term: 1, index }),
+            payload: Some(log_entry::Payload::Batch(part.encode_to_vec().into())),
+        };
+        assert!(cursor.take(entry(7), |_| Ok(None)).unwrap().is_some());
+        assert_eq!((cursor.seq, cursor.revision), (0, 3));
+
+        let effects = [4, 5].map(|revision| Effects { revision, ..Effects::default() });
+        let whole = Batch { revision: 5, effects: effects.to_vec(), ..Batch::default() };
+        let taken = cursor.take(entry(8), |_| Ok(Some(whole))).unwrap().unwrap();
+        let ApplyPayload::Batch(bytes) = taken.payload else { panic!("expected a batch") };
+        assert_eq!(Batch::decode(bytes).unwrap().effects, effects[..1]);
+        assert!(cursor.is_there());
+    }
+
+    #[test]
     fn replay_ends_with_the_entry_of_the_backup() {
         let backup = BackupName { index: 7, revision: 3, time_ms: 0 };
         let mut cursor = ReplayCursor { point: RestorePoint::Backup(backup), seq: 0, revision: 3 };
@@ -238,7 +273,11 @@ mod tests {
                 log_id: Some(LogId { term: 1, index }),
                 payload: Some(log_entry::Payload::Blank(true)),
             };
-            assert_eq!(cursor.take(entry).unwrap().is_some(), is_taken, "entry {index}");
+            assert_eq!(
+                cursor.take(entry, |_| Ok(None)).unwrap().is_some(),
+                is_taken,
+                "entry {index}"
+            );
         }
     }
 }

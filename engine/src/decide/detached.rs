@@ -436,7 +436,7 @@ fn is_large_result(result: &outcome::Result) -> bool {
     matches!(result, outcome::Result::Sql(it) if it.encoded_len() > WRITE_RESULT_BYTES_MAX)
 }
 
-pub(super) fn measure_effects(effects: &[Effect]) -> usize {
+fn measure_effects(effects: &[Effect]) -> usize {
     effects.iter().map(Message::encoded_len).sum()
 }
 

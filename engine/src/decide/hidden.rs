@@ -23,7 +23,7 @@ use crate::storage::error::Error;
 use crate::storage::state::record::{DocumentRecord, RecordView};
 use crate::storage::state::{self, DOC, keys};
 
-/// A write whose effects are larger uses steps.
+/// A detached run or a transaction whose effects are larger uses steps.
 pub(super) const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// With fewer bytes of documents, a write is assumed to fit an entry together with its indexes.
 pub(super) const MEASURED_BYTES_MIN: usize = 256 << 10;

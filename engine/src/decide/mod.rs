@@ -361,9 +361,7 @@ impl Decider {
         // Defer a command that exceeded a reduced budget or the limits of an ordinary write, if it
         // can be retried later with larger limits.
         let is_expensive = (steps < steps_max && meter.spent() > steps)
-            || work_shares::exceeds_ordinary_limits(&decided, principal, level)
-            || (self.overlay.staged_bytes() >= hidden::MEASURED_BYTES_MIN
-                && work_shares::exceeds_one_entry(command, &decided, principal, level));
+            || work_shares::exceeds_ordinary_limits(&decided, principal, level);
         let is_deferred = is_expensive && may_defer && work_shares::can_defer(command, level);
         if !is_deferred {
             self.report_sql(command, principal, &meter);
@@ -379,12 +377,7 @@ impl Decider {
             }
             _ if is_deferred => {
                 let account = work_shares::name_account(command, principal);
-                let kind = work_shares::classify_caller(principal);
-                if decided.is_ok() && meter.spent() <= steps {
-                    CommandDeferral::Oversized(account, kind)
-                } else {
-                    CommandDeferral::Expensive(account, kind)
-                }
+                CommandDeferral::Expensive(account, work_shares::classify_caller(principal))
             }
             Err(DecideError::Refused(refusal)) => return Ok(self.refuse_or_wait(command, refusal)),
             Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,

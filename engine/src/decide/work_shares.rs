@@ -12,11 +12,8 @@ use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
 use aerodb_sql::{SqlState, sqlstate};
 
-use super::detached::{
-    DetachedRun, PreparedCommit, WriteHold, can_detach, may_write_large, measure_effects,
-};
+use super::detached::{DetachedRun, PreparedCommit, WriteHold, can_detach, may_write_large};
 use super::error::{DecideError, refuse_with_sqlstate};
-use super::hidden::ENTRY_BYTES_MAX;
 use super::locks::LockWait;
 use super::{CommandNumber, CommandVerdict, Decider, OperationDecision, caller, refusal, sql};
 use crate::catalog::credential::Principal;
@@ -119,9 +116,6 @@ pub enum CallerKind {
 pub enum CommandDeferral {
     /// It needs a detached run, which is charged to this account.
     Expensive(String, CallerKind),
-    /// Like [`Self::Expensive`], but only to keep log entries small. It would succeed with
-    /// [`WorkGrant::Whole`].
-    Oversized(String, CallerKind),
     /// Its detached run is valid, and has queued hidden steps. Keep the journal, and grant
     /// [`WorkGrant::Stepped`] once [`super::LockTable::has_run_steps`] is false.
     Stepping {
@@ -182,22 +176,6 @@ pub(super) fn exceeds_ordinary_limits(
             .contains(&SqlState::decode(&failure.sqlstate)),
         _ => false,
     }
-}
-
-/// Whether a successful command should run on the worker, which splits it into hidden steps.
-pub(super) fn exceeds_one_entry(
-    command: &Command,
-    decided: &Result<OperationDecision, DecideError>,
-    principal: Option<&Principal>,
-    feature_level: u32,
-) -> bool {
-    let Ok(OperationDecision::Change { effects, .. }) = decided else { return false };
-    // `aerodb move` recognizes its documents by the revision that they share with its ledger entry.
-    let is_moved_batch = command.skips_triggers && matches!(command.op, Some(Op::Transaction(_)));
-    feature_level >= proto::FEATURE_LEVEL_11
-        && !is_moved_batch
-        && may_write_large(principal, feature_level)
-        && measure_effects(effects) > ENTRY_BYTES_MAX
 }
 
 /// Whether `command` can be deferred. This needs feature level 8, because a deferred command can be

@@ -63,27 +63,18 @@ const HELD_BYTES_MAX: usize = 64 << 20;
 /// submit window.
 const CALLER_FRACTION: usize = 4;
 
-/// What happens to a command that cannot get or finish a detached run.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum OnDenial {
-    Refuse,
-    /// It is within the limits of an ordinary write, so it is decided as one.
-    WriteOneEntry,
-}
-
 /// A command in the queue.
 pub(super) struct HeldCommand {
     pub(super) task: PendingCommand,
     caller: String,
     since: Instant,
     pub(super) runs: RunHistory,
-    pub(super) on_denial: OnDenial,
 }
 
 impl HeldCommand {
     pub(super) fn new(task: PendingCommand, caller: String, kind: CallerKind) -> Self {
         let runs = RunHistory::new(kind);
-        Self { task, caller, since: Instant::now(), runs, on_denial: OnDenial::Refuse }
+        Self { task, caller, since: Instant::now(), runs }
     }
 
     fn is_trusted(&self) -> bool {

@@ -149,31 +149,26 @@ fn an_index_has_the_revision_of_the_step() {
     assert_eq!(search.candidates.len(), 3);
 }
 
+/// `aerodb move` recognizes its documents by the revision that they share with its ledger entry.
 #[test]
-fn a_batch_of_a_move_has_one_revision() {
+fn an_ordinary_write_above_4_mib_has_one_revision() {
     let text = "x".repeat(900_000);
     let describe_put =
         |n| format!(r#"{{"op":"put","collection":"c","id":"d{n}","document":{{"t":"{text}"}}}}"#);
     let operations: Vec<_> = (0..5).map(describe_put).collect();
-    let mut command = transact(&format!(r#"{{"operations":[{}]}}"#, operations.join(",")));
+    let command = transact(&format!(r#"{{"operations":[{}]}}"#, operations.join(",")));
     let mut leader = TestLeader::new();
-    let deferred = decide_once(&mut leader, &command, WorkGrant::Large);
-    assert!(matches!(deferred, Err(CommandDeferral::Oversized(..))));
-
-    command.skips_triggers = true;
     let mut written = outcome(decide_once(&mut leader, &command, WorkGrant::Large).unwrap());
     let revisions: Vec<_> = written.documents_mut().map(|(_, it)| it.revision).collect();
     assert_eq!(revisions, [written.revision; 5]);
 }
 
 #[test]
-fn a_write_above_4_mib_uses_steps_from_level_11() {
+fn a_run_above_4_mib_uses_steps_from_level_11() {
     let text = "x".repeat(900_000);
     let documents: Vec<_> = (0..5).map(|n| format!(r#"{{"id":"d{n}","t":"{text}"}}"#)).collect();
     let command = insert("c", &format!("[{}]", documents.join(",")));
     let mut leader = TestLeader::new();
-    let deferred = decide_once(&mut leader, &command, WorkGrant::Large);
-    assert!(matches!(deferred, Err(CommandDeferral::Oversized(..))));
     begin_steps(&mut leader, &command);
     assert!(commit_steps(&mut leader, &command).changed);
 

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Epoch;
 use super::large_writes::is_large;
 use crate::propose::bulk_queue::bulk_weight;
-use crate::propose::caller_queue::{CommandCost, HeldCommand, OnDenial};
+use crate::propose::caller_queue::{CommandCost, HeldCommand};
 use crate::propose::{AttemptId, PendingCommand, ProposeResult, find_commit_ticket, refusals};
 
 impl Epoch<'_> {
@@ -114,12 +114,6 @@ impl Epoch<'_> {
             Ok(verdict) => self.handle_verdict(task, verdict),
             Err(CommandDeferral::Expensive(caller, kind)) => {
                 self.callers.defer(HeldCommand::new(task, caller, kind));
-                None
-            }
-            Err(CommandDeferral::Oversized(caller, kind)) => {
-                let mut held = HeldCommand::new(task, caller, kind);
-                held.on_denial = OnDenial::WriteOneEntry;
-                self.callers.defer(held);
                 None
             }
             Err(CommandDeferral::Locked(wait)) => {

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::Epoch;
 use super::large_writes::is_large;
-use crate::propose::caller_queue::{CallerTurn, HeldCommand, OVERDUE_TURNS_TIME, OnDenial};
+use crate::propose::caller_queue::{CallerTurn, HeldCommand, OVERDUE_TURNS_TIME};
 use crate::propose::worker::RunOrder;
 
 impl Epoch<'_> {
@@ -68,16 +68,6 @@ impl Epoch<'_> {
         let last_run = self.callers.end_run(&mut held);
         let began = Instant::now();
         held.task.taken = began;
-        let grant = match grant {
-            WorkGrant::Denied(_) if held.on_denial == OnDenial::WriteOneEntry => {
-                // The command must not wait for its own hold.
-                if last_run.is_some() {
-                    self.decider.end_journal();
-                }
-                WorkGrant::Whole
-            }
-            grant => grant,
-        };
         let verdict = self.evaluate(&held.task, grant)?;
         if last_run.is_some() {
             // Steps hold fewer writes than their run may have, so all are decided again.
@@ -111,11 +101,6 @@ impl Epoch<'_> {
             }
             Err(CommandDeferral::Expensive(_, kind)) => {
                 held.runs.kind = kind;
-                self.callers.defer(held);
-            }
-            Err(CommandDeferral::Oversized(_, kind)) => {
-                held.runs.kind = kind;
-                held.on_denial = OnDenial::WriteOneEntry;
                 self.callers.defer(held);
             }
             Err(CommandDeferral::Stepping { effect_bytes }) => {

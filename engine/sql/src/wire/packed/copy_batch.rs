@@ -127,7 +127,10 @@ mod tests {
                 let (mut reader, _) = CopyBatchReader::open(batch.as_bytes()).unwrap();
                 let read = pushed.map(|()| reader.read_field().unwrap());
                 let decoded = decoder.decode(field, &value_type, format, &mut charge);
-                assert_eq!(read.map_err(|it| it.message), decoded.map_err(|it| it.message));
+                assert_eq!(
+                    read.map_err(|it| it.message.clone()),
+                    decoded.map_err(|it| it.message.clone())
+                );
                 assert!(!reader.has_fields());
             }
         }

@@ -7,6 +7,8 @@
 //! 3. The decide task checks each step here, and gives it a revision and a log entry.
 //! 4. Once they are applied, the statement continues on a snapshot that contains them.
 
+use std::sync::Arc;
+
 use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_step::Action;
 use aerodb_proto::{Effect, HiddenClear, HiddenStep, HiddenWrites, SqlResults, outcome};
@@ -74,6 +76,16 @@ pub enum DiskSpace {
     Sufficient,
     /// The rest is needed for ordinary writes and for rollbacks.
     Low,
+}
+
+/// How hidden steps follow each other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StepPacing {
+    /// One is in flight, so other requests wait for at most one.
+    #[default]
+    Sequential,
+    /// A step can be decided and replicated while the previous one is applied.
+    Pipelined,
 }
 
 /// The marked collections that `effects` would change.
@@ -195,7 +207,7 @@ impl Decider {
     }
 
     /// Refuses a step unless each row replaces the stored version. Locks should ensure that, but a
-    /// mistake would stop every node. All earlier writes of the collection are applied.
+    /// mistake would stop every node. Only the previous step may be missing from the store.
     fn check_hidden_writes(&self, collection: u32, effects: &[Effect]) -> Result<(), DecideError> {
         let replaced = effects.iter().filter_map(|effect| match effect.kind.as_ref()? {
             Kind::PutDoc(it) => Some((&it.id[..], it.previous_revision)),
@@ -208,7 +220,13 @@ impl Decider {
         for (id, _) in &replaced {
             packed.push(keys::doc_parts(&collection.to_be_bytes(), id));
         }
+        let packed = Arc::new(packed);
         let keys: Vec<&[u8]> = packed.iter().collect();
+        if let Some(unapplied) = self.locks().record_step_rows(packed.clone())
+            && unapplied.iter().any(|key| keys.binary_search(&key).is_ok())
+        {
+            return Err(refuse_concurrent("update").into());
+        }
         let stored = self.engine.current().store.snapshot().get_many(DOC, &keys);
         for (stored, (_, expected)) in stored.map_err(Error::from)?.iter().zip(replaced) {
             let version = stored.as_deref().map(RecordView::parse).transpose();

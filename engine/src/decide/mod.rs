@@ -95,7 +95,7 @@ use detached::{SteppedRun, WriteJournal};
 use error::DecideError;
 pub use free_numbers::{IdReservation, take_free_ids};
 use guard::PolicyGuard;
-pub use hidden::DiskSpace;
+pub use hidden::{DiskSpace, StepPacing};
 pub use locks::{LockTable, LockWait, set_hidden_step_pause};
 pub use numbers::{
     NUMBER_MAX, is_placeholder_id, read_last_id, take_ids, take_ids_before, taken_ids,

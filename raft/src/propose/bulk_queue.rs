@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use aerodb_engine::decide::StepPacing;
 use aerodb_proto::command::Op;
 use tokio::time::Instant;
 
@@ -97,6 +98,15 @@ impl BulkQueue {
     /// The end of the latest pause for compaction.
     pub(super) fn paused_until(&self) -> Option<Instant> {
         self.paused_until
+    }
+
+    /// Hidden steps overlap only while the window is not enforced.
+    pub(super) fn choose_step_pacing(&self) -> StepPacing {
+        if self.window_until.is_some_and(|until| until > Instant::now()) {
+            StepPacing::Sequential
+        } else {
+            StepPacing::Pipelined
+        }
     }
 
     /// Notes a request that would wait behind bulk commands.

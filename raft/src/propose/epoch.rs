@@ -95,8 +95,8 @@ pub(super) struct Epoch<'a> {
     blocked: Vec<PendingCommand>,
     lock_waiters: LockWaiters,
     hidden_steps: HiddenStepReceiver,
-    /// The entry of the latest hidden step.
-    hidden_seq: u64,
+    /// The entries of the last two hidden steps. No more can be in flight.
+    hidden_seqs: [u64; 2],
     connections: Arc<ConnectionRegistry>,
     large_writes: VecDeque<LargeWrite>,
     /// Below feature level 11, nothing is decided until this large write is applied.
@@ -145,7 +145,7 @@ impl<'a> Epoch<'a> {
             blocked: Vec::new(),
             large_writes: VecDeque::new(),
             large_commit: None,
-            hidden_seq: 0,
+            hidden_seqs: [0; 2],
             building: Vec::new(),
             building_bulk: 0,
             in_flight: VecDeque::new(),
@@ -174,6 +174,7 @@ impl<'a> Epoch<'a> {
             }
             let paused_until = tasks.bulk.paused_until();
             if self.accepts_commands() && self.hidden_steps.is_due(paused_until) {
+                self.decider.locks().pace_hidden_steps(tasks.bulk.choose_step_pacing());
                 self.submit_hidden_step().await?;
             }
             self.fill_entry(tasks).await?;
@@ -236,7 +237,7 @@ impl<'a> Epoch<'a> {
 
     fn accepts_commands(&self) -> bool {
         // Hidden steps follow each other without a gap, so they must not take the only slot.
-        let hidden_count = usize::from(self.hidden_seq > self.applied_seq);
+        let hidden_count = self.hidden_seqs.iter().filter(|seq| **seq > self.applied_seq).count();
         self.end.is_none()
             && !self.paused
             && self.stalled.is_empty()
@@ -308,7 +309,7 @@ impl<'a> Epoch<'a> {
             return Ok(());
         }
         self.context.metrics.transactions.hidden_steps.inc();
-        self.hidden_seq = self.decider.next_seq();
+        self.hidden_seqs = [self.hidden_seqs[1], self.decider.next_seq()];
         self.building_bulk += self.decider.building_bytes();
         self.submit_entry().await;
         Ok(())

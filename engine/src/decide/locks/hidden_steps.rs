@@ -7,6 +7,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::mem::{Discriminant, discriminant};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -20,8 +21,9 @@ use super::queues::LockState;
 use super::{
     CommandLocks, FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget, TransactionLocks,
 };
+use crate::base::packed_keys::PackedKeys;
 use crate::decide::error::refuse_lost_transaction;
-use crate::decide::hidden::{PlannedStep, StepAction};
+use crate::decide::hidden::{PlannedStep, StepAction, StepPacing};
 
 /// Stands for the stored marks in the lock table, and owns the steps of earlier leaders.
 const MARK_OWNER: u64 = FIRST_COMMAND_OWNER - 1;
@@ -77,6 +79,16 @@ impl OwnerSteps {
         self.decided.len() > self.kept_count || !self.queued.is_empty()
     }
 
+    /// Whether the next step can be decided before `previous` is applied. Queued writes change
+    /// different rows, and so do clears. All other steps depend on the state before them.
+    fn can_overlap(&self, previous: &StepInFlight) -> bool {
+        self.decided.len() == self.kept_count
+            && self.queued.front().is_some_and(|next| {
+                matches!(next.action, StepAction::Write { .. } | StepAction::Clear(..))
+                    && discriminant(&next.action) == previous.kind
+            })
+    }
+
     fn take_next(&mut self) -> Option<PlannedStep> {
         if self.decided.len() > self.kept_count {
             let (collection, action) = match self.decided.pop()? {
@@ -95,9 +107,12 @@ impl OwnerSteps {
     }
 }
 
-/// The step that has been taken and is not applied yet.
+/// A step that has been taken and is not applied yet.
 struct StepInFlight {
     revision: u64,
+    kind: Discriminant<StepAction>,
+    /// The keys of the rows that it writes.
+    rows: Option<Arc<PackedKeys>>,
     /// The collection whose mark it removes.
     unmarked: Option<u32>,
 }
@@ -108,7 +123,9 @@ pub(super) struct HiddenQueue {
     owners: BTreeMap<u64, OwnerSteps>,
     /// The owner of the latest step. Owners take turns.
     last_owner: u64,
-    in_flight: Option<StepInFlight>,
+    /// At most two steps, both of `last_owner`.
+    in_flight: Vec<StepInFlight>,
+    pacing: StepPacing,
     is_closed: bool,
     decide_task: Option<Waker>,
     progress: Arc<Condvar>,
@@ -117,7 +134,7 @@ pub(super) struct HiddenQueue {
 impl HiddenQueue {
     /// Whether a step or revert of `owner` is not applied yet.
     fn is_busy(&self, owner: u64) -> bool {
-        (self.in_flight.is_some() && self.last_owner == owner)
+        (!self.in_flight.is_empty() && self.last_owner == owner)
             || self.owners.get(&owner).is_some_and(OwnerSteps::has_work)
     }
 
@@ -126,11 +143,19 @@ impl HiddenQueue {
     }
 
     fn find_next_owner(&self) -> Option<u64> {
-        if self.owners.is_empty() || self.in_flight.is_some() {
+        if self.owners.is_empty() {
             return None;
         }
         let mut turns = self.owners.range(self.last_owner + 1..).chain(&self.owners);
-        turns.find(|(_, steps)| steps.has_work()).map(|(owner, _)| *owner)
+        let (&owner, steps) = turns.find(|(_, steps)| steps.has_work())?;
+        let is_due = match (self.in_flight.as_slice(), self.pacing) {
+            ([], _) => true,
+            ([previous], StepPacing::Pipelined) => {
+                owner == self.last_owner && steps.can_overlap(previous)
+            }
+            _ => false,
+        };
+        is_due.then_some(owner)
     }
 
     /// Forgets the owners that have nothing left, and wakes everyone who waits for the queue.
@@ -169,14 +194,15 @@ impl LockState {
         }
     }
 
-    /// Ends the step in flight if it is applied.
-    pub(super) fn complete_hidden_step(&mut self) {
+    /// Ends the steps in flight that are applied.
+    pub(super) fn complete_hidden_steps(&mut self) {
         let applied = self.applied_revision;
-        let Some(step) = self.hidden.in_flight.take_if(|it| it.revision <= applied) else { return };
-        if let Some(collection) = step.unmarked {
-            self.release_mark(collection);
+        while self.hidden.in_flight.first().is_some_and(|it| it.revision <= applied) {
+            if let Some(collection) = self.hidden.in_flight.remove(0).unmarked {
+                self.release_mark(collection);
+            }
+            self.hidden.announce_change();
         }
-        self.hidden.announce_change();
     }
 
     /// Makes the steps of `owner` permanent. Any that it has rolled back are still reverted.
@@ -196,6 +222,11 @@ impl LockTable {
     /// something to do.
     pub fn has_hidden_step(&self) -> bool {
         self.state().hidden.find_next_owner().is_some()
+    }
+
+    /// Sets how the next steps follow each other. Only the decide task may call this.
+    pub fn pace_hidden_steps(&self, pacing: StepPacing) {
+        self.state().hidden.pacing = pacing;
     }
 
     /// Lets the decide task wait for [`Self::has_hidden_step`].
@@ -255,14 +286,27 @@ impl LockTable {
         }
         let unmarked = matches!(step.action, StepAction::RevertMark).then_some(step.collection);
         state.hidden.last_owner = owner;
-        state.hidden.in_flight = Some(StepInFlight { revision, unmarked });
+        let kind = discriminant(&step.action);
+        state.hidden.in_flight.push(StepInFlight { revision, kind, rows: None, unmarked });
         Some(step)
+    }
+
+    /// Records the `rows` of the step that was just taken. Returns those of the step before it, if
+    /// that is still in flight.
+    pub(in crate::decide) fn record_step_rows(
+        &self,
+        rows: Arc<PackedKeys>,
+    ) -> Option<Arc<PackedKeys>> {
+        let mut state = self.state();
+        let (taken, earlier) = state.hidden.in_flight.split_last_mut()?;
+        taken.rows = Some(rows);
+        earlier.last()?.rows.clone()
     }
 
     /// Refuses the write step that was just taken.
     pub(in crate::decide) fn refuse_hidden_step(&self, failure: Refusal) {
         let queue = &mut self.state().hidden;
-        queue.in_flight = None;
+        queue.in_flight.pop();
         if let Some(steps) = queue.owners.get_mut(&queue.last_owner) {
             steps.decided.pop();
             // The owner may have rolled the step back meanwhile.

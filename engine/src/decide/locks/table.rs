@@ -48,7 +48,7 @@ impl LockTable {
     pub(in crate::decide) fn record_applied(&self, revision: u64) {
         let mut state = self.state();
         state.applied_revision = revision;
-        state.complete_hidden_step();
+        state.complete_hidden_steps();
         let oldest =
             state.list_transactions().filter_map(|it| it.snapshot).fold(revision, u64::min);
         state.forget_releases(oldest);

@@ -1,6 +1,7 @@
 //! Transactions that spill their rows as hidden steps.
 
 use super::*;
+use crate::decide::StepPacing;
 
 const LOAD: &str =
     "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 12) n";
@@ -190,5 +191,41 @@ fn a_held_commit_waits_for_the_revert_of_a_detached_run() {
     let commit = command(Op::CommitTransaction(0));
     assert_eq!(clients.submit(commit, WorkGrant::Commit(prepared)), "ok");
     clients.play("b select sum(n) from c => [[33]]");
+    clients.finish();
+}
+
+/// Decides all steps that can be in flight together, applies them, and returns their number.
+fn apply_overlapping_steps(leader: &mut TestLeader) -> usize {
+    let mut count = 0;
+    leader.append();
+    while leader.decider.locks().has_hidden_step() {
+        leader.decider.decide_hidden_step(leader.clock_ms, DiskSpace::Sufficient).unwrap();
+        count += usize::from(leader.append().is_some());
+    }
+    leader.apply();
+    count
+}
+
+#[test]
+fn pipelined_writes_overlap_but_marks_and_reverts_do_not() {
+    let limits = Limits { bulk_documents_max: 1, entry_documents_max: 1, ..Limits::default() };
+    let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
+    let insert = script(&["insert into c select g::text, g, g from generate_series(3, 4100) g"]);
+    let leader = &mut clients.leader;
+    let digest = leader.node.view().collections_digest().unwrap();
+    leader.decider.locks().pace_hidden_steps(StepPacing::Pipelined);
+    let grant = WorkGrant::Detached(leader.run_detached(&insert, WriteHold::Nothing));
+    let decided = leader.decider.decide_within(None, &insert, leader.clock_ms, grant).unwrap();
+    assert!(matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })));
+    for expected in [1, 2, 1, 0] {
+        assert_eq!(apply_overlapping_steps(leader), expected);
+    }
+
+    leader.decider.end_journal();
+    for expected in [1, 1, 1, 1, 0] {
+        assert_eq!(apply_overlapping_steps(leader), expected);
+    }
+    assert!(!leader.node.engine().has_hidden_writes());
+    assert_eq!(leader.node.view().collections_digest().unwrap(), digest);
     clients.finish();
 }

@@ -27,6 +27,8 @@ use crate::storage::state::{DOC, keys};
 
 /// The maximum number of entries in a step.
 const STEP_ENTRIES_MAX: usize = 4_000;
+/// The maximum number of steps that wait in memory.
+const QUEUED_STEPS_MAX: usize = 8;
 
 fn parse_id(id: &[u8]) -> Result<&str, Error> {
     std::str::from_utf8(id).map_err(|error| Error::malformed("a document ID", error))
@@ -93,10 +95,11 @@ pub(super) fn store_entries(
         previous_values: Vec::new(),
         previous_id: String::new(),
     };
+    overlay.read_own_steps()?;
+    let mut queued_count = 0;
     while !entries.is_exhausted() {
-        // The previous step is applied while this run is merged.
+        // These steps change nothing that validation reads, so it continues while they are applied.
         let run = entries.take_run(STEP_ENTRIES_MAX);
-        overlay.read_own_steps()?;
         let run = run.map_err(|error| to_refusal(&error))?.finish();
         check_cancelled(overlay)?;
         // The DDL locks this table and those that it references, so the reads need no validation.
@@ -113,6 +116,11 @@ pub(super) fn store_entries(
             progress: None,
         };
         let summary = StepSummary { collection: table.id, ..StepSummary::default() };
+        if queued_count == QUEUED_STEPS_MAX {
+            overlay.read_own_steps()?;
+            queued_count = 0;
+        }
+        queued_count += 1;
         overlay.queue_writes(vec![Effect { kind: Some(Kind::IndexStep(step)) }], summary);
     }
     overlay.read_own_steps()

@@ -484,9 +484,15 @@ fn list_move_actions(
             old.update(&format!("{source} = ({expression}), {name} = null"), "true".to_owned()),
         ]);
     }
+    // `IS NOT NULL` is false for a composite value with a null field.
+    let has_value = if new.composites.contains(&target.name) {
+        format!("num_nulls({source}) = 0")
+    } else {
+        format!("{source} is not null")
+    };
     actions.extend([
         define(Some(text), Some(temporary)),
-        new.update(&format!("{name} = {source}, {source} = null"), format!("{source} is not null")),
+        new.update(&format!("{name} = {source}, {source} = null"), has_value),
         define(None, None),
         new.remove_dropped_fields(),
     ]);

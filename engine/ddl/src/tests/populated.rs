@@ -81,6 +81,16 @@ fn integer_columns_keep_their_stored_form_when_keys_change() {
 }
 
 #[test]
+fn a_type_change_moves_composite_values_with_null_fields() {
+    let mut stored =
+        define("create type pair as (a int, b int); create table t (id int primary key, n text)");
+    let actions = migrate(&mut stored, "alter table t alter n type pair using n::pair").unwrap();
+    assert!(actions.iter().any(|action| {
+        matches!(action, StepAction::Write { rows, .. } if rows.filter.starts_with("num_nulls"))
+    }));
+}
+
+#[test]
 fn stored_forms_need_feature_level_10() {
     let mut stored = StoredCatalog { is_below_level_10: true, ..define(LIBRARY) };
     assert_eq!(migrate(&mut stored, SWAP_KEYS).unwrap_err().code, sqlstate::FEATURE_NOT_SUPPORTED);

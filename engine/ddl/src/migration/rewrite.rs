@@ -8,6 +8,7 @@
 //!
 //! Only clusters below feature level 9 rewrite rows to rename or drop a column.
 
+use aerodb_engine::sql::CONVERTED_COLUMN;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::names::{apply_edits, list_row_references};
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, SqlState, sqlstate};
@@ -22,6 +23,7 @@ use crate::derivation::foreign_keys::render_violation;
 use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::list_conflicts;
 use crate::model::{DefinitionModel, ModelTable};
+use crate::planning::StoredCatalog;
 use crate::planning::column_edits::{follow_column, reads_column};
 use crate::planning::rewrites::{changes_id_counter, list_new_keys, recollates_constraint};
 use crate::planning::stored_state::StoredState;
@@ -29,9 +31,6 @@ use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
-
-/// The column that holds converted values while a column's type changes.
-const CONVERTED_COLUMN: &str = "aerodb_converted";
 
 /// A change that moves the values of a column.
 pub(super) enum ColumnMove {
@@ -385,7 +384,7 @@ impl MigrationPlanner<'_, '_> {
             key_checks = old.verify_referrers(model, column, expression);
         }
         let actions = states.and_then(|(old, new)| match &moved {
-            Some(moved) => list_move_actions(text.clone(), &old, &new, moved),
+            Some(moved) => list_move_actions(text.clone(), &old, &new, moved, self.catalog),
             None => Some(list_fill_actions(text.clone(), &old, &new)),
         });
         // Without a strategy, the statement succeeds only if the table is empty.
@@ -453,6 +452,7 @@ fn list_move_actions(
     old: &TableState,
     new: &TableState,
     moved: &ColumnMove,
+    catalog: &StoredCatalog,
 ) -> Option<Vec<StepAction>> {
     let (source, target) = match moved {
         ColumnMove::Rename { from, to } => (from.as_str(), new.find_column(to)?),
@@ -494,8 +494,15 @@ fn list_move_actions(
         define(Some(text), Some(temporary)),
         new.update(&format!("{name} = {source}, {source} = null"), has_value),
         define(None, None),
-        new.remove_dropped_fields(),
     ]);
+    // Older leaders store the nulls of the temporary column. Generated values must be computed
+    // under the final definition, also in the rows that had no value to move.
+    if catalog.is_below_level_11
+        || matches!(moved, ColumnMove::Rename { .. })
+        || new.record.columns.iter().any(|it| it.source() == SqlColumnSource::Generated)
+    {
+        actions.push(new.remove_dropped_fields());
+    }
     actions.extend(new.verify_constraints(None));
     Some(actions)
 }

@@ -97,6 +97,17 @@ fn stored_forms_need_feature_level_10() {
 }
 
 #[test]
+fn a_type_change_writes_each_row_twice_from_level_11() {
+    for (is_below_level_11, expected) in [(false, 2), (true, 3)] {
+        let defined = define("create table t (id int primary key, n int)");
+        let mut stored = StoredCatalog { is_below_level_11, ..defined };
+        let actions = migrate(&mut stored, "alter table t alter n type text").unwrap();
+        let writes = actions.iter().filter(|it| matches!(it, StepAction::Write { .. }));
+        assert_eq!(writes.count(), expected);
+    }
+}
+
+#[test]
 fn a_column_is_converted_after_those_that_read_it() {
     let mut stored = define("create table bills (id int primary key, net int, tax int)");
     let net = "alter net type numeric using net / 100.0";

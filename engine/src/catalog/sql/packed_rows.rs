@@ -94,6 +94,9 @@ impl MappedTable {
         old: Option<RowCell<'_>>,
         limits: &Limits,
     ) -> SqlResult<bool> {
+        if self.is_vacated(at, value) {
+            return Ok(true);
+        }
         let field = &self.layout.columns[at].field;
         if check_field(field, &Value::Null).is_err() {
             return Ok(false);

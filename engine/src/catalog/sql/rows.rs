@@ -9,8 +9,8 @@ use aerodb_sql::{
     TableField, sqlstate,
 };
 
-use super::service_views;
 use super::tables::{ID_FIELD, MappedTable, TableKind};
+use super::{CONVERTED_COLUMN, service_views};
 use crate::base::limits::Limits;
 use crate::document::ids::join_key;
 use crate::document::input::{self, check_id, check_key};
@@ -332,6 +332,12 @@ impl MappedTable {
         allows_reuse && self.read_column(at, stored).is_ok_and(is_same)
     }
 
+    /// Whether `value` is a null in [`CONVERTED_COLUMN`], which is not stored.
+    #[inline]
+    pub(super) fn is_vacated(&self, at: usize, value: &SqlValue) -> bool {
+        matches!(value, SqlValue::Null) && self.layout.columns[at].field == CONVERTED_COLUMN
+    }
+
     /// Converts a row to document fields, without the ID. Fields of the `old` document keep their
     /// order, and an absent field stays absent if it is still `NULL`. If storing rounds a value,
     /// `values` is updated to match.
@@ -357,6 +363,7 @@ impl MappedTable {
         for (at, storage) in self.layout.columns.iter().enumerate() {
             let stored = match find_old(&storage.field) {
                 _ if storage.field == ID_FIELD => continue,
+                _ if !is_schemaless && self.is_vacated(at, &values[at]) => continue,
                 None if values[at].is_null() && (old.is_some() || is_schemaless) => continue,
                 Some(stored) if self.can_keep(at, stored, &values[at]) => stored.clone(),
                 _ => self.store_column(at, &mut values[at])?,

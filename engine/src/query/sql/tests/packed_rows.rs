@@ -10,7 +10,7 @@ use super::table;
 use crate::base::limits::Limits;
 use crate::catalog::column_changes::{DroppedValues, upgrade_body};
 use crate::catalog::field_access::FieldAccess;
-use crate::catalog::sql::MappedTable;
+use crate::catalog::sql::{CONVERTED_COLUMN, MappedTable};
 use crate::document::body;
 use crate::document::json::MemberNames;
 use crate::storage::state::body::{BodyView, RecordBody, RowStamp};
@@ -188,6 +188,17 @@ fn an_update_keeps_the_order_and_absent_fields() {
             values[at] = SqlValue::Int(9);
             write_row(&mapped, &values, Some(&old));
         }
+    }
+}
+
+#[test]
+fn a_vacated_column_leaves_no_field() {
+    let mapped = map(Some(table(&[("a", "int"), (CONVERTED_COLUMN, "int")], &[])));
+    let has_field = |body: &RecordBody| String::from_utf8_lossy(body).contains(CONVERTED_COLUMN);
+    let converted = write_row(&mapped, &[SqlValue::Null, SqlValue::Int(1)], None);
+    assert!(has_field(&converted));
+    for old in [None, Some(&converted)] {
+        assert!(!has_field(&write_row(&mapped, &[SqlValue::Int(1), SqlValue::Null], old)));
     }
 }
 

@@ -39,11 +39,15 @@ const ENTRIES: [&[&str]; 5] = [
          select n, n, 'pear', '[1,0]'::vector from generate_series(5, 7) n",
         "insert into items values (8, 8, 'pear', '[1,0]', '')",
     ],
-    // Those rows spill before the next statement. This row stays in memory until the commit.
-    &["insert into notes values (1)"],
+    // Those rows spill before the next statement.
+    &["delete from notes"],
     &["update items set code = 20, body = 'pear', embedding = '[1,9]' where id = 1"],
     &["truncate items"],
-    &["insert into items (id, code, body, embedding) values (9, 100 + :round, 'pear', '[1,0]')"],
+    // The note stays in memory until the commit.
+    &[
+        "insert into items (id, code, body, embedding) values (9, 100 + :round, 'pear', '[1,0]')",
+        "insert into notes values (1)",
+    ],
 ];
 
 /// Queries through each access path, with their results before and after the transaction.

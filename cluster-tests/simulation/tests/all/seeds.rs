@@ -126,7 +126,7 @@ fn each_workload_holds() {
         ),
     ];
     for (workload, places) in workloads {
-        let summary = run(1_041, 6, &[&format!("--workload={workload}")]);
+        let summary = run(1_041, 8, &[&format!("--workload={workload}")]);
         assert!(
             summary.is_clean(),
             "{workload}: {}\n{:#?}",

@@ -39,7 +39,8 @@ impl PreparedStatement {
         is_referenced: impl FnOnce(&SqlTable) -> bool,
     ) -> bool {
         let Some(query) = self.find_bound_query() else { return false };
-        let PlanNode::Modify(modify) = &query.plan else { return false };
+        let PlanNode::Project(written, returned, _) = &query.plan else { return false };
+        let PlanNode::Modify(modify) = &**written else { return false };
         let assignments = || modify.rows.iter().flatten();
         let changes_key = |index: &IndexDefinition| {
             matches!(index.kind, IndexKind::Primary | IndexKind::Unique)
@@ -64,7 +65,7 @@ impl PreparedStatement {
             && !modify.table.is_temporary
             && query.views.is_empty()
             && catalog.triggers(&modify.table).is_empty()
-            && !values.chain(&query.outputs).any(runs_other_sql)
+            && !values.chain(returned).any(runs_other_sql)
     }
 }
 

@@ -56,7 +56,8 @@ impl WrittenDocument {
     }
 
     pub(super) fn unchanged(id: &str, existing: DocumentRecord) -> Self {
-        let (revision, body) = (existing.revision, existing.body.into_json());
+        let revision = existing.revision;
+        let body = existing.body.into_json();
         let reference = DocumentRef { id: id.to_owned(), revision, body };
         Self { reference, created: false, is_skipped: false }
     }

@@ -40,7 +40,7 @@ struct IdleStream<Request, Response> {
 }
 
 /// How the next call reaches a peer.
-enum Transport<Request, Response> {
+enum CallTransport<Request, Response> {
     Stream(Box<IdleStream<Request, Response>>),
     /// The peer runs 0.3.0 or earlier.
     UnaryUntil(Instant),
@@ -51,7 +51,7 @@ pub(super) struct CallStreams<Request, Response> {
     peers: Peers,
     streaming: PeerMethod<UnboundedReceiverStream<Request>, Streaming<Response>>,
     unary: PeerMethod<Request, Response>,
-    transports: Mutex<BTreeMap<PeerLocation, Transport<Request, Response>>>,
+    transports: Mutex<BTreeMap<PeerLocation, CallTransport<Request, Response>>>,
 }
 
 impl CallStreams<SecondRequest, SecondResponse> {
@@ -88,19 +88,19 @@ impl<Request: Clone, Response> CallStreams<Request, Response> {
         let peer = PeerLocation { id, addr: self.peers.find_peer_addr(id)? };
         let transport = self.transports.lock().remove(&peer);
         match transport {
-            Some(Transport::Stream(mut stream)) => {
+            Some(CallTransport::Stream(mut stream)) => {
                 if stream.requests.send(request.clone()).is_ok()
                     && let Ok(Some(response)) = stream.responses.message().await
                 {
-                    self.transports.lock().insert(peer, Transport::Stream(stream));
+                    self.transports.lock().insert(peer, CallTransport::Stream(stream));
                     return Some(response);
                 }
                 // The stream may have broken long ago, while it was idle.
             }
-            Some(Transport::UnaryUntil(until)) if Instant::now() < until => {
+            Some(CallTransport::UnaryUntil(until)) if Instant::now() < until => {
                 return self.call_unary(peer, request, until).await;
             }
-            Some(Transport::UnaryUntil(_)) | None => {}
+            Some(CallTransport::UnaryUntil(_)) | None => {}
         }
         self.call_on_new_stream(peer, request).await
     }
@@ -119,7 +119,7 @@ impl<Request: Clone, Response> CallStreams<Request, Response> {
         };
         let response = responses.message().await.ok()??;
         let stream = Box::new(IdleStream { requests, responses });
-        self.transports.lock().insert(peer, Transport::Stream(stream));
+        self.transports.lock().insert(peer, CallTransport::Stream(stream));
         Some(response)
     }
 
@@ -130,7 +130,7 @@ impl<Request: Clone, Response> CallStreams<Request, Response> {
         until: Instant,
     ) -> Option<Response> {
         let client = self.peers.client_at(peer.id, &peer.addr, Lane::Control);
-        self.transports.lock().insert(peer, Transport::UnaryUntil(until));
+        self.transports.lock().insert(peer, CallTransport::UnaryUntil(until));
         (self.unary)(client, request).await.ok().map(tonic::Response::into_inner)
     }
 }

@@ -47,7 +47,8 @@ fn check_equivalent(leader: &TestLeader, first: usize, whole: Bytes) {
 #[test]
 fn resubmitted_parts_apply_their_batch_once() {
     let mut leader = TestLeader::new();
-    let (first, revision) = (leader.log.len(), leader.node.engine().meta().revision);
+    let first = leader.log.len();
+    let revision = leader.node.engine().meta().revision;
     let (whole, parts) = split_insert(&mut leader, "a");
     assert_eq!(apply_parts(&mut leader, &parts, &[1, 0, 2]), [Void, Internal, Void]);
     assert_eq!(leader.node.engine().meta().revision, revision);

@@ -48,7 +48,8 @@ impl Epoch<'_> {
 
     /// Passes the entries of `batch` to Raft, bound to this term.
     pub(super) async fn propose(&mut self, batch: &EncodedBatch) -> CommitReceiver {
-        let (raft, term) = (&self.context.raft, self.decider.term());
+        let raft = &self.context.raft;
+        let term = self.decider.term();
         let write =
             |entry: Bytes| raft.write(Proposal(entry)).with_leader(CommittedLeaderId::new(term));
         for part in &batch.leading_parts {

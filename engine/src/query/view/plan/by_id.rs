@@ -42,7 +42,8 @@ impl IdRangeScan {
             None => (false, false),
         };
         let bounded = ranges.is_some();
-        let (id, mut covers_filter) = (FieldPath::shared_id(), bounded);
+        let id = FieldPath::shared_id();
+        let mut covers_filter = bounded;
         filter.iter().for_each(|filter| filter.each_path(&mut |path| covers_filter &= path == id));
         let ranges = ranges.unwrap_or_else(|| vec![keys::ids_after(None)]);
         Self { ranges, reverse, ordered, bounded, covers_filter }

@@ -27,7 +27,8 @@ impl StateView {
         let ids = keys::ids_after(after);
         let mut found = self.documents_at(step.collection_id, self.revision(), &ids, false);
         (step.read_revision, step.last) = (self.revision(), true);
-        let (mut visited, mut bytes) = (0, 0);
+        let mut visited = 0;
+        let mut bytes = 0;
         let mut reader = BodyReader::new(index.members.clone());
         let mut entry = Vec::new();
         while let Some(document) = found.next()? {

@@ -113,18 +113,9 @@ impl Overlay {
     }
 
     /// Whether hidden steps can store the rows of `collection`. They cannot if the decide task must
-    /// examine them for an index or foreign key that is being built online.
-    fn can_hide_rows(&self, collection: u32) -> bool {
-        self.can_hide_from_constraints(collection)
-            && !self
-                .catalog
-                .indexes(collection)
-                .iter()
-                .any(|index| index.is_incomplete() && !index.definition.is_conversion)
-    }
-
-    /// Like [`Self::can_hide_rows`], but ignores unfinished indexes that enforce nothing.
-    pub(super) fn can_hide_from_constraints(&self, collection: u32) -> bool {
+    /// examine them for a unique index or foreign key that is being built online. Other builds
+    /// pause while the table is marked.
+    pub(super) fn can_hide_rows(&self, collection: u32) -> bool {
         let catalog = self.catalog();
         let Some(table) = catalog.by_id(collection) else { return false };
         let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {

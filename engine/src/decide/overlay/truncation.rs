@@ -118,8 +118,7 @@ impl Overlay {
         let can_use_steps = if self.spill.can_plan_clears {
             record.restore().is_none() && self.can_move_to_steps(table)
         } else {
-            self.can_hide_from_constraints(table)
-                && !needs_reindexing_at_commit(self.catalog(), table)
+            self.can_hide_rows(table) && !needs_reindexing_at_commit(self.catalog(), table)
         };
         record.sql_table.is_some() && can_use_steps
     }

@@ -4,6 +4,7 @@ use aerodb_sql::testing::{FullDisk, MemoryDisk};
 use aerodb_sql::{SortSpace, SpoolDisk};
 use proto::IndexState;
 
+use super::hidden::apply_hidden_steps;
 use super::*;
 use crate::query::view::{BuildPosition, IndexBuilder};
 use crate::testing::{create_index, delete, drop_index, relate};
@@ -102,6 +103,32 @@ fn an_index_built_during_writes_and_failovers_equals_a_fresh_one() {
         }
         assert!(reported > 0);
         clients.finish_build(IndexState::Ready);
+    }
+}
+
+#[test]
+fn a_build_pauses_for_a_large_transaction() {
+    for end in ["a commit", "a rollback"] {
+        let disks: [Arc<dyn SpoolDisk>; 2] = [Arc::new(MemoryDisk), Arc::new(FullDisk)];
+        for disk in disks {
+            let mut clients = start_with_rows();
+            clients.replace_builder(disk);
+            clients.leader.submit(&create_index("c", PLAIN));
+            for _ in 0..6 {
+                let step = clients.prepare_build_step().unwrap();
+                clients.leader.submit(&command(Op::BuildIndex(step)));
+            }
+            let prepared = clients.prepare_build_step().unwrap();
+            clients.play("a update c set n = n + 1000 where code % 2 = 0");
+            let view = clients.leader.node.view();
+            let position = BuildPosition::following(&prepared).unwrap();
+            assert!(clients.leader.builder.prepare_at(&view, position, 1).unwrap().is_none());
+            assert!(clients.prepare_build_step().is_none());
+            clients.play(end);
+            apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+            clients.leader.submit(&command(Op::BuildIndex(prepared)));
+            clients.finish_build(IndexState::Ready);
+        }
     }
 }
 

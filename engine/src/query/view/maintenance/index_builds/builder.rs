@@ -126,7 +126,8 @@ impl IndexBuilder {
         let build = position.build;
         let Some(index) = build.find_index(view) else { return Ok(None) };
         let is_next = view.catalog.building().is_some_and(|(_, next)| Arc::ptr_eq(next, index));
-        if index.definition.is_conversion && !is_next {
+        let is_marked = view.catalog.marks().find_open(build.collection).is_some();
+        if is_marked || (index.definition.is_conversion && !is_next) {
             return Ok(None);
         }
         let start = BuildIndex {

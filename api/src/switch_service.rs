@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use axum::response::Response;
+use futures::future::BoxFuture;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -90,11 +91,21 @@ impl ConnectionService for SwitchService {
 ///
 /// # Errors
 /// Never for a connection's sake; at present never at all.
-pub async fn serve(
+pub fn serve(
     listener: impl Into<ClientListener>,
     door: SwitchService,
     shutdown: CancellationToken,
     drain: Duration,
-) -> io::Result<()> {
-    serve::serve(listener.into(), door, shutdown, drain, serve::UNREAD_TIME_MAX).await
+) -> BoxFuture<'static, io::Result<()>> {
+    serve_listener(listener.into(), door, shutdown, drain)
+}
+
+/// Neither generic nor `async`, so that this optimized crate compiles the server, not its caller.
+fn serve_listener(
+    listener: ClientListener,
+    door: SwitchService,
+    shutdown: CancellationToken,
+    drain: Duration,
+) -> BoxFuture<'static, io::Result<()>> {
+    Box::pin(serve::serve(listener, door, shutdown, drain, serve::UNREAD_TIME_MAX))
 }

@@ -22,6 +22,7 @@ use std::time::Duration;
 use aerodb_engine::Limits;
 use aerodb_engine::kv::StoreEnv;
 use aerodb_proto::{LogLoss, StoredMembership};
+use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
@@ -95,9 +96,19 @@ pub struct Services {
 
 /// Starts a node, which participates in its cluster until [`Handle::shutdown`].
 ///
+/// An `async fn` is compiled by the crate that polls it. The box keeps consensus in this crate,
+/// which is optimized even where the binary's crate is not.
+///
 /// # Errors
 /// If the data, the peer address or the options cannot be used.
-pub async fn start(options: Options, services: Services) -> Result<Handle, StartError> {
+pub fn start(
+    options: Options,
+    services: Services,
+) -> BoxFuture<'static, Result<Handle, StartError>> {
+    Box::pin(start_node(options, services))
+}
+
+async fn start_node(options: Options, services: Services) -> Result<Handle, StartError> {
     let mut starting = StartingNode::open(options, services).await?;
     joining::check_cluster(&starting.options, &starting.channels, &starting.identity).await?;
     starting.form_cluster_if_restored().await?;

@@ -19,6 +19,7 @@ use http::{HeaderMap, Method, StatusCode, Uri, header};
 use serde_json::value::RawValue;
 
 use super::aggregates::RowGroups;
+use super::csv_types::CsvTypes;
 use super::embed::query;
 use super::error::{RestError, RestFailure};
 use super::grouped_rows::{array, is_row_count};
@@ -235,7 +236,8 @@ impl FunctionRowQuery {
             }
             return Ok(Response::from_parts(head, body.bytes.into()));
         };
-        let (content_type, text) = convert_rows(rows.text.into(), rows.shown, form)?;
+        let (content_type, text) =
+            convert_rows(rows.text.into(), rows.shown, form, &CsvTypes::default())?;
         let shaped = response::typed(head.status, content_type, text.into_bytes());
         let counted = (count != CountMode::None).then_some(rows.matched as u64);
         let (shape, body) = shaped.into_parts();

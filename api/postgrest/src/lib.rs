@@ -9,6 +9,7 @@ mod cell_writer;
 mod client;
 mod column_privileges;
 mod csv_bodies;
+mod csv_types;
 mod embed;
 mod embedded_lists;
 mod embedded_order;

@@ -8,6 +8,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
+use super::csv_types::CsvTypes;
 use super::embed::{Embedder, query, query_time};
 use super::embedded_order::{SORTED_ROWS_MAX, sorted_by_embedded, too_many_to_sort};
 use super::error::{RestError, RestFailure, format_answer};
@@ -178,7 +179,9 @@ impl<'a> RowReader<'a> {
     ) -> Result<Response, RestFailure> {
         let limit =
             cap_rows(&self.state.catalog(), asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX));
-        self.find(collection, asked, limit).await?.answer(self.state, self.preferences.form).await
+        let form = self.preferences.form;
+        let types = CsvTypes::of_relation(self.state, form, collection, &asked.items);
+        self.find(collection, asked, limit).await?.answer(self.state, form, &types).await
     }
 
     /// Finds the rows of `collection` that are asked for, `limit` at most.
@@ -266,6 +269,9 @@ impl<'a> RowReader<'a> {
         rows.truncate(limit);
         check_offset(offset, count)?;
         if matches!(preferences.form, RowFormat::Object { .. }) && rows.len() != 1 {
+            // An invalid embedding comes first, because apps read this error as "not found".
+            let mut no_rows = Vec::new();
+            embedder.embed(collection, &mut no_rows, &asked.items, "").await?;
             return Err(RestError::not_single(rows.len()).into());
         }
         embedder.embed(collection, &mut rows, &asked.items, "").await?;
@@ -325,10 +331,12 @@ impl FoundRows {
         self,
         state: &ApiState,
         form: RowFormat,
+        types: &CsvTypes,
     ) -> Result<Response, RestFailure> {
         let partial = self.count.is_some_and(|count| (self.shown as u64) < count);
         let status = if partial { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
-        let mut response = respond_with_rows(state, status, (self.text, self.shown), form).await?;
+        let mut response =
+            respond_with_rows(state, status, (self.text, self.shown), form, types).await?;
         let range = content_range(self.offset, self.shown, self.count);
         response.headers_mut().insert(header::CONTENT_RANGE, range);
         Ok(self.at.add_to(response))

@@ -1,4 +1,4 @@
-//! Converts a JSON array of rows to the format that `Accept` asks for, without parsing its values.
+//! Converts a JSON array of rows to the format that `Accept` asks for.
 
 use std::collections::HashMap;
 
@@ -7,6 +7,7 @@ use axum::response::Response;
 use http::StatusCode;
 use serde_json::value::RawValue;
 
+use super::csv_types::CsvTypes;
 use super::error::{RestError, RestFailure};
 use super::json_text::{JsonText, TextBuilder, split_array, split_object};
 use super::request::RowFormat;
@@ -29,12 +30,13 @@ pub(super) async fn respond_with_rows(
     status: StatusCode,
     (rows, count): (JsonText, usize),
     form: RowFormat,
+    types: &CsvTypes,
 ) -> Result<Response, RestFailure> {
     let budgets = state.front().budgets();
     if form == RowFormat::Csv {
         budgets.reserve_response(CSV_MEMORY_FACTOR * rows.size()).await?;
     }
-    let (content_type, text) = convert_rows(rows, count, form)?;
+    let (content_type, text) = convert_rows(rows, count, form, types)?;
     // Without a slot nothing was reserved, and the response is counted like any other: as one part.
     let is_reserved = has_build_slot();
     if is_reserved {
@@ -53,6 +55,7 @@ pub(super) fn convert_rows(
     rows: JsonText,
     count: usize,
     form: RowFormat,
+    types: &CsvTypes,
 ) -> Result<(&'static str, JsonText), RestFailure> {
     let (content_type, text, without_nulls) = match form {
         RowFormat::Array { without_nulls } => ("application/json", rows, without_nulls),
@@ -60,7 +63,7 @@ pub(super) fn convert_rows(
         RowFormat::Object { without_nulls } => {
             (OBJECT_TYPE, rows.without_brackets(), without_nulls)
         }
-        RowFormat::Csv => ("text/csv; charset=utf-8", write_csv(&rows.into_bytes())?, false),
+        RowFormat::Csv => ("text/csv; charset=utf-8", write_csv(&rows.into_bytes(), types)?, false),
     };
     Ok((content_type, if without_nulls { strip_nulls(text) } else { text }))
 }
@@ -109,7 +112,7 @@ fn strip_nulls(text: JsonText) -> JsonText {
 }
 
 /// A header and a line for each row. As in PostgreSQL, null is an empty cell.
-fn write_csv(array: &[u8]) -> Result<JsonText, RestFailure> {
+fn write_csv(array: &[u8], types: &CsvTypes) -> Result<JsonText, RestFailure> {
     let rows = split_array(array)?;
     let mut out = TextBuilder::with_capacity(array.len());
     let mut columns: HashMap<String, usize> = HashMap::new();
@@ -132,23 +135,27 @@ fn write_csv(array: &[u8]) -> Result<JsonText, RestFailure> {
     }
     out.push(b'\n');
     for row in &rows {
-        let mut cells: Vec<Option<&RawValue>> = vec![None; columns.len()];
+        let mut cells: Vec<Option<(String, &RawValue)>> = vec![None; columns.len()];
         for (name, value) in split_object(row)? {
-            if let Some(position) = columns.get(&name) {
-                cells[*position] = Some(value);
+            if let Some(position) = columns.get(&name)
+                && value.get() != "null"
+            {
+                cells[*position] = Some((name, value));
             }
         }
         for (position, cell) in cells.into_iter().enumerate() {
             if position > 0 {
                 out.push(b',');
             }
-            match cell.map(RawValue::get) {
-                None | Some("null") => {}
-                Some(json) if json.starts_with('"') => {
-                    let string: String = serde_json::from_str(json).map_err(Problem::internal)?;
-                    write_cell(&string, &mut out);
-                }
-                Some(json) => write_cell(json, &mut out),
+            let Some((name, value)) = cell else { continue };
+            let json = value.get();
+            if let Some(text) = types.convert(&name, json) {
+                write_cell(&text, &mut out);
+            } else if json.starts_with('"') {
+                let string: String = serde_json::from_str(json).map_err(Problem::internal)?;
+                write_cell(&string, &mut out);
+            } else {
+                write_cell(json, &mut out);
             }
         }
         out.push(b'\n');
@@ -178,7 +185,9 @@ mod tests {
     use super::*;
 
     fn check(rows: &'static str, form: RowFormat, expected: &str) {
-        let (_, text) = convert_rows(JsonText::from_static(rows.as_bytes()), 1, form).unwrap();
+        let (_, text) =
+            convert_rows(JsonText::from_static(rows.as_bytes()), 1, form, &CsvTypes::default())
+                .unwrap();
         assert_eq!(text.into_bytes(), expected, "{rows}");
     }
 

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde_json::Value;
 
+use crate::csv_types::CsvTypes;
 use crate::error::{RestError, RestFailure};
 use crate::function_rows::{FunctionRowQuery, refuse_max_affected, turn};
 use crate::grouped_rows::array;
@@ -49,6 +50,7 @@ pub(super) struct ResultQuery {
     returns_set: bool,
     site: CallSite,
     selection: ResultSelection,
+    csv_types: CsvTypes,
     offset: usize,
     preferences: RequestPreferences,
 }
@@ -87,6 +89,15 @@ impl ResultQuery {
         let is_range = asked.items == [SelectItem::Everything]
             && asked.rows.conditions.is_empty()
             && asked.rows.order.is_none();
+        let csv_types = match &result_type {
+            _ if preferences.form != RowFormat::Csv => CsvTypes::default(),
+            SqlType::Row(row_type) => CsvTypes::select(catalog, row_type.fields(), &asked.items),
+            scalar => CsvTypes::select(
+                catalog,
+                &[(SCALAR_COLUMN.to_owned(), scalar.clone())],
+                &asked.items,
+            ),
+        };
         let selection = match &result_type {
             SqlType::Row(row_type) if !is_range || needs_count => {
                 let mut builder = QueryBuilder::new(catalog, &asked, caller);
@@ -123,7 +134,7 @@ impl ResultQuery {
         if needs_count && !matches!(selection, ResultSelection::Sql { is_deferred: false, .. }) {
             return Err(refuse_single().into());
         }
-        Ok(Self { result_type, returns_set, site, selection, offset, preferences })
+        Ok(Self { result_type, returns_set, site, selection, csv_types, offset, preferences })
     }
 
     /// Completes `call`, and refuses what would fail after it, whatever the function returns.
@@ -170,7 +181,7 @@ impl ResultQuery {
         call: &proto::RunSql,
         SqlOutcome { results, at, is_write }: SqlOutcome,
     ) -> Result<Response, RestFailure> {
-        let Self { result_type, returns_set, selection, offset, preferences, .. } = self;
+        let Self { result_type, returns_set, selection, csv_types, offset, preferences, .. } = self;
         let mut results = results.results.into_iter();
         let result = results.next().unwrap_or_default().json;
         let selected: Vec<_> = results.collect();
@@ -210,7 +221,7 @@ impl ResultQuery {
             RowFormat::Array { .. } | RowFormat::Object { .. } => text,
         };
         let found = FoundRows { text, shown, offset, count, ends_early: false, at };
-        found.answer(state, preferences.form).await
+        found.answer(state, preferences.form, &csv_types).await
     }
 }
 

@@ -22,6 +22,7 @@ pub(super) use self::route::{QueryRoute, choose_route};
 pub(super) use self::select::QueryBuilder;
 pub(super) use self::view_writes::{render_empty_write, write_view};
 pub(super) use self::written::WrittenRowsQuery;
+use crate::csv_types::CsvTypes;
 use crate::error::RestFailure;
 use crate::json_text::JsonText;
 use crate::profiles::split_name;
@@ -98,7 +99,8 @@ impl RowReader<'_> {
         let ((text, shown, count), offset) = (read_page(results.results)?, asked.rows.offset);
         check_offset(offset, count)?;
         let found = FoundRows { text, shown, offset, count, ends_early: false, at };
-        found.answer(state, preferences.form).await
+        let types = CsvTypes::of_relation(state, preferences.form, name, &asked.items);
+        found.answer(state, preferences.form, &types).await
     }
 }
 

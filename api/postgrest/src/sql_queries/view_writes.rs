@@ -16,6 +16,7 @@ use super::select::{QueryBuilder, WRITTEN_ROWS_SETTING};
 use super::source::{RowSource, find_source};
 use super::{check_readable, read_page};
 use crate::csv_bodies::convert_body;
+use crate::csv_types::CsvTypes;
 use crate::error::{RestError, RestFailure};
 use crate::profiles::{build_idempotency_key, get_schema, resolve_embedded, split_name};
 use crate::read::content_range;
@@ -221,6 +222,7 @@ impl ViewWrite {
     async fn respond(
         &self,
         state: &ApiState,
+        name: &str,
         outcome: SqlOutcome,
     ) -> Result<Response, RestFailure> {
         let (text, count, _) = read_page(outcome.results.results)?;
@@ -230,7 +232,9 @@ impl ViewWrite {
             _ => StatusCode::NO_CONTENT,
         };
         let mut response = if self.returns_rows() {
-            respond_with_rows(state, status, (text, count), self.preferences.form).await?
+            let form = self.preferences.form;
+            let types = CsvTypes::of_relation(state, form, name, &self.asked.items);
+            respond_with_rows(state, status, (text, count), form, &types).await?
         } else {
             status.into_response()
         };
@@ -319,5 +323,5 @@ pub(crate) async fn write_view(
     let idempotency = build_idempotency_key(&parts, &body.bytes)?;
     let request = SqlRequest { mode: SqlMode::Writing, idempotency, ..SqlRequest::new(sql) };
     let outcome = run_sql(state, caller, request).await?;
-    write.respond(state, outcome).await.map_err(RestFailure::after_write)
+    write.respond(state, name, outcome).await.map_err(RestFailure::after_write)
 }

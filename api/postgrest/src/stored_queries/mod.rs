@@ -22,6 +22,7 @@ use serde_json::Value;
 
 pub(crate) use self::admin::routes;
 pub use self::project::QueriesProject;
+use crate::csv_types::CsvTypes;
 use crate::error::{RestError, RestFailure};
 use crate::function_rows::{FunctionRowQuery, OF_ROWS, turn};
 use crate::read::{FoundRows, RowReader};
@@ -308,6 +309,6 @@ impl RowReader<'_> {
             ends_early: false,
             at,
         };
-        found.answer(self.state, self.preferences.form).await
+        found.answer(self.state, self.preferences.form, &CsvTypes::default()).await
     }
 }

@@ -7,6 +7,7 @@ use http::{StatusCode, header};
 
 use super::RowWrite;
 use crate::aggregates::RowGroups;
+use crate::csv_types::CsvTypes;
 use crate::embed::Embedder;
 use crate::error::RestFailure;
 use crate::grouped_rows::array;
@@ -104,6 +105,7 @@ impl RowWrite<'_> {
             embedder.write_array(rows, items, &self.types).await?
         };
         let form = self.preferences.form;
-        Ok((respond_with_rows(self.state, status, (text, count), form).await?, count))
+        let types = CsvTypes::of_relation(self.state, form, self.collection, items);
+        Ok((respond_with_rows(self.state, status, (text, count), form, &types).await?, count))
     }
 }

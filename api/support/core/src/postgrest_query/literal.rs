@@ -48,7 +48,8 @@ pub struct TableSchema {
     has_text_id: bool,
     /// It is a SQL table in which no column holds the document ID.
     hides_id: bool,
-    /// The `timestamptz` fields of a SQL table. They end in `Z` in documents and `+00:00` in rows.
+    /// The `timestamptz` and `timestamptz[]` fields of a SQL table. Their timestamps
+    /// end in `Z` in documents and `+00:00` in rows.
     timestamps: Vec<String>,
     /// The `json` and `jsonb` columns of a SQL table.
     json_columns: Vec<(String, SqlType)>,
@@ -250,6 +251,11 @@ impl TableSchema {
         {
             return Cow::Owned([local, b"+00:00\"".as_slice()].concat());
         }
+        if text.starts_with(b"[") && self.timestamps.iter().any(|field| field == name) {
+            return Cow::Owned(
+                String::from_utf8_lossy(text).replace("Z\"", "+00:00\"").into_bytes(),
+            );
+        }
         let mut shown = Cow::Borrowed(text);
         for path in &self.integer_ids {
             let rest =
@@ -273,7 +279,9 @@ impl TableSchema {
 
     /// Appends what [`Self::member_to_row`] returns, without allocating for a timestamp.
     pub fn append_member(&self, name: &[u8], text: &[u8], out: &mut Vec<u8>) {
-        if self.integer_ids.iter().any(|path| path.as_bytes().starts_with(name)) {
+        if text.starts_with(b"[")
+            || self.integer_ids.iter().any(|path| path.as_bytes().starts_with(name))
+        {
             let name = std::str::from_utf8(name).unwrap_or_default();
             out.extend_from_slice(&self.member_to_row(name, text));
         } else if let [local @ .., b'Z', b'"'] = text
@@ -291,7 +299,7 @@ impl TableSchema {
         if self.has_integer_id(path) {
             map_at_path(value, "", &number_of)
         } else if self.timestamps.iter().any(|field| field == path) {
-            spell_offset(value)
+            map_at_path(value, "", &spell_offset)
         } else {
             value
         }
@@ -495,6 +503,7 @@ impl TableSchema {
 }
 
 fn is_timestamp(sql_type: &str) -> bool {
+    let sql_type = sql_type.trim_end_matches("[]");
     matches!(sql_type, "timestamp with time zone" | "timestamptz")
         || (sql_type.starts_with("timestamptz(") && sql_type.ends_with(')'))
 }

@@ -53,3 +53,22 @@ async fn mail_server_is_shown_without_its_password_and_tried() {
     api.mail_to("ada@x.example", "AeroDB test email").await;
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn otp_reveals_an_unknown_address_only_where_sign_up_does() {
+    let api = TestApi::with_mails(json!({})).await;
+    for (signup, autoconfirm) in [(true, false), (false, true), (true, true)] {
+        let settings = json!({ "signup": signup, "autoconfirm": autoconfirm });
+        api.done("PATCH", "/admin/settings/auth", Some(KEY), &settings).await;
+        let email = format!("{signup}.{autoconfirm}@x.example");
+        let request = json!({ "email": email, "create_user": false });
+        if signup && autoconfirm {
+            let refusal = api.refusal("POST", "otp", None, &request).await;
+            assert_eq!(refusal, (422, "otp_disabled".to_owned()));
+            api.done("POST", "/auth/v1/recover", None, &request).await;
+        } else {
+            api.done("POST", "/auth/v1/otp", None, &request).await;
+        }
+    }
+    api.end().await;
+}

@@ -1,7 +1,8 @@
 //! Authentication emails: magic links, one-time codes, password recovery and confirmations.
 //!
 //! Whether an address has an account shows in no answer: each of these requests writes one command
-//! and answers `{}`.
+//! and answers `{}`. The exception is a sign-in with `create_user: false` where sign-up is open and
+//! needs no confirmation, because a sign-up reveals the same there.
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
@@ -123,6 +124,14 @@ impl AuthService {
             },
             _ => find_by_email(&view, &email)?,
         };
+        if known.is_none()
+            && purpose == TokenPurpose::Magiclink
+            && asked.create_user == Some(false)
+            && settings.signup
+            && !settings.confirms(&view)?
+        {
+            return Err(AuthError::new(422, "otp_disabled", "Signups not allowed for otp").into());
+        }
         if let (Some(account), TokenPurpose::Magiclink | TokenPurpose::Recovery) = (&known, purpose)
         {
             self.distrust_pending_password(account).await?;

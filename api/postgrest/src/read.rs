@@ -270,8 +270,7 @@ impl<'a> RowReader<'a> {
         check_offset(offset, count)?;
         if matches!(preferences.form, RowFormat::Object { .. }) && rows.len() != 1 {
             // An invalid embedding comes first, because apps read this error as "not found".
-            let mut no_rows = Vec::new();
-            embedder.embed(collection, &mut no_rows, &asked.items, "").await?;
+            embedder.embed(collection, &mut [], &asked.items, "").await?;
             return Err(RestError::not_single(rows.len()).into());
         }
         embedder.embed(collection, &mut rows, &asked.items, "").await?;

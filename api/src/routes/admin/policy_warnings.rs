@@ -10,7 +10,7 @@ use aerodb_engine::json::Value;
 use aerodb_engine::policy::{
     AUTHENTICATED, AUTHENTICATED_ONLY, BUILT_IN_ROLES, SYSTEM_COLLECTIONS,
 };
-use aerodb_engine::view::ListQuery;
+use aerodb_engine::view::{IndexAdvice, ListQuery};
 use aerodb_proto as proto;
 use proto::{Collection, PolicyOperation, Validation};
 use serde::Serialize;
@@ -232,7 +232,8 @@ fn own_warnings(
         let name = &collection.name;
         let message = format!(
             "no index on {name:?} starts with {field:?}, so every request scans the whole \
-             collection; run `aerodb index create {name} --field {field}`"
+             collection; {}",
+            advise_index(collection, &field, view)
         );
         warn("no_index", message);
     }
@@ -242,13 +243,25 @@ fn own_warnings(
         {
             let message = format!(
                 "no index on {from:?} starts with {field:?}, so writes will be rejected once that \
-                 collection has more than 1,000 documents; run \
-                 `aerodb index create {from} --field {field}`"
+                 collection has more than 1,000 documents; {}",
+                advise_index(found, &field, view)
             );
             warn("no_index", message);
         }
     }
     Ok(warnings)
+}
+
+/// How to index `field`. A SQL table needs a migration, or other copies of it would lack the index.
+fn advise_index(collection: &Collection, field: &str, view: &StateView) -> String {
+    if aerodb_engine::order::list_sql_columns(collection).is_empty() {
+        return format!("run `aerodb index create {} --field {field}`", collection.name);
+    }
+    let advice = IndexAdvice::for_lookup(&collection.name, vec![field.to_owned()]);
+    match view.sql_schema().table(collection.id).and_then(|table| advice.render_sql(table)) {
+        Some(statement) => format!("add `{statement}` to a migration"),
+        None => "create the index in a migration".to_owned(),
+    }
 }
 
 /// Whether a user may have the role. Many users are not searched: then it is true.

@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 
+use super::SupabaseConfig;
 use super::values::ConfigValues;
 
 /// A key, its restrictive value, and the setting and value that enforce that.
@@ -18,6 +19,7 @@ const SWITCHES: [(&str, bool, &str, bool); 7] = [
 /// The interval between messages in a cluster whose settings omit it.
 const DEFAULT_PAUSE_SECONDS: u64 = 60;
 pub(super) const CONFIRMATIONS_KEY: &str = "auth.email.enable_confirmations";
+pub(super) const WEBAUTHN: &str = "auth.webauthn";
 /// What omitted keys mean on a development node.
 const LOCAL_DEFAULTS: &str = "
     [auth]
@@ -173,6 +175,18 @@ pub(super) fn list_default_rules(rules: &[AuthRule]) -> Result<Vec<AuthRule>, St
     let mut defaults = read_rules(&values)?;
     defaults.retain(|default| rules.iter().all(|rule| rule.setting != default.setting));
     Ok(defaults)
+}
+
+impl SupabaseConfig {
+    /// The `webauthn` setting, if the file names a relying party.
+    pub(super) fn read_relying_party(&self) -> Result<Option<Value>, String> {
+        let Some(id) = self.values.read_string("auth.webauthn.rp_id")? else { return Ok(None) };
+        Ok(Some(json!({
+            "rp_id": id,
+            "rp_origins": self.values.read_list("auth.webauthn.rp_origins")?.unwrap_or_default(),
+            "rp_display_name": self.values.read_string("auth.webauthn.rp_display_name")?,
+        })))
+    }
 }
 
 fn list_character_sets(requirement: &str) -> Option<Vec<String>> {

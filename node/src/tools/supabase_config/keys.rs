@@ -103,6 +103,7 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
 const LOCAL_KEYS: &[(&str, &str)] = &[
     ("auth", "site_url additional_redirect_urls"),
     ("auth.external.*", "enabled client_id secret url"),
+    ("auth.webauthn", "rp_display_name rp_id rp_origins"),
     ("remotes.*", "**"),
     ("storage.buckets.*", "objects_path"),
 ];
@@ -112,6 +113,7 @@ const REMOTE_KEYS: &[(&str, &str)] = &[
     ("auth", "site_url additional_redirect_urls external_url"),
     ("auth.email.smtp", "enabled host port user pass admin_email sender_name"),
     ("auth.external.*", "enabled client_id secret url"),
+    ("auth.webauthn", "rp_display_name rp_id rp_origins"),
 ];
 const TEMPLATE_KEYS: &[(&str, &str)] = &[
     ("auth.email.template.*", "subject content_path"),

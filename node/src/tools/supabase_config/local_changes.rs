@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
+use super::auth::WEBAUTHN;
 use super::changes::{AUTH_SETTINGS, BUCKETS, find_bucket};
 use super::templates::{TEMPLATES, find_unsupported_action};
 use super::{SupabaseConfig, TOML_FILE, find_variable_name, keys};
@@ -104,10 +105,14 @@ impl LocalConfigurator {
         settings["templates"] = self.read_templates(config).into();
         let patched = patch_auth(client, &settings).await;
         patched.with_context(|| format!("cannot apply [auth] of {}", config.file_name))?;
+        let party = self.read_optional(WEBAUTHN, config.read_relying_party());
+        let mut patches = vec![(WEBAUTHN.to_owned(), json!({ "webauthn": party }))];
         for name in config.values.list_tables("auth.external") {
             let key = format!("auth.external.{name}");
             let provider = self.read_optional(&key, read_provider(config, &key));
-            let patch = json!({ "providers": { name: provider } });
+            patches.push((key, json!({ "providers": { name: provider } })));
+        }
+        for (key, patch) in patches {
             match patch_auth(client, &patch).await {
                 Err(error @ Error::Problem(_)) => self.warn(&key, &error.to_string()),
                 result => result?,

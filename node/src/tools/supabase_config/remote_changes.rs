@@ -6,6 +6,7 @@
 
 use serde_json::json;
 
+use super::auth::WEBAUTHN;
 use super::changes::{AUTH_SETTINGS, ConfigChanges};
 use super::remotes::URL_KEYS;
 use super::templates::{TEMPLATES, find_unsupported_action};
@@ -100,7 +101,7 @@ pub(crate) fn has_local_url(text: &str) -> bool {
 }
 
 impl ConfigChanges<'_> {
-    /// Sets the public URL, the site URL and the allowed redirect URLs.
+    /// Sets the public URL, the site URL, the allowed redirect URLs and the domain of passkeys.
     pub(crate) async fn set_urls(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -134,6 +135,20 @@ impl ConfigChanges<'_> {
         }
         if config.values.is_remote(redirects_key) || config.values.is_remote(key) {
             wanted.push((redirects_key, "redirect_urls", json!(redirects)));
+        }
+
+        if config.values.is_remote(WEBAUTHN) {
+            config.require_remote("auth.webauthn.rp_id")?;
+            config.refuse_inherited("auth.webauthn.rp_origins")?;
+            let party = config.read_relying_party().map_err(|why| config.describe_invalid(why))?;
+            let mut party = party.unwrap_or_default();
+            // The cluster omits an absent name, so a null would always count as a change.
+            if let Some(fields) = party.as_object_mut() {
+                fields.retain(|name, value| {
+                    !value.is_null() || settings["webauthn"].get(name).is_some()
+                });
+            }
+            wanted.push((WEBAUTHN, "webauthn", party));
         }
 
         for (key, setting, value) in wanted {

@@ -133,3 +133,13 @@ fn a_section_reads_no_variables_for_development() {
         assert_eq!(secret.ok().flatten().as_deref(), expected, "{name}");
     }
 }
+
+#[test]
+fn the_webauthn_section_names_the_relying_party() {
+    let text = "[auth.webauthn]\nrp_id = 'a.example'\nrp_origins = ['https://a.example']";
+    let config = super::SupabaseConfig::parse(text, Default::default()).unwrap();
+    let expected = json!({
+        "rp_id": "a.example", "rp_origins": ["https://a.example"], "rp_display_name": null,
+    });
+    assert_eq!(config.read_relying_party(), Ok(Some(expected)));
+}

@@ -61,6 +61,10 @@ pub(crate) struct DeployCommand {
     /// Deploy even if that disables row-level security on a table that clients can use
     #[arg(long)]
     allow_disable_rls: bool,
+    /// Also apply migrations that are older than an applied one, or that the source of
+    /// `aerodb move` may have applied
+    #[arg(long)]
+    include_all: bool,
     #[command(flatten)]
     remote: RemoteArgs,
     /// Exclude functions/NAME, all functions, or any path of a native project (repeatable)
@@ -201,6 +205,7 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
     let client = command.connect.query_client(Some(TIME))?;
     output.note(format!("Deploying {} to {}:", directory.display(), client.urls().join(", ")));
     let mut sql = SqlDeployment::read(&client, &directory, &command.remote, output).await?;
+    sql.include_all = command.include_all;
     decide_rules(&command, &mut sql, output).await?;
     let files = FileDeployment::read(&client, &directory, command.except, &sql, output).await?;
 

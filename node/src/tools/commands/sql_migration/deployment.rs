@@ -20,6 +20,8 @@ pub(crate) struct SqlDeployment<'a> {
     project: MigrationProject,
     /// The statements that keep tables published when `aerodb.postgres_rules` is switched on.
     publications: Vec<String>,
+    /// Whether files are applied out of order, as with `--include-all`.
+    pub(crate) include_all: bool,
 }
 
 impl<'a> SqlDeployment<'a> {
@@ -33,7 +35,7 @@ impl<'a> SqlDeployment<'a> {
         let mut project =
             MigrationProject::read_root(&session, root, ConfigScope::Deployment).await?;
         project.select_remote(&session, remote, &root.join("migrations")).await?;
-        Ok(Self { session, project, publications: Vec::new() })
+        Ok(Self { session, project, publications: Vec::new(), include_all: false })
     }
 
     pub(crate) fn read_config(&self) -> anyhow::Result<Option<SupabaseConfig>> {
@@ -85,13 +87,18 @@ impl<'a> SqlDeployment<'a> {
         &self,
         row_security_guard: RowSecurityGuard,
     ) -> anyhow::Result<Vec<String>> {
-        let pending = list_pending(&self.session, &self.project.files, false).await?;
+        let pending = list_pending(&self.session, &self.project.files, self.include_all).await?;
         for statement in &self.publications {
             self.session.output.note(format!("{statement} (dry run)"));
         }
         let assumed = self.publications.clone();
-        let options =
-            RunOptions { is_dry_run: true, assumed, row_security_guard, ..RunOptions::default() };
+        let options = RunOptions {
+            include_all: self.include_all,
+            is_dry_run: true,
+            assumed,
+            row_security_guard,
+            ..RunOptions::default()
+        };
         self.project.apply(&self.session, options).await?;
         Ok(pending.iter().map(|file| file.label()).collect())
     }
@@ -102,6 +109,7 @@ impl<'a> SqlDeployment<'a> {
         if !publications.is_empty() {
             run_sql(self.session.client, &publications.join(";\n")).await?;
         }
-        self.project.apply(&self.session, RunOptions::default()).await.map(drop)
+        let options = RunOptions { include_all: self.include_all, ..RunOptions::default() };
+        self.project.apply(&self.session, options).await.map(drop)
     }
 }

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use aerodb_engine::{CheckpointContents, Engine, PairVisitor, SharedDir};
 
-use crate::error::Error;
+use crate::base::error::Error;
+use crate::base::runtime::spawn::run_blocking;
 use crate::handle::Handle;
 use crate::read::fresh_view::ReadConsistency;
-use crate::runtime::spawn::run_blocking;
-use crate::snapshot::{remove, remove_info_log_and_lock};
+use crate::storage::snapshot::{remove, remove_info_log_and_lock};
 
 /// The subdirectory of the data directory that holds all checkpoints.
 const CHECKPOINTS_DIR: &str = "backups";

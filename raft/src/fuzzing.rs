@@ -5,8 +5,9 @@ use aerodb_proto as proto;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::snapshot::manifest as snapshot;
-use crate::{convert, network};
+use crate::base::convert;
+use crate::network;
+use crate::storage::snapshot::manifest as snapshot;
 
 /// Decodes and re-encodes a log entry.
 ///

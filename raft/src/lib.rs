@@ -3,9 +3,9 @@
 //!
 //! A write enters through [`Handle::write`] on any node and is forwarded to the leader
 //! ([`submit`]). The leader orders and evaluates it ([`propose`]) and appends the result to the
-//! Raft log ([`log`]), and every node applies it ([`state_machine`]). A read gets a view of the
-//! state at the requested consistency level ([`Handle::read`], [`read`]). Database connections keep
-//! transactions open on the leader ([`connections`]).
+//! Raft log ([`storage::log`]), and every node applies it ([`storage::state_machine`]). A read gets
+//! a view of the state at the requested consistency level ([`Handle::read`], [`read`]). Database
+//! connections keep transactions open on the leader ([`connections`]).
 //!
 //! The clock, randomness, network, storage and threads are injected ([`Services`]), so the crate
 //! also runs under deterministic simulation.
@@ -20,69 +20,60 @@
 //!   `docs/design/replication.md`.
 //! - `planted!` guards a deliberate bug that checks the tests. It is false in normal builds.
 
-mod applied_position;
+mod base;
 mod checkpoint;
 mod connections;
-mod convert;
-mod error;
-mod fence;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handle;
 mod integrity;
 mod leadership;
-mod log;
-mod maintenance;
 mod members;
 mod messages;
-mod metrics;
 mod network;
 mod node;
-mod options;
 mod peer_handler;
 mod propose;
-mod quorum;
 mod read;
-mod runtime;
-mod snapshot;
 mod start;
-mod state_machine;
+mod storage;
 mod submit;
 #[cfg(test)]
 mod tests;
-mod time;
-mod types;
 mod upkeep;
 
+pub use base::error::Error;
+pub use base::fence::Fence;
+pub use base::runtime::Random;
+pub use base::runtime::openraft_runtime::seed_this_thread;
+pub use base::runtime::process_stats::{
+    ResourceMonitor, SystemResourceMonitor, required_free_bytes,
+};
+pub use base::runtime::spawn::{Spawner, TaskSpawner, ThreadSpawner};
+pub use base::time::clock::{Clock, SystemClock};
 pub use checkpoint::Checkpoint;
 pub use connections::{
     LeaderConnection, LockWatch, SpoolDirectory, StatementControl, TRANSACTION_IDLE_MAX,
     TRANSACTION_TIME_MAX, TransactionError, UNLIMITED_TIME,
 };
-pub use error::Error;
-pub use fence::Fence;
 pub use handle::{Handle, Readiness};
 pub use integrity::ScrubExtension;
-pub use log::LogOptions;
-pub use maintenance::MaintenanceKind;
 pub use members::promotion::{EligibilityCheck, LeaderPromotion, PromoteError, Promotion};
 pub use members::topology::{FileStatus, Lag, LagSample, NodeStatus, Quorum, Topology};
 pub use members::{MembershipError, PauseError};
 pub use messages::{Inbox, MESSAGE_BYTES_MAX, Message, MessageError, Messages};
 pub use network::{BoxedIo, Connector, PeerListener, Refusals, RemotePeer, TcpConnector, Traffic};
-pub use options::Options;
+pub use node::maintenance::MaintenanceKind;
+pub use node::options::Options;
 pub use propose::{CommandObserver, LeaderStages};
 pub use read::fresh_view::{FreshView, ReadConsistency};
-pub use runtime::Random;
-pub use runtime::openraft_runtime::seed_this_thread;
-pub use runtime::process_stats::{ResourceMonitor, SystemResourceMonitor, required_free_bytes};
-pub use runtime::spawn::{Spawner, TaskSpawner, ThreadSpawner};
 pub use start::bootstrap::{REMOVED, SUPERSEDED};
 pub use start::disaster_recovery::{RecoveryError, SurvivingState, recover};
 pub use start::readdress::{AddressChange, readdress};
 pub use start::startup_status::StartupStatus;
 pub use start::{Services, StartError, start};
-pub use time::clock::{Clock, SystemClock};
+pub use storage::log::LogOptions;
 
 /// openraft instantiated with this crate's state machine.
-pub(crate) type Raft = openraft::Raft<types::TypeConfig, state_machine::StateMachine>;
+pub(crate) type Raft =
+    openraft::Raft<base::types::TypeConfig, storage::state_machine::StateMachine>;

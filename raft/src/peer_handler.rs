@@ -13,12 +13,12 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::convert;
-use crate::error::Error;
-use crate::maintenance::MaintenanceKind;
+use crate::base::convert;
+use crate::base::error::Error;
 use crate::members::MembershipError;
 use crate::members::promotion::{EligibilityCheck, PromoteError};
 use crate::network::{GROUP, Lane, NodeIdentity, PeerHandler, RemotePeer};
+use crate::node::maintenance::MaintenanceKind;
 use crate::node::{NodeNetwork, RaftNode};
 use crate::propose::{AttemptId, PendingCommand, ProposeResult, ReplySender};
 use crate::start::startup_status::StartupStatus;

@@ -1,7 +1,7 @@
 //! The entry point of the fuzz target, for everything that parses a client's bytes.
 
-use aerodb_sql::protocol_commands::ProtocolCommand;
-use aerodb_sql::wire::copy::{CopyDirection, CopyFormat, CopyReader, CopyRow};
+use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
+use aerodb_sql::value::wire::copy::{CopyDirection, CopyFormat, CopyReader, CopyRow};
 use aerodb_sql::{RowType, SqlResult, SqlType};
 
 use crate::limits::MESSAGE_BYTES_MAX;

@@ -7,7 +7,7 @@ use super::error::{RestError, RestFailure};
 use super::json_text::{JsonText, TextBuilder, split_array, split_object};
 use super::rows::{DocumentRow, NULL_TEXT, write_name};
 use aerodb_api_core::postgrest_query::{EmbeddedResource, SelectItem, TableSchema};
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 /// Nulls that one spread may insert for rows that lack a column that other rows have.
 const SPREAD_NULLS_MAX: usize = 10_000_000;

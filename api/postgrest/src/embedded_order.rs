@@ -3,7 +3,7 @@
 use aerodb_engine::InCollection;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::{Error as OrderError, SortOrder};
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto::SqlColumn;
 
 use super::embed::Embedder;

@@ -1,7 +1,7 @@
 //! Limits of what one answer embeds.
 
 use aerodb_engine::RecordBody;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 use super::error::RestError;
 

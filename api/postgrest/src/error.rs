@@ -14,7 +14,7 @@ use aerodb_api_core::postgrest_query::QuerySyntaxError;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
 use aerodb_api_http::route::record_error_code;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto::refusal_reason::Kind as ReasonKind;
 
 /// A refusal that this service gives by itself.

@@ -7,7 +7,7 @@ use aerodb_engine::filter::Filter;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::check_collection_name;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::{CountMode, QueryError};
 use aerodb_engine::work::{WORK_STEPS_MAX, WorkMeter};
 use axum::extract::rejection::PathRejection;

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use aerodb_engine::json::{self, FieldPath, Value};
 use aerodb_engine::order::SortOrder;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::{AGGREGATES_MAX, Aggregate, CountMode, GROUP_PATHS_MAX, Grouping};
 use bytes::Bytes;
 

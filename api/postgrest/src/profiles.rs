@@ -9,7 +9,7 @@ use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::request::sql_settings::describe_request;
 use aerodb_engine::Catalog;
 use aerodb_engine::credential::AccessOperation;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::sql::{TableKind, has_service_columns};
 use aerodb_proto as proto;
 use http::Method;

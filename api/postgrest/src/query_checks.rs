@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use aerodb_engine::order::{DISTANCE, RELEVANCE};
 use aerodb_engine::prepare::EXCERPTS;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 use super::error::{RestError, RestFailure};
 use super::request::RowSelection;

@@ -2,7 +2,8 @@
 
 use aerodb_engine::RecordBody;
 use aerodb_engine::prepare::EXCERPTS;
-use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::SqlState;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::CountMode;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};

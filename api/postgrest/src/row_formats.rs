@@ -16,7 +16,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::{LARGE_RESPONSE_BYTES, has_build_slot};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::{self, parts};
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 /// Cells of a CSV response, including empty ones.
 const CSV_CELLS_MAX: usize = 32_000_000;

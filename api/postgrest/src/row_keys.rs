@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::json::Value;
 use aerodb_engine::projection::Projection;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 use super::embed::{FETCHED_MAX, IDS_MAX, query, query_time};
 use super::error::{RestError, RestFailure};

@@ -7,7 +7,7 @@ use aerodb_ddl::{
     read_translations, suspend_custom_defaults,
 };
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
 use axum::response::Response;

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use aerodb_ddl::{DefinitionPlan, MigrationInputs, MigrationStep, StoredCatalog, plan_migration};
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{SqlError, SqlResult, SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{SqlError, SqlResult, SqlState};
 use serde_json::Value;
 
 use super::errors::{STATEMENT, STEP_LINE, convert_error, sql_problem};

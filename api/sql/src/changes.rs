@@ -5,7 +5,7 @@ use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use proto::catalog_change::Change;
 

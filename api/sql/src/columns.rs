@@ -7,7 +7,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::column_changes::{
     COLUMN_CHANGES_BYTES_MAX, COLUMN_CHANGES_MAX, ColumnChangeError, change_columns,
 };
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use proto::catalog_change::Change;
 

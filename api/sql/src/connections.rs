@@ -14,7 +14,8 @@ use aerodb_ddl::{
 use aerodb_engine::StateView;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::{SessionZone, sqlstate};
+use aerodb_engine::sql::interpreter::SessionZone;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;

@@ -1,7 +1,8 @@
 //! Errors of a script: which statement failed, where it is, and what was committed before it.
 
 use aerodb_ddl::find_defined_object;
-use aerodb_engine::sql::interpreter::{SqlError, SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{SqlError, SqlState};
 use aerodb_engine::sql::to_failure;
 use aerodb_proto as proto;
 use serde_json::Value;

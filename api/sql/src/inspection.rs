@@ -6,8 +6,9 @@ use aerodb_engine::credential::{ADMIN, Principal};
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::ExplainMode;
-use aerodb_engine::sql::interpreter::lexer::{skip_blanks, take_lexeme};
-use aerodb_engine::sql::interpreter::{SqlError, sqlstate};
+use aerodb_engine::sql::interpreter::SqlError;
+use aerodb_engine::sql::interpreter::base::lexer::{skip_blanks, take_lexeme};
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 use super::errors::convert_error;
 use super::script::CheckedScript;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use aerodb_raft::{LeaderConnection, ReadConsistency, StatementControl, TransactionError};
 use aerodb_telemetry::stages::RequestStage;

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use proto::command::Op;
 

@@ -11,7 +11,8 @@ use aerodb_ddl::{
     split_mixed_statement, uses_buckets,
 };
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{CodeFacts, SourcePosition, SqlError, SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{CodeFacts, SourcePosition, SqlError, SqlState};
 use aerodb_proto as proto;
 use serde_json::{Value, json};
 

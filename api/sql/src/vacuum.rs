@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aerodb_ddl::FullVacuum;
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto::SqlNotice;
 use aerodb_raft::ReadConsistency;
 use tokio::time::{Instant, sleep};

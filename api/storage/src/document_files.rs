@@ -10,7 +10,7 @@
 //! deletion finds its files.
 //!
 //! Only files in the folder of the collection and field go (`notes/photo/…`). Decide sees to it
-//! that users name no files of others there (`decide/file_names.rs` of the engine).
+//! that users name no files of others there (`decide/access/file_names.rs` of the engine).
 
 mod deletion;
 mod fields;

@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::SqlState;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use aerodb_raft::{Handle, LeaderConnection, StatementControl};
 use proto::outcome::Result as CommandResult;

@@ -10,8 +10,9 @@ use aerodb_engine::sql::{
 };
 use aerodb_proto::command::Op;
 use aerodb_proto::{Outcome, RunSql, SqlConnectionCall, SqlResults, outcome};
-use aerodb_sql::wire::{pack_parameter_types, pack_values, unpack_rows};
-use aerodb_sql::{ConnectionSettings, ConnectionState, RowType, SqlType, SqlValue, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::{pack_parameter_types, pack_values, unpack_rows};
+use aerodb_sql::{ConnectionSettings, ConnectionState, RowType, SqlType, SqlValue};
 
 use crate::Result;
 use crate::leader::{Leader, NOW_MS, SEED, describe_refusal, require_success};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::wire::{ValueEncoder, WireFormat, WireType};
+use aerodb_sql::value::wire::{ValueEncoder, WireFormat, WireType};
 use aerodb_sql::{ResultSink, RowType, SessionZone, SqlMeter, SqlResult, SqlType, SqlValue};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -2,17 +2,16 @@
 
 use std::ops::Range;
 
-use aerodb_sql::wire::copy::CopyBatch;
-use aerodb_sql::wire::{ValueDecoder, WireFormat};
+use aerodb_sql::value::wire::copy::CopyBatch;
+use aerodb_sql::value::wire::{ValueDecoder, WireFormat};
 use aerodb_sql::{ParameterSpool, SessionZone, SqlType, SqlValue};
 
-use crate::Result;
 use crate::cases::{Binding, Case};
 use crate::connection::{Connection, Query};
-use crate::costs;
 use crate::leader::Leader;
 use crate::report::Measurement;
 use crate::rows::{Checksum, CollectedRows};
+use crate::{Result, costs};
 
 /// The runs of a case. They are generated in advance, so that this work is not measured.
 struct Workload {
@@ -84,7 +83,7 @@ fn paste_literals(Run { mut statements, values, .. }: Run) -> Result<Run> {
     for (position, value) in values.iter().enumerate().rev() {
         let literal = match value {
             SqlValue::Int(number) => number.to_string(),
-            SqlValue::Text(string) => aerodb_sql::names::quote_string(string),
+            SqlValue::Text(string) => aerodb_sql::catalog::names::quote_string(string),
             _ => return Err(format!("invalid literal {value:?}: cast it to text").into()),
         };
         for statement in &mut statements {

@@ -1,11 +1,13 @@
 //! Entry points for fuzz targets. Each panics if the interpreter did.
 
+use crate::base::{ErrorKind, SqlLimits, SqlResult, limit_conversion};
+use crate::syntax::commands::definitions::SqlStatement;
+use crate::syntax::tokens::split_script;
 use crate::testing::MemoryDatabase;
-use crate::wire::{ValueDecoder, ValueEncoder, WireFormat, WireType, pack_values, unpack_values};
-use crate::{
-    DeclaredType, ErrorKind, RowType, SessionZone, SqlLimits, SqlResult, SqlStatement, SqlType,
-    SqlValue, limit_conversion, split_script,
+use crate::value::wire::{
+    ValueDecoder, ValueEncoder, WireFormat, WireType, pack_values, unpack_values,
 };
+use crate::value::{DeclaredType, RowType, SessionZone, SqlType, SqlValue};
 
 const SCHEMA: &str = "
     create type mood as enum ('low', 'high');

@@ -15,112 +15,72 @@
 //! - Refusal: the error for valid PostgreSQL that is not supported (`refuse!`).
 
 #[macro_use]
-mod error;
+pub mod base;
 
-mod absent;
 mod bind;
-mod builtins;
-mod catalog;
-mod connection;
-pub mod deparse;
-mod expression_keys;
+pub mod catalog;
 pub mod fuzzing;
-mod host;
-pub mod lexer;
-mod limits;
-mod locks;
-pub mod logical;
-mod memory_pool;
-pub mod names;
-mod parameter_spool;
-mod plan;
-mod prefix_block;
-mod prepared;
-mod profile;
-pub mod redaction;
-mod regex;
+mod optimize;
+pub mod plan;
+pub mod print;
 mod run;
-mod session;
-mod session_state;
-mod sorter;
-mod spooled_list;
-pub mod sqlstate;
-mod syntax;
-pub mod system;
-mod table;
-mod temporary_tables;
+pub mod syntax;
 pub mod testing;
-mod trigger_modes;
-mod value;
-mod view;
-pub mod wire;
+pub mod value;
 
-pub use absent::is_absent_type;
+pub use base::{
+    ConversionCharge, ErrorCause, ErrorKind, ErrorReport, ExternalSorter, FREE_QUERY_BYTES,
+    MemoryLease, OperatorWork, PrefixDecoder, PrefixEncoder, ProfileEntry, QueryProfile, SortSpace,
+    SortedRecords, SourcePosition, SqlError, SqlLimits, SqlMeter, SqlResult, SqlState,
+    limit_conversion, with_memory_pool,
+};
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
-pub use builtins::STORAGE_OPERATION_SETTING;
-pub use builtins::{BuiltInSignature, list_built_in_signatures};
-pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting};
-pub use catalog::{BACKEND_ROLE, EXPOSE_CONNECTION_OBJECTS};
-pub use catalog::{ConditionInputs, SqlCatalog, SqlFunction, SqlTrigger};
-pub use connection::{
+pub use catalog::{
+    BACKEND_ROLE, ColumnDefinition, ColumnSource, ConditionInputs, DOCUMENT_ID_COLUMN,
+    DomainColumn, EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, IndexKind,
+    MATERIALIZED_SCHEMA, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition,
+    TablePartition, TriggerMode, TriggerState, ViewDefinition, is_absent_type,
+};
+pub use plan::host::{
+    AccessCounts, AccessedObject, AdvisoryKey, CascadeAction, ChannelMessage, CompiledJsonSchema,
+    CronChange, CronJobKey, FieldUse, HttpRequest, LockCall, LockMode, LockPolicy, LockScope,
+    NewJob, RetainedSnapshot, RowOperation, RowVersion, RowVisibility, ScanCondition, ScanCursor,
+    ScanFunction, ScanOperator, ScanOrder, ScanPage, ScanPath, ScanRequest, ScanSearch, ScanTest,
+    SearchKind, SecretChange, SequenceRow, SqlCaller, SqlHost, StoredRow, TableField, TableSample,
+    WriteRevision,
+};
+pub use run::builtins::{
+    BuiltInSignature, HIDDEN_PASSWORD_HASH, STORAGE_OPERATION_SETTING, is_identity_setting,
+    list_built_in_signatures,
+};
+pub use run::connection::{
     ConnectionContext, ConnectionSettings, ConnectionState, LateRead, SettingLifetime,
 };
-pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
-pub use expression_keys::ExpressionKey;
-pub use host::{AccessCounts, AccessedObject, RetainedSnapshot, RowVisibility, WriteRevision};
-pub use host::{
-    CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
-    ScanRequest, ScanSearch, SearchKind, SequenceRow, SqlCaller, SqlHost, StoredRow, TableField,
-};
-pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretChange};
-pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest, TableSample};
-pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
-pub use locks::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope, RowVersion};
-pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, with_memory_pool};
-pub use parameter_spool::{ParameterSpool, SpoolDisk, SpoolFile};
-pub use prefix_block::{PrefixDecoder, PrefixEncoder};
-pub use prepared::PreparedStatement;
-pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
-pub use regex::{TranslatedRegex, translate_regex};
-pub use run::condition::RowCondition;
-pub use run::dynamic::BlockQuery;
+pub use run::eval::condition::RowCondition;
+pub use run::eval::scalar::ScalarExpression;
 pub use run::portal::{PortalFetch, SuspendedPortals};
-pub use run::scalar::ScalarExpression;
+pub use run::prepared::PreparedStatement;
+pub use run::program::dynamic::BlockQuery;
+pub use run::session_state::SessionState;
 pub use run::stream::ResultSink;
+pub use run::temporary_tables::saved::{CommitAction, SavedTable, SavedTables};
 pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};
-pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
-pub use session_state::SessionState;
-pub use sorter::{ExternalSorter, SortSpace, SortedRecords};
-pub use spooled_list::{ItemDecoder, ItemEncoder, SpoolTarget, SpooledItem, SpooledList};
-pub use sqlstate::SqlState;
-pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
-pub use syntax::dialect::MeteredDialect;
-pub use syntax::facts::{CodeFacts, CodeFeature};
-pub use syntax::jobs::split_job_command;
-pub use syntax::memory::estimate_parsing_bytes;
-pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
-pub use syntax::protocol_commands;
-pub use syntax::session_commands::{
+pub use run::{QueryResult, SqlSession, contain_panics, is_panic_contained};
+pub use syntax::commands::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
+pub use syntax::commands::jobs::split_job_command;
+pub use syntax::commands::session_commands::{
     DiscardTarget, SessionCommand, SettingChange, TransactionCommand, parse_session_script,
 };
+pub use syntax::dialect::MeteredDialect;
+pub use syntax::facts::{CodeFacts, CodeFeature};
+pub use syntax::memory::estimate_parsing_bytes;
+pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
 pub use syntax::tokens::{SQL_THREAD_STACK_BYTES, check_nesting, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
-pub use table::{
-    ColumnDefinition, ColumnSource, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, IndexKind,
-    SqlTable, TableDefinition, TablePartition,
+pub use value::{
+    DeclaredType, EnumType, ExactDecimal, ItemDecoder, ItemEncoder, JsonOrder, JsonText, JsonValue,
+    ObjectClass, ParameterSpool, RowType, SessionZone, SharedList, SpoolDisk, SpoolFile,
+    SpoolTarget, SpooledItem, SpooledList, SqlType, SqlValue, StringType, StructuredType,
+    StructuredValue, TextOrder, TimeInterval, TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder,
+    build_prefix_sort_key, build_sort_key, collate_text, translate_regex,
 };
-pub use temporary_tables::saved::{CommitAction, SavedTable, SavedTables};
-pub use trigger_modes::{TriggerMode, TriggerState};
-pub use value::collation::{JsonOrder, build_prefix_sort_key, build_sort_key, collate_text};
-pub use value::decimal::ExactDecimal;
-pub use value::declared::{DeclaredType, StringType, TextOrder};
-pub use value::decoder::ValueDecoder;
-pub use value::interval::TimeInterval;
-pub use value::json::JsonValue;
-pub use value::json_text::JsonText;
-pub use value::object_ids::ObjectClass;
-pub use value::structured::{StructuredType, StructuredValue};
-pub use value::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
-pub use value::zone::SessionZone;
-pub use value::{SharedList, SqlValue};
-pub use view::{MATERIALIZED_SCHEMA, SqlView, ViewDefinition};

@@ -41,17 +41,16 @@ use prost::Message;
 use proto::command::Op;
 use proto::{Command, Effect, Outcome, Refusal, outcome};
 
-use super::error::DecideError;
+use super::admission::idempotency;
+use super::base::error::DecideError;
 use super::locks::{CommandLocks, LockTable, RunSequence, is_failed_statement, is_migration_step};
 use super::overlay::prefetch::PrefetchedRows;
-use super::overlay::{Overlay, OwnSteps, StagedWrites};
+use super::overlay::{Overlay, OwnSteps, StagedWrites, quota};
 use super::sql::OverlaySql;
-use super::writer::{CommitStamp, OverlayWriter};
+use super::write::audit;
+use super::write::writer::{CommitStamp, OverlayWriter};
 use super::xmin::RunXmin;
-use super::{
-    CommandDeferral, CommandVerdict, Decider, OperationDecision, audit, idempotency, quota,
-    refusal, without_bodies,
-};
+use super::{CommandDeferral, CommandVerdict, Decider, OperationDecision, refusal, without_bodies};
 use crate::base::limits::Limits;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;

@@ -12,11 +12,11 @@ use std::sync::Arc;
 use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_step::Action;
 use aerodb_proto::{Effect, HiddenClear, HiddenStep, HiddenWrites, SqlResults, outcome};
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 
-use super::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
-use super::index_entries::{IndexFieldReader, compute_changes};
-use super::writer::CommitStamp;
+use super::base::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use super::overlay::index_entries::{IndexFieldReader, compute_changes};
+use super::write::writer::CommitStamp;
 use super::{Decider, OperationDecision};
 use crate::base::packed_keys::PackedKeys;
 use crate::catalog::Catalog;

@@ -16,62 +16,21 @@
 //! - A *native* write uses the document API, as opposed to SQL.
 //! - *Steps* are the deterministic unit of [work budgets](crate::base::work).
 
-mod audit;
-mod backup_documents;
-mod backups;
-mod bulk;
-mod caller;
-mod catalog;
-mod catalog_change;
-mod change;
-mod defaults;
+mod access;
+mod admission;
+mod base;
+mod commands;
+mod definitions;
 mod detached;
-mod documents;
-mod error;
-mod expire;
-mod field_checks;
-mod file_names;
-mod free_numbers;
-mod guard;
 mod hidden;
-mod idempotency;
-mod index_entries;
-mod index_rebuilds;
-mod indexes;
-mod levels;
 mod locks;
-mod migration;
-mod numbers;
+mod maintenance;
 mod overlay;
-mod policies;
-mod policy_lookups;
-mod policy_predicates;
-mod preconditions;
-mod preview;
-mod quota;
-mod recent_changes;
-mod references;
-mod response_size;
-mod restore;
-mod restore_sql;
-mod schema;
-mod sequence_moves;
-mod sessions;
-mod snapshots;
 mod sql;
-mod sql_definitions;
-mod stored;
-mod system;
-mod target;
 #[cfg(test)]
 mod tests;
-mod times;
-mod transaction;
-mod upkeep;
-mod upsert;
-mod vacuum;
 mod work_shares;
-mod writer;
+mod write;
 mod xmin;
 
 use std::sync::Arc;
@@ -87,27 +46,27 @@ use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
 use crate::engine::Engine;
 use crate::storage::error::Error;
+use access::guard::PolicyGuard;
+pub use admission::sessions::CommandNumber;
+use base::error::DecideError;
+pub use definitions::sql_definitions::detach_copy;
 pub use detached::{
     CatalogPreview, DetachedRun, DryRun, OpenTransaction, PreparedCommit, StepProgress,
     TransactionOptions, WriteHold,
 };
 use detached::{SteppedRun, WriteJournal};
-use error::DecideError;
-pub use free_numbers::{IdReservation, take_free_ids};
-use guard::PolicyGuard;
 pub use hidden::{DiskSpace, StepPacing};
 pub use locks::{LockTable, LockWait, set_hidden_step_pause};
-pub use numbers::{
+use overlay::Overlay;
+pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
+pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, WorkGrant};
+pub use write::free_numbers::{IdReservation, take_free_ids};
+pub use write::numbers::{
     NUMBER_MAX, is_placeholder_id, read_last_id, take_ids, take_ids_before, taken_ids,
 };
-use overlay::Overlay;
-pub use preview::{preview_insert, preview_update};
-pub use sessions::CommandNumber;
-pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
-pub use sql_definitions::detach_copy;
-use target::TargetCollection;
-pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, WorkGrant};
-use writer::{CommitStamp, OnMissing, OverlayWriter};
+pub use write::preview::{preview_insert, preview_update};
+use write::target::TargetCollection;
+use write::writer::{CommitStamp, OnMissing, OverlayWriter};
 
 /// Outcome of a command.
 #[derive(Clone, Debug, PartialEq)]
@@ -141,7 +100,7 @@ pub struct Decider {
     seq: u64,
     /// The revision after all decided commands.
     revision: u64,
-    times: times::CommandClock,
+    times: base::times::CommandClock,
     overlay: Overlay,
     building: EntryBuilder,
     /// The engine's limits, or those of a large write on the worker.
@@ -209,7 +168,7 @@ impl Decider {
             term,
             seq: meta.seq,
             revision: meta.revision,
-            times: times::CommandClock::from_meta(meta),
+            times: base::times::CommandClock::from_meta(meta),
             overlay: Overlay::new(engine.clone(), meta, catalog),
             building: EntryBuilder::default(),
             limits: Arc::new(engine.limits().clone()),
@@ -286,10 +245,14 @@ impl Decider {
     ) -> Result<Result<CommandVerdict, CommandDeferral>, Error> {
         if let Some(number) = number {
             match self.overlay.look_up(number)? {
-                sessions::CommandNumberState::New => {}
-                sessions::CommandNumberState::Gone => return Ok(Ok(CommandVerdict::SessionGone)),
-                sessions::CommandNumberState::Acknowledged => return Ok(Ok(CommandVerdict::Stale)),
-                sessions::CommandNumberState::Decided(outcome) => {
+                admission::sessions::CommandNumberState::New => {}
+                admission::sessions::CommandNumberState::Gone => {
+                    return Ok(Ok(CommandVerdict::SessionGone));
+                }
+                admission::sessions::CommandNumberState::Acknowledged => {
+                    return Ok(Ok(CommandVerdict::Stale));
+                }
+                admission::sessions::CommandNumberState::Decided(outcome) => {
                     return Ok(Ok(self.respond_as_read(outcome)));
                 }
             }
@@ -297,23 +260,25 @@ impl Decider {
         if matches!(command.op, Some(Op::OpenSession(_))) && self.building.opens_session {
             return Ok(Ok(CommandVerdict::EntryFull));
         }
-        let principal = match caller::check(&self.overlay, command, now_ms)? {
+        let principal = match admission::caller::check(&self.overlay, command, now_ms)? {
             Ok(principal) => principal,
             Err(refusal) => return Ok(Ok(self.refuse(refusal))),
         };
         let (principal, level) = (principal.as_ref(), self.overlay.feature_level());
         *holder = work_shares::find_charged_account(command, principal, level);
-        let idempotency_key = match idempotency::look_up(&self.overlay, command)? {
-            idempotency::IdempotencyState::Unused => None,
-            idempotency::IdempotencyState::New(key) => Some(key),
-            idempotency::IdempotencyState::Completed(outcome) => {
+        let idempotency_key = match admission::idempotency::look_up(&self.overlay, command)? {
+            admission::idempotency::IdempotencyState::Unused => None,
+            admission::idempotency::IdempotencyState::New(key) => Some(key),
+            admission::idempotency::IdempotencyState::Completed(outcome) => {
                 return Ok(Ok(self.respond_as_read(outcome)));
             }
-            idempotency::IdempotencyState::Refused(refusal) => return Ok(Ok(self.refuse(refusal))),
+            admission::idempotency::IdempotencyState::Refused(refusal) => {
+                return Ok(Ok(self.refuse(refusal)));
+            }
         };
         // Raise the feature level only at the start of an entry, so that commands decided at the
         // old level are also applied at it.
-        if levels::may_raise(&self.overlay, command) {
+        if maintenance::levels::may_raise(&self.overlay, command) {
             if !self.building.effects.is_empty() {
                 return Ok(Ok(CommandVerdict::EntryFull));
             }
@@ -401,11 +366,18 @@ impl Decider {
     ) -> Result<OperationDecision, DecideError> {
         let guard =
             principal.filter(|principal| principal.is_bound_by_policies()).map(|principal| {
-                PolicyGuard::new(principal, now_ms, guard::policy_collections(command), meter)
+                PolicyGuard::new(
+                    principal,
+                    now_ms,
+                    access::guard::policy_collections(command),
+                    meter,
+                )
             });
         let bytes_max = self.limits.answer_bytes_max;
         self.dispatch_operation(command, (principal, guard.as_ref()), meter, time_ms, now_ms)
-            .and_then(|decision| response_size::check_response_size(decision, command, bytes_max))
+            .and_then(|decision| {
+                base::response_size::check_response_size(decision, command, bytes_max)
+            })
             .map_err(|error| {
                 guard.iter().fold(error, |error, guard| guard.hide_other_documents(error))
             })
@@ -442,54 +414,73 @@ impl Decider {
             snapshot_first: command.snapshot_first,
         };
         let decision = match op {
-            Op::Insert(insert) => documents::insert(&mut writer, insert)?,
-            Op::Put(put) => documents::put(&mut writer, put)?,
-            Op::Patch(patch) => documents::patch(&mut writer, patch, OnMissing::Refuse)?,
-            Op::PatchOrCreate(patch) => documents::patch(&mut writer, patch, OnMissing::Create)?,
-            Op::Upsert(insert) => upsert::upsert(&mut writer, insert)?,
-            Op::Delete(delete) => documents::delete(&mut writer, delete)?,
+            Op::Insert(insert) => commands::documents::insert(&mut writer, insert)?,
+            Op::Put(put) => commands::documents::put(&mut writer, put)?,
+            Op::Patch(patch) => commands::documents::patch(&mut writer, patch, OnMissing::Refuse)?,
+            Op::PatchOrCreate(patch) => {
+                commands::documents::patch(&mut writer, patch, OnMissing::Create)?
+            }
+            Op::Upsert(insert) => commands::upsert::upsert(&mut writer, insert)?,
+            Op::Delete(delete) => commands::documents::delete(&mut writer, delete)?,
             Op::Transaction(transaction) => {
-                transaction::transact(&mut writer, transaction, TargetCollection::find)?
+                commands::transaction::transact(&mut writer, transaction, TargetCollection::find)?
             }
-            Op::System(write) => system::write(&mut writer, write)?,
-            Op::Bulk(bulk) => bulk::write(&mut writer, bulk)?,
-            Op::CreateCollection(create) => catalog::create(overlay, create, stamp, limits)?,
-            Op::DropCollection(drop) => catalog::drop(&mut writer, drop)?,
+            Op::System(write) => commands::system::write(&mut writer, write)?,
+            Op::Bulk(bulk) => commands::bulk::write(&mut writer, bulk)?,
+            Op::CreateCollection(create) => {
+                definitions::catalog::create(overlay, create, stamp, limits)?
+            }
+            Op::DropCollection(drop) => definitions::catalog::drop(&mut writer, drop)?,
             Op::ChangeSettings(change) => {
-                let snapshot = snapshots::before_settings(&mut writer, change)?;
-                let decision = schema::change_settings(writer.overlay, change, stamp, limits)?;
-                snapshots::prepend_effects(&mut writer, snapshot, decision)
+                let snapshot = maintenance::snapshots::before_settings(&mut writer, change)?;
+                let decision =
+                    definitions::schema::change_settings(writer.overlay, change, stamp, limits)?;
+                maintenance::snapshots::prepend_effects(&mut writer, snapshot, decision)
             }
-            Op::CreateIndex(create) => indexes::create(overlay, create, stamp, limits)?,
-            Op::DropIndex(drop) => indexes::drop(overlay, drop, stamp)?,
-            Op::BuildIndex(step) => indexes::build(overlay, step, stamp, limits)?,
-            Op::CheckSchema(step) => schema::decide_check_step(overlay, step, stamp)?,
-            Op::Expire(expire) => expire::expire(&mut writer, expire, now_ms)?,
-            Op::Bootstrap(bootstrap) => catalog::bootstrap(&mut writer, bootstrap)?,
-            Op::OpenSession(open) => sessions::open(overlay, open, self.seq + 1)?,
-            Op::AdvanceWatermarks(marks) => upkeep::advance_watermarks(overlay, marks, stamp)?,
-            Op::CollectGarbage(garbage) => upkeep::collect_garbage(overlay, garbage, stamp)?,
-            Op::Release(_) => backups::resume_side_effects(overlay)?,
-            Op::ChangePolicies(change) => policies::change(overlay, change, stamp, |_| false)?,
-            Op::ChangeCatalog(change) => catalog_change::change(&mut writer, change)?,
-            Op::NoteBackup(backup) => backups::record_backup(overlay, backup)?,
-            Op::RaiseFeatureLevel(raise) => levels::raise(overlay, raise, self.revision)?,
-            Op::CreateSnapshot(create) => snapshots::create(&mut writer, create)?,
-            Op::BeginRestore(begin) => restore::begin(&mut writer, begin)?,
-            Op::RestoreStep(step) => restore::step(&mut writer, step)?,
-            Op::EndRestore(end) => restore::end(&mut writer, end)?,
+            Op::CreateIndex(create) => {
+                definitions::indexes::create(overlay, create, stamp, limits)?
+            }
+            Op::DropIndex(drop) => definitions::indexes::drop(overlay, drop, stamp)?,
+            Op::BuildIndex(step) => definitions::indexes::build(overlay, step, stamp, limits)?,
+            Op::CheckSchema(step) => definitions::schema::decide_check_step(overlay, step, stamp)?,
+            Op::Expire(expire) => maintenance::expire::expire(&mut writer, expire, now_ms)?,
+            Op::Bootstrap(bootstrap) => definitions::catalog::bootstrap(&mut writer, bootstrap)?,
+            Op::OpenSession(open) => admission::sessions::open(overlay, open, self.seq + 1)?,
+            Op::AdvanceWatermarks(marks) => {
+                maintenance::upkeep::advance_watermarks(overlay, marks, stamp)?
+            }
+            Op::CollectGarbage(garbage) => {
+                maintenance::upkeep::collect_garbage(overlay, garbage, stamp)?
+            }
+            Op::Release(_) => maintenance::backups::resume_side_effects(overlay)?,
+            Op::ChangePolicies(change) => {
+                definitions::policies::change(overlay, change, stamp, |_| false)?
+            }
+            Op::ChangeCatalog(change) => definitions::catalog_change::change(&mut writer, change)?,
+            Op::NoteBackup(backup) => maintenance::backups::record_backup(overlay, backup)?,
+            Op::RaiseFeatureLevel(raise) => {
+                maintenance::levels::raise(overlay, raise, self.revision)?
+            }
+            Op::CreateSnapshot(create) => maintenance::snapshots::create(&mut writer, create)?,
+            Op::BeginRestore(begin) => maintenance::restore::begin(&mut writer, begin)?,
+            Op::RestoreStep(step) => maintenance::restore::step(&mut writer, step)?,
+            Op::EndRestore(end) => maintenance::restore::end(&mut writer, end)?,
             Op::RestoreDocuments(restore) => {
-                backup_documents::restore_documents(&mut writer, restore)?
+                maintenance::backup_documents::restore_documents(&mut writer, restore)?
             }
-            Op::PurgeCollection(id) => snapshots::purge(&mut writer, *id)?,
-            Op::EraseDroppedValues(step) => vacuum::erase_dropped_values(overlay, step, stamp)?,
+            Op::PurgeCollection(id) => maintenance::snapshots::purge(&mut writer, *id)?,
+            Op::EraseDroppedValues(step) => {
+                maintenance::vacuum::erase_dropped_values(overlay, step, stamp)?
+            }
             Op::RunSql(run) => sql::run(&mut writer, run, command)?,
-            Op::ApplyMigration(apply) => migration::apply(&mut writer, apply, command)?,
+            Op::ApplyMigration(apply) => {
+                definitions::migration::apply(&mut writer, apply, command)?
+            }
             Op::ReserveRevision(_) => {
                 overlay.require_level(proto::FEATURE_LEVEL_10, "Reserving a revision")?;
                 xmin::reserve_revision()
             }
-            Op::CommitTransaction(_) => return Err(error::refuse_lost_transaction().into()),
+            Op::CommitTransaction(_) => return Err(base::error::refuse_lost_transaction().into()),
             Op::SqlTransaction(_) => {
                 overlay.require_level(proto::FEATURE_LEVEL_10, "A transaction with definitions")?;
                 // This code defers the command to the worker.
@@ -499,7 +490,7 @@ impl Decider {
         let decision = overlay.sql.add_catalog_effects(decision);
         // The quotas of a detached run are checked at its commit.
         if matches!(decision, OperationDecision::Change { .. }) && overlay.detached.is_none() {
-            quota::check_staged_writes(overlay, op)?;
+            overlay::quota::check_staged_writes(overlay, op)?;
         }
         let mut writer = OverlayWriter {
             overlay,
@@ -511,8 +502,8 @@ impl Decider {
             guard: None,
             snapshot_first: false,
         };
-        audit::with_audit_entry(&mut writer, command, decision)
-            .map_err(|error| catalog_change::with_document_index(error, command))
+        write::audit::with_audit_entry(&mut writer, command, decision)
+            .map_err(|error| definitions::catalog_change::with_document_index(error, command))
     }
 
     /// Adds an accepted command to the entry under construction, and makes its staged writes
@@ -520,7 +511,7 @@ impl Decider {
     fn accept_decision(
         &mut self,
         number: Option<CommandNumber>,
-        idempotency_key: Option<idempotency::IdempotencyDigest>,
+        idempotency_key: Option<admission::idempotency::IdempotencyDigest>,
         decision: OperationDecision,
         time_ms: u64,
     ) -> CommandVerdict {
@@ -539,7 +530,10 @@ impl Decider {
                 // Writes that the command has undone are not part of the entry.
                 self.overlay.discard();
                 return self.respond_as_read(Outcome {
-                    may_hide_fields: field_checks::may_hide_fields(self.overlay.catalog(), &result),
+                    may_hide_fields: access::field_checks::may_hide_fields(
+                        self.overlay.catalog(),
+                        &result,
+                    ),
                     revision,
                     time_ms,
                     changed: false,
@@ -548,7 +542,8 @@ impl Decider {
             }
         };
         self.building.opens_session |= matches!(result, proto::outcome::Result::Session(_));
-        let may_hide_fields = field_checks::may_hide_fields(self.overlay.catalog(), &result);
+        let may_hide_fields =
+            access::field_checks::may_hide_fields(self.overlay.catalog(), &result);
         let mut outcome =
             Outcome { revision, time_ms, changed, may_hide_fields, result: Some(result) };
         let record = without_bodies(&outcome);

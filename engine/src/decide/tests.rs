@@ -29,36 +29,24 @@ impl Decider {
     }
 }
 
+mod access;
 mod audit;
 mod backup_documents;
-mod bulk;
-mod catalog_change;
-mod column_changes;
+mod commands;
 mod date_times;
+mod definitions;
 mod delays;
 mod detached;
-mod documents;
 mod idempotency;
-mod indexes;
 mod interactive;
-mod key_encodings;
 mod lacking;
 mod levels;
-mod policies;
-mod policies_model;
-mod policy_statements;
 mod quota;
-mod references;
-mod references_model;
 mod rules;
-mod schema;
 mod sessions;
 mod snapshots;
 mod sql_host;
 mod sql_transactions;
 mod stepped;
-mod system;
-mod transactions;
 mod triggers;
-mod upserts;
 mod work_limits;

@@ -10,12 +10,14 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
-use aerodb_sql::{SqlState, sqlstate};
+use aerodb_sql::SqlState;
+use aerodb_sql::base::sqlstate;
 
+use super::admission::caller;
+use super::base::error::{DecideError, refuse_with_sqlstate};
 use super::detached::{DetachedRun, PreparedCommit, WriteHold, can_detach, may_write_large};
-use super::error::{DecideError, refuse_with_sqlstate};
 use super::locks::LockWait;
-use super::{CommandNumber, CommandVerdict, Decider, OperationDecision, caller, refusal, sql};
+use super::{CommandNumber, CommandVerdict, Decider, OperationDecision, refusal, sql};
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_ERROR;
 use crate::storage::error::Error;

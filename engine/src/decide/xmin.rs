@@ -10,8 +10,8 @@
 
 use aerodb_proto::{FEATURE_LEVEL_10, SqlResults, outcome};
 
-use super::error::DecideError;
-use super::writer::OverlayWriter;
+use super::base::error::DecideError;
+use super::write::writer::OverlayWriter;
 use super::{CommandDeferral, Decider, OperationDecision, WriteHold};
 
 /// The `xmin` of a detached run or an interactive transaction. No savepoint resets it.

@@ -5,9 +5,9 @@
 //! and `write_*` functions convert back. A stored number is a 64-bit integer, a float or an
 //! arbitrary-precision decimal. `SqlType::Dynamic` is the type of a field without a declared type.
 
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ConversionCharge, ExactDecimal, JsonText, JsonValue, SqlError, SqlResult, SqlType, SqlValue,
-    sqlstate,
 };
 
 use crate::document::ids::{format_integer_id, parse_integer_id};

@@ -30,9 +30,9 @@ use super::error::TransactionError;
 use super::hosted::LeaderReply;
 use super::lease::{ConnectionLease, IdleLease, LeaderLink, build_request};
 use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY, TimeLimits};
-use crate::error::Error;
+use crate::base::error::Error;
+use crate::base::time::sleep_until_deadline;
 use crate::handle::Handle;
-use crate::time::sleep_until_deadline;
 
 /// A cancellation is repeated at this interval, because it can be lost or overtake its request.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,10 +1,11 @@
 //! Failures of an interactive transaction that do not come from its SQL.
 
-use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::SqlState;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto::ConnectionFailure;
 
 use super::limits::{STEP_INTERVAL_MAX, TRANSACTION_TIME_MAX, TRANSACTIONS_MAX};
-use crate::error::Error;
+use crate::base::error::Error;
 
 /// Why a step or a commit failed. Only [`TransactionError::OutcomeUnknown`] may have committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

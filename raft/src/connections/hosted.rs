@@ -33,9 +33,9 @@ use tokio_util::sync::CancellationToken;
 use super::limits::{PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, TimeLimits};
 use super::registry::{ConnectionRegistry, LeaseKey};
 use super::spool_directory::SpoolDirectory;
+use crate::base::time::clock::Clock;
 use crate::node::RaftNode;
 use crate::read::read_index::ReadPoint;
-use crate::time::clock::Clock;
 pub(crate) use commit::submit_forwarded;
 
 type RequestResult<T> = Result<T, ConnectionFailure>;

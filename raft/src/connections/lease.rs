@@ -24,7 +24,7 @@ use super::limits::{
 };
 use super::local::LocalRequest;
 use super::{LARGE_REQUEST_TOPIC, REQUEST_TOPIC};
-use crate::error::Error;
+use crate::base::error::Error;
 use crate::messages::MessageError;
 use crate::node::RaftNode;
 

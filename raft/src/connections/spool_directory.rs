@@ -7,9 +7,10 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aerodb_engine::sql::interpreter::{SpoolDisk, SpoolFile, SqlError, SqlResult, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{SpoolDisk, SpoolFile, SqlError, SqlResult};
 
-use crate::runtime::process_stats::{ResourceMonitor, required_free_bytes};
+use crate::base::runtime::process_stats::{ResourceMonitor, required_free_bytes};
 
 /// A file is flushed whenever it has grown by this much. The kernel would otherwise write gigabytes
 /// back at once, and the fsyncs of the Raft log would wait behind them.

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use openraft::RaftLogReader;
 
 use super::Handle;
-use crate::convert;
-use crate::error::Error;
+use crate::base::convert;
+use crate::base::error::Error;
 
 impl Handle {
     /// The counters as of the last entry that this node has applied.

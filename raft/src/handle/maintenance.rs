@@ -7,11 +7,11 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::Handle;
-use crate::error::Error;
-use crate::maintenance::MaintenanceKind;
+use crate::base::error::Error;
 use crate::members::promotion::PromoteError;
 use crate::members::{PauseError, reports};
 use crate::network::Lane;
+use crate::node::maintenance::MaintenanceKind;
 
 /// How long a node may take to acknowledge a maintenance request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use aerodb_proto as proto;
 use tokio::time::{Instant, sleep};
 
 use super::{Handle, RETRY_DELAY};
-use crate::error::Error;
+use crate::base::error::Error;
 use crate::members::MembershipError;
 use crate::network::{Lane, PeerRpcClient};
 

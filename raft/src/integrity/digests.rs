@@ -13,9 +13,9 @@ use aerodb_proto as proto;
 use futures::future::join_all;
 use tokio::time::timeout;
 
+use crate::base::runtime::spawn::run_in_background;
 use crate::messages::Inbox;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_in_background;
 
 /// An empty message asks the leader for a comparison. The leader's message has the log index, as 8
 /// big-endian bytes.

@@ -3,7 +3,7 @@
 use aerodb_proto as proto;
 use prometheus::{IntCounter, IntGauge, Registry};
 
-use crate::metrics::register;
+use crate::base::metrics::register;
 
 pub(super) struct IntegrityMetrics {
     repairs: IntCounter,

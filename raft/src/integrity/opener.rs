@@ -17,14 +17,13 @@ use aerodb_proto::LogLoss;
 use tokio::time::sleep;
 
 use super::{Integrity, quarantine};
-use crate::log::{self, LOG_SPEC, LogExtent, read_node_record, write_node_record};
-use crate::options::Options;
-use crate::runtime::spawn::{Spawner, run_blocking};
-use crate::snapshot::{SnapshotStore, manifest};
-use crate::start::StartError;
-use crate::start::loss_marker;
+use crate::base::runtime::spawn::{Spawner, run_blocking};
+use crate::base::time::clock::Clock;
+use crate::node::options::Options;
 use crate::start::survey::newest_membership;
-use crate::time::clock::Clock;
+use crate::start::{StartError, loss_marker};
+use crate::storage::log::{self, LOG_SPEC, LogExtent, read_node_record, write_node_record};
+use crate::storage::snapshot::{SnapshotStore, manifest};
 
 const STATE: &str = "state";
 const LOG: &str = "log";

@@ -5,9 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_blocking;
-use crate::snapshot::manifest::sync_dir;
+use crate::storage::snapshot::manifest::sync_dir;
 
 const DIRECTORY: &str = "quarantine";
 

@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::sleep;
 
-use crate::convert;
-use crate::log::read_node_record;
+use crate::base::convert;
+use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_blocking;
-use crate::snapshot::manifest::sync_dir;
+use crate::storage::log::read_node_record;
+use crate::storage::snapshot::manifest::sync_dir;
 
 const FILE_NAME: &str = "integrity";
 /// How often the copy of the identity and membership is compared with the original.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::RepairUrgency;
+use crate::base::runtime::spawn::run_blocking;
 use crate::handle::Handle;
 use crate::members::reports;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_blocking;
 
 /// How often a damaged node checks whether the cluster can spare it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

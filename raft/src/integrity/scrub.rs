@@ -16,12 +16,12 @@ use aerodb_engine::{Engine, SharedDir};
 use tokio::time::{sleep, timeout};
 
 use super::{RepairUrgency, digests};
+use crate::base::runtime::spawn::{run_blocking, run_in_background};
 use crate::checkpoint;
-use crate::log::LOG_SPEC;
 use crate::messages::Inbox;
 use crate::node::RaftNode;
-use crate::runtime::spawn::{run_blocking, run_in_background};
-use crate::snapshot::{SnapshotDir, manifest, remove};
+use crate::storage::log::LOG_SPEC;
+use crate::storage::snapshot::{SnapshotDir, manifest, remove};
 
 /// An empty message under this topic starts a scrub.
 pub(crate) const SCRUB_TOPIC: &str = "raft/scrub";

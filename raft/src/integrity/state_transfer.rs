@@ -16,12 +16,12 @@ use crate::members::peers::Peers;
 use crate::messages::{Inbox, Messages};
 use crate::network::{NodeIdentity, PeerClientFactory};
 use crate::node::RaftNode;
-use crate::snapshot::SnapshotStore;
-use crate::snapshot::transfer::SnapshotReceiver;
 use crate::start::StartError;
 use crate::start::bootstrap::SUPERSEDED;
 use crate::start::startup_status::StartupStatus;
 use crate::start::survey::{LearnedMembership, MemberSurvey};
+use crate::storage::snapshot::SnapshotStore;
+use crate::storage::snapshot::transfer::SnapshotReceiver;
 
 /// A request contains the log index that the snapshot must reach, as 8 big-endian bytes.
 pub(super) const TOPIC: &str = "raft/snapshot";

@@ -7,7 +7,7 @@ use aerodb_proto as proto;
 use tonic::Status;
 
 use super::record::{DesiredRole, MemberRecord, MemberRecords};
-use crate::error::Error;
+use crate::base::error::Error;
 use crate::network::GROUP;
 use crate::node::{NodeNetwork, RaftNode};
 use crate::read::fresh_view::ReadConsistency;

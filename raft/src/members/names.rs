@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 
-use crate::options::Options;
+use crate::node::options::Options;
 
 /// Certificate names known to this node. Without TLS there are none, and no peer is rejected.
 #[derive(Debug, Default)]

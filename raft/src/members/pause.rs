@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::promotion::PromoteError;
 use super::reports::SILENCE_MAX;
-use crate::error::Error;
+use crate::base::error::Error;
 use crate::node::RaftNode;
 
 /// How long a paused leader waits after a failed transfer, because each attempt may delay writes.

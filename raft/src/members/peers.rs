@@ -10,8 +10,8 @@ use parking_lot::RwLock;
 use tokio::time::timeout;
 
 use crate::Raft;
+use crate::base::types::{MemberAddresses, Membership, StoredMembership};
 use crate::network::{Lane, NodeIdentity, PeerConnections, PeerRpcClient};
-use crate::types::{MemberAddresses, Membership, StoredMembership};
 
 /// How long a node may take to respond on a new connection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

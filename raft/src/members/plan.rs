@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::record::{DesiredRole, MemberRecords};
-use crate::types::Membership;
+use crate::base::types::Membership;
 
 /// The leader's knowledge of the cluster.
 pub(super) struct MembershipState<'a> {
@@ -139,7 +139,7 @@ mod tests {
 
     use super::super::record::MemberRecord;
     use super::*;
-    use crate::types::MemberAddresses;
+    use crate::base::types::MemberAddresses;
 
     fn set(ids: &[u64]) -> BTreeSet<u64> {
         ids.iter().copied().collect()

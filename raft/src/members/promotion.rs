@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::error::Error;
-use crate::log::VOTE_HOLD;
+use crate::base::error::Error;
 use crate::node::{NodeConsensus, NodeNetwork, RaftNode};
+use crate::storage::log::VOTE_HOLD;
 
 /// Whether a replica can be made the leader, and why not.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,11 +18,11 @@ use super::names::RecordedNames;
 use super::plan::{self, MembershipState, MembershipStep};
 use super::record::{self, DesiredRole, MemberRecord, MemberRecords, MemberReplacement};
 use super::reports::SILENCE_MAX;
-use crate::error::Error;
+use crate::base::error::Error;
+use crate::base::runtime::spawn::run_blocking;
+use crate::base::types::{MemberAddresses, StoredMembership};
 use crate::network::Lane;
 use crate::node::{NodeConsensus, NodeStorage, RaftNode};
-use crate::runtime::spawn::run_blocking;
-use crate::types::{MemberAddresses, StoredMembership};
 
 /// How often the leader checks for pending changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -11,7 +11,7 @@ use aerodb_proto as proto;
 use proto::Command;
 use serde::Serialize;
 
-use crate::types::MemberAddresses;
+use crate::base::types::MemberAddresses;
 
 const NODES: SystemCollection =
     SystemCollection { name: "_nodes", indexes: &[], history_seconds: 0 };

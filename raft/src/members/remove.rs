@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::plan::has_majority;
 use super::record::{DesiredRole, MemberRecord, MemberRecords};
 use super::reports;
-use crate::error::Error;
+use crate::base::error::Error;
 use crate::node::RaftNode;
 use crate::read::fresh_view::ReadConsistency;
 

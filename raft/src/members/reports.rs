@@ -10,11 +10,11 @@ use aerodb_proto as proto;
 use tokio::time::{sleep, timeout};
 
 use super::topology::{ForeignProcess, MemberReport};
-use crate::convert;
+use crate::base::convert;
+use crate::base::time::cluster_clock::VoterClock;
 use crate::network::Lane;
 use crate::node::{NodeUpkeep, RaftNode};
 use crate::start::bootstrap;
-use crate::time::cluster_clock::VoterClock;
 
 /// How often the leader's status is polled. A follower's view of it is up to this much out of date.
 pub(crate) const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -12,8 +12,8 @@ use aerodb_proto as proto;
 use parking_lot::Mutex;
 
 use super::leader_fitness::{LeaderFitness, defer_elections};
+use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_blocking;
 
 /// The name under which the Vault key is reported.
 const VAULT_KEY: &str = "vault_key";

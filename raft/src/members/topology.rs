@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_proto as proto;
 
-use crate::time::cluster_clock::VoterClock;
+use crate::base::time::cluster_clock::VoterClock;
 
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, Default)]

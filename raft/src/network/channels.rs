@@ -19,7 +19,7 @@ use super::options::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, NetworkOptions,
     STREAM_WINDOW_BYTES,
 };
-use crate::runtime::spawn::Spawner;
+use crate::base::runtime::spawn::Spawner;
 
 /// A client for one connection. Clones share it.
 pub(crate) type PeerRpcClient = PeerClient<Channel>;

@@ -18,10 +18,10 @@ use openraft::raft::SnapshotResponse;
 use openraft::{OptionalSend, RPCTypes};
 use tonic::{Response, Status};
 
-use crate::runtime::spawn::{Spawner, run_blocking};
-use crate::snapshot::transfer::OutgoingTransfers;
-use crate::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier};
-use crate::types::{MemberAddresses, TypeConfig, Vote, no_leader_vote};
+use crate::base::runtime::spawn::{Spawner, run_blocking};
+use crate::base::types::{MemberAddresses, TypeConfig, Vote, no_leader_vote};
+use crate::storage::snapshot::transfer::OutgoingTransfers;
+use crate::storage::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier};
 
 use super::channels::{Lane, Lanes, PeerConnections, PeerRpcClient};
 use super::errors::{self, RpcError};

@@ -8,8 +8,8 @@ use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesResponse, StreamAppendError};
 use openraft::storage::RaftStateMachine;
 
-use crate::snapshot::{Snapshot, SnapshotDir};
-use crate::types::{TypeConfig, Vote};
+use crate::base::types::{TypeConfig, Vote};
+use crate::storage::snapshot::{Snapshot, SnapshotDir};
 
 use super::wire::{Append, AppendResult, Ballot, LeaderTransfer, LeaderTransferResult, VoteResult};
 

@@ -6,7 +6,7 @@ use openraft::RPCTypes;
 use openraft::errors::{NetworkError, RPCError, Timeout, Unreachable};
 use tonic::{Code, Status};
 
-use crate::types::TypeConfig;
+use crate::base::types::TypeConfig;
 
 pub(crate) type RpcError = RPCError<TypeConfig>;
 

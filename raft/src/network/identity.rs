@@ -8,8 +8,8 @@ use aerodb_proto as proto;
 use parking_lot::RwLock;
 use tonic::Status;
 
-use crate::convert;
-use crate::types::MemberAddresses;
+use crate::base::convert;
+use crate::base::types::MemberAddresses;
 
 /// The ID of the Raft group. There is currently only one.
 pub(crate) const GROUP: u64 = 0;

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::state_machine::effect_bytes;
+use crate::storage::state_machine::effect_bytes;
 
 use super::channels::PeerRpcClient;
 use super::client::PeerLink;

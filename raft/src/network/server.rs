@@ -14,8 +14,8 @@ use tonic::codegen::http;
 use tonic::{Request, Response, Status, Streaming};
 use tower::util::MapResponseLayer;
 
-use crate::convert;
-use crate::snapshot::transfer::{AcceptedOffer, ReceivedSnapshot, SnapshotReceiver};
+use crate::base::convert;
+use crate::storage::snapshot::transfer::{AcceptedOffer, ReceivedSnapshot, SnapshotReceiver};
 
 use super::connector::{BoxedIo, RemotePeer};
 use super::consensus::{Consensus, RaftStopped};

@@ -11,13 +11,13 @@ use openraft::{RPCTypes, StorageError};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::convert;
-use crate::runtime::spawn::{Spawner, run_blocking};
-use crate::snapshot::transfer::{
+use crate::base::convert;
+use crate::base::runtime::spawn::{Spawner, run_blocking};
+use crate::base::types::{TypeConfig, Vote};
+use crate::storage::snapshot::transfer::{
     OutgoingTransfers, SnapshotFileChunk, SnapshotReadError, SnapshotReader, TransferProgress,
 };
-use crate::snapshot::{SnapshotDir, SnapshotVerifier};
-use crate::types::{TypeConfig, Vote};
+use crate::storage::snapshot::{SnapshotDir, SnapshotVerifier};
 
 use super::channels::Lane;
 use super::client::PeerLink;

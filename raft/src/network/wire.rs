@@ -8,8 +8,8 @@ use openraft::raft::{
 };
 use tonic::Status;
 
-use crate::convert;
-use crate::types::{LogId, ReplicatedEntry, TypeConfig, Vote};
+use crate::base::convert;
+use crate::base::types::{LogId, ReplicatedEntry, TypeConfig, Vote};
 
 use super::identity::GROUP;
 

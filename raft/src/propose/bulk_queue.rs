@@ -18,7 +18,7 @@ use aerodb_proto::command::Op;
 use tokio::time::Instant;
 
 use super::PendingCommand;
-use crate::time::min_latency::MinLatency;
+use crate::base::time::min_latency::MinLatency;
 
 /// The minimum weight (see [`bulk_weight`]) at which a multi-document command counts as bulk.
 const BULK_WEIGHT_MIN: usize = 64 << 10;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::bulk_queue::{BulkQueue, bulk_weight};
 use super::{PendingCommand, ProposeResult, find_commit_ticket, sleep_until_deadline};
-use crate::metrics::Metrics;
+use crate::base::metrics::Metrics;
 
 /// The acceptable queueing delay.
 const TARGET_DELAY: Duration = Duration::from_millis(100);

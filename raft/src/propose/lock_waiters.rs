@@ -16,8 +16,8 @@ use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::{PendingCommand, ProposeResult};
-use crate::metrics::Metrics;
-use crate::time::sleep_until_deadline;
+use crate::base::metrics::Metrics;
+use crate::base::time::sleep_until_deadline;
 
 /// The maximum number and total size of waiting commands. They count against their node's limit of
 /// writes in flight, most of which must stay free for writes to other rows.

@@ -31,16 +31,16 @@ use aerodb_engine::decide::Decider;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::Raft;
-use crate::applied_position::AppliedPosition;
+use crate::base::applied_position::AppliedPosition;
+use crate::base::fence::Fence;
+use crate::base::metrics::Metrics;
+use crate::base::runtime::process_stats::ProcessStats;
+use crate::base::runtime::spawn::Spawner;
+use crate::base::time::clock::Clock;
+use crate::base::time::sleep_until_deadline;
 use crate::connections::ConnectionHost;
-use crate::fence::Fence;
 use crate::leadership::Leadership;
-use crate::metrics::Metrics;
 use crate::read::read_index::LeaderReads;
-use crate::runtime::process_stats::ProcessStats;
-use crate::runtime::spawn::Spawner;
-use crate::time::clock::Clock;
-use crate::time::sleep_until_deadline;
 use epoch::{Epoch, EpochEnd};
 use intake::{IntakeQueue, IntakeSender, intake};
 use pipeline_depth::PipelineDepth;
@@ -54,7 +54,7 @@ pub(crate) struct ProposerContext {
     pub(crate) engine: Arc<Engine>,
     pub(crate) clock: Arc<dyn Clock>,
     /// Draws the secret of each epoch, from which SQL's random values derive.
-    pub(crate) random: crate::runtime::Random,
+    pub(crate) random: crate::base::runtime::Random,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) applied: watch::Receiver<AppliedPosition>,
     pub(crate) reads: LeaderReads,

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::time::min_latency::MinLatency;
+use crate::base::time::min_latency::MinLatency;
 
 /// The depth shrinks if more entries than this are queued.
 const WAITING_MAX: f64 = 1.0;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use aerodb_engine::{StateView, planted};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::applied_position::AppliedPosition;
-use crate::error::Error;
+use crate::base::applied_position::AppliedPosition;
+use crate::base::error::Error;
 use crate::node::{NodeStorage, RaftNode};
 
 /// The delay between attempts of a read during an election.

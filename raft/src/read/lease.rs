@@ -1,8 +1,8 @@
 //! Leader leases: linearizable reads on the leader without a round trip. They are opt-in, because
 //! they assume that every clock runs within 10% of real time.
 //!
-//! The leader repeatedly asks the voters to promise not to vote (`log/vote_hold.rs`). Once a
-//! majority has promised, it holds a lease that starts when it sent the requests.
+//! The leader repeatedly asks the voters to promise not to vote (`storage/log/vote_hold.rs`). Once
+//! a majority has promised, it holds a lease that starts when it sent the requests.
 //!
 //! Proof: another leader needs the vote of one of these voters. That voter promised after the lease
 //! began, for at least [`VOTE_HOLD`] / 1.1 of real time, and the lease lasts at most [`LEASE`] /
@@ -27,9 +27,9 @@ use futures::stream::FuturesUnordered;
 
 use super::read_index::ReadPoint;
 use super::voter_check::find_read_point;
-use crate::log::VOTE_HOLD;
 use crate::network::Lane;
 use crate::node::RaftNode;
+use crate::storage::log::VOTE_HOLD;
 
 /// How long a lease lasts on the leader's clock.
 const LEASE: Duration = Duration::from_millis(320);

@@ -17,7 +17,7 @@ use super::rounds::SharedRounds;
 use super::sole_voter::SoleVoter;
 use super::voter_check::{Voter, VoterCheck};
 use crate::Raft;
-use crate::error::Error;
+use crate::base::error::Error;
 use crate::leadership::Leadership;
 use crate::members::peers::Peers;
 use crate::network::HeartbeatRounds;
@@ -192,8 +192,8 @@ impl HeartbeatCheck {
 }
 
 type ReadIndexError = openraft::errors::RaftError<
-    crate::types::TypeConfig,
-    openraft::errors::LinearizableReadError<crate::types::TypeConfig>,
+    crate::base::types::TypeConfig,
+    openraft::errors::LinearizableReadError<crate::base::types::TypeConfig>,
 >;
 
 fn convert_read_error(error: &ReadIndexError) -> Error {

@@ -20,10 +20,10 @@ use openraft::RaftState;
 
 use super::read_index::ReadPoint;
 use crate::Raft;
-use crate::error::Error;
-use crate::log::LogStore;
+use crate::base::error::Error;
+use crate::base::types::TypeConfig;
 use crate::members::peers::Peers;
-use crate::types::TypeConfig;
+use crate::storage::log::LogStore;
 
 /// The last read index that the Raft core confirmed for a sole voter.
 #[derive(Clone, Copy)]

@@ -25,10 +25,10 @@ use tokio::sync::watch;
 use super::call_streams::CallStreams;
 use super::read_index::ReadPoint;
 use crate::Raft;
-use crate::error::Error;
-use crate::log::LogStore;
+use crate::base::error::Error;
+use crate::base::types::TypeConfig;
 use crate::members::peers::Peers;
-use crate::types::TypeConfig;
+use crate::storage::log::LogStore;
 
 /// The largest number of voters of which two are a majority.
 const VOTERS_MAX: usize = 3;

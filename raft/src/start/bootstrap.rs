@@ -27,15 +27,15 @@ use super::joining::StoredNodeIdentity;
 use super::loss_marker::{self, LossMarker};
 use super::relearn::relearn;
 use super::survey::{LearnedMembership, MemberSurvey, name_nodes};
-use crate::convert;
+use crate::base::convert;
+use crate::base::runtime::Random;
+use crate::base::types::Vote;
 use crate::integrity::Integrity;
-use crate::log::{LogStore, write_cluster_id};
 use crate::members::peers::Peers;
 use crate::network::NodeIdentity;
 use crate::node::RaftNode;
-use crate::options::Options;
-use crate::runtime::Random;
-use crate::types::Vote;
+use crate::node::options::Options;
+use crate::storage::log::{LogStore, write_cluster_id};
 
 /// How a node starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

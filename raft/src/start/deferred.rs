@@ -7,13 +7,13 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 
 use crate::Raft;
+use crate::base::runtime::spawn::{Spawner, run_blocking};
+use crate::base::types::{Vote, no_leader_vote};
 use crate::network::{
     Append, AppendResult, Ballot, Consensus, LeaderTransfer, LeaderTransferResult, RaftStopped,
     VoteResult,
 };
-use crate::runtime::spawn::{Spawner, run_blocking};
-use crate::snapshot::{Snapshot, SnapshotStore};
-use crate::types::{Vote, no_leader_vote};
+use crate::storage::snapshot::{Snapshot, SnapshotStore};
 
 /// Raft, once it runs.
 #[derive(Default)]

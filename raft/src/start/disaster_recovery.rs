@@ -15,12 +15,12 @@ use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 
 use super::loss_marker;
-use crate::convert;
+use crate::base::convert;
 use crate::integrity::preserve_quarantine;
-use crate::log::{self, LOG_SPEC, LogStore};
-use crate::options::Options;
-use crate::snapshot::{SnapshotStore, remove};
-use crate::state_machine::to_apply;
+use crate::node::options::Options;
+use crate::storage::log::{self, LOG_SPEC, LogStore};
+use crate::storage::snapshot::{SnapshotStore, remove};
+use crate::storage::state_machine::to_apply;
 
 /// The subdirectory of the data directory in which the new state is built.
 const STAGING_DIR: &str = "recovering";

@@ -12,10 +12,10 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::error::StartError;
-use crate::log::{read_node_record, write_node_record};
+use crate::base::runtime::Random;
 use crate::network::{NodeIdentity, PeerConnections};
-use crate::options::Options;
-use crate::runtime::Random;
+use crate::node::options::Options;
+use crate::storage::log::{read_node_record, write_node_record};
 
 /// The timeout of a join request.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);

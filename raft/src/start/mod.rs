@@ -37,40 +37,38 @@ use self::joining::StoredNodeIdentity;
 use self::moving::PendingMove;
 use self::storage::OpenStorage;
 use self::survey::LearnedMembership;
-use crate::Raft;
-use crate::applied_position::AppliedPosition;
-use crate::convert;
-use crate::fence::Fence;
+use crate::base::applied_position::AppliedPosition;
+use crate::base::convert;
+use crate::base::fence::Fence;
+use crate::base::metrics::Metrics;
+use crate::base::runtime::Random;
+use crate::base::runtime::process_stats::{ProcessStats, ResourceMonitor};
+use crate::base::runtime::spawn::{Spawner, run_consensus};
+use crate::base::time::clock::Clock;
+use crate::base::time::cluster_clock::ClusterClock;
+use crate::base::types::MemberAddresses;
 use crate::handle::Handle;
 use crate::integrity::{self, SnapshotRequest};
-use crate::leadership;
-use crate::maintenance::MaintenancePlans;
 use crate::members::CertificateNames;
 use crate::members::peers::Peers;
 use crate::members::settings::SettingsMonitor;
 use crate::messages::Messages;
-use crate::metrics::Metrics;
 use crate::network::{
     Connector, NetworkOptions, NodeIdentity, PeerClientFactory, PeerConnections, PeerListener,
     PeerService, VoteGate, serve,
 };
+use crate::node::maintenance::MaintenancePlans;
+use crate::node::options::Options;
 use crate::node::{NodeConsensus, NodeNetwork, NodeStorage, NodeUpkeep, RaftNode};
-use crate::options::Options;
 use crate::peer_handler::Handler;
 use crate::propose::{Proposer, ProposerContext};
 use crate::read::lease::LeaderLease;
 use crate::read::read_index::{LeaderReads, ReadIndexClient};
 use crate::read::sole_voter::SoleVoter;
 use crate::read::voter_check::{Voter, VoterCheck};
-use crate::runtime::Random;
-use crate::runtime::process_stats::{ProcessStats, ResourceMonitor};
-use crate::runtime::spawn::{Spawner, run_consensus};
-use crate::state_machine::StateMachine;
+use crate::storage::state_machine::StateMachine;
 use crate::submit::{SubmitWindow, Submitter};
-use crate::time::clock::Clock;
-use crate::time::cluster_clock::ClusterClock;
-use crate::types::MemberAddresses;
-use crate::upkeep;
+use crate::{Raft, leadership, upkeep};
 
 /// A node's injected dependencies, which tests and the simulation can replace.
 pub struct Services {

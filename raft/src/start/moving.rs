@@ -21,8 +21,8 @@ use super::joining::{StoredNodeIdentity, describe_failure, generate_incarnation}
 use super::loss_marker::{self, LossMarker};
 use super::survey::newest_membership;
 use super::{StartError, StartingNode};
-use crate::convert;
-use crate::types::Vote;
+use crate::base::convert;
+use crate::base::types::Vote;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(250);

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::loss_marker::{self, LossMarker};
 use super::survey::LearnedMembership;
 use super::{StartError, StartingNode};
-use crate::convert;
+use crate::base::convert;
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 

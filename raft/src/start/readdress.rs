@@ -20,8 +20,8 @@ use aerodb_proto::{self as proto, LogLoss};
 
 use super::loss_marker;
 use super::survey::{name_nodes, newest_membership};
-use crate::convert;
-use crate::log::{self, LOG_SPEC};
+use crate::base::convert;
+use crate::storage::log::{self, LOG_SPEC};
 
 /// The move of one member.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]

@@ -16,10 +16,10 @@ use tokio::time::sleep;
 use super::bootstrap::describe_loss;
 use super::loss_marker;
 use super::survey::{LearnedMembership, MemberSurvey, has_lost_entries, name_nodes};
-use crate::convert;
+use crate::base::convert;
+use crate::base::runtime::spawn::run_blocking;
+use crate::base::types::MemberAddresses;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_blocking;
-use crate::types::MemberAddresses;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 

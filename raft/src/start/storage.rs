@@ -11,13 +11,14 @@ use aerodb_proto::{self as proto, LogLoss};
 use super::joining::{DataDirContent, StoredNodeIdentity};
 use super::survey::newest_membership;
 use super::{Services, StartError};
+use crate::base::convert;
+use crate::base::runtime::spawn::{Spawner, run_blocking};
+use crate::checkpoint;
 use crate::integrity::{Integrity, StoreOpener};
-use crate::log::{self, LogHooks, LogMetrics, LogStore, write_cluster_id};
-use crate::options::Options;
-use crate::runtime::spawn::{Spawner, run_blocking};
-use crate::snapshot::transfer::SnapshotReceiver;
-use crate::snapshot::{SnapshotStore, SnapshotVerifier};
-use crate::{checkpoint, convert};
+use crate::node::options::Options;
+use crate::storage::log::{self, LogHooks, LogMetrics, LogStore, write_cluster_id};
+use crate::storage::snapshot::transfer::SnapshotReceiver;
+use crate::storage::snapshot::{SnapshotStore, SnapshotVerifier};
 
 /// The stores of a node. Damaged ones have been replaced by empty ones.
 pub(super) struct OpenStorage {

@@ -14,10 +14,10 @@ use tokio::time::timeout;
 
 use super::bootstrap::{REMOVED, describe_unsupported_level};
 use super::error::StartError;
-use crate::convert;
+use crate::base::convert;
+use crate::base::types::MemberAddresses;
 use crate::members::peers::Peers;
 use crate::network::{Lane, NodeIdentity};
-use crate::types::MemberAddresses;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 

@@ -19,10 +19,10 @@ use proto::{Command, ForwardedCommand, Outcome, outcome};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::error::Error;
+use crate::base::error::Error;
+use crate::base::metrics::Metrics;
 use crate::leadership::Leadership;
 use crate::members::peers::Peers;
-use crate::metrics::Metrics;
 use crate::node::RaftNode;
 use crate::propose::{
     AttemptId, LeaderStages, PendingCommand, ProposeResult, Proposer, ReplySender,

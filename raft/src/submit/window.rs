@@ -16,7 +16,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::time::min_latency::MinLatency;
+use crate::base::time::min_latency::MinLatency;
 
 /// The window never shrinks below this.
 const SLOTS_MIN: f64 = 16.0;

@@ -9,8 +9,8 @@ use proto::command::Op;
 
 use super::group::{GroupMember, RaftGroup, until};
 use super::{Outcome, create};
-use crate::time::clock::{Clock, SystemClock};
-use crate::time::cluster_clock::ClockAgreement;
+use crate::base::time::clock::{Clock, SystemClock};
+use crate::base::time::cluster_clock::ClockAgreement;
 
 const HOUR_MS: i64 = 3_600_000;
 const SOON_MS: i64 = 30_000;

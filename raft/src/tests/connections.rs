@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::api_key_id;
 use aerodb_proto as proto;
 use proto::command::Op;

@@ -30,7 +30,7 @@ use proto::command::Op;
 use proto::outcome::Result as Outcome;
 use tempfile::TempDir;
 
-use crate::log::read_node_record;
+use crate::storage::log::read_node_record;
 use crate::{
     Error, Fence, Handle, Options, ReadConsistency, Services, SystemClock, SystemResourceMonitor,
     TcpConnector, ThreadSpawner, start,

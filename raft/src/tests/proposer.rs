@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::group::{RaftGroup, until};
 use super::{KEY, PATIENCE, create, insert};
-use crate::metrics::Metrics;
+use crate::base::metrics::Metrics;
 use crate::propose::{
     AttemptId, PendingCommand, ProposeResult, Proposer, ProposerContext, ReplySender,
 };

@@ -366,7 +366,8 @@ async fn founder_knows_its_cluster_before_the_first_election() {
         super::group::GroupMember::start(options, std::sync::Arc::clone(&net))
     });
     for founder in futures::future::join_all(founders).await {
-        let stored = crate::log::read_node_record(&*founder.node.storage.log_db).unwrap().unwrap();
+        let stored =
+            crate::storage::log::read_node_record(&*founder.node.storage.log_db).unwrap().unwrap();
         assert_eq!(stored.cluster_id, "07".repeat(16));
         founder.end().await;
     }

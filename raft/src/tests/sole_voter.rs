@@ -5,9 +5,9 @@ use openraft::storage::RaftLogStorage;
 use super::group::RaftGroup;
 use super::{PATIENCE, SingleNode as Single, create};
 use crate::ReadConsistency;
+use crate::base::types::{MemberAddresses, Vote};
 use crate::node::RaftNode;
 use crate::read::sole_voter::SoleVoter;
-use crate::types::{MemberAddresses, Vote};
 
 fn alone(node: &RaftNode) -> SoleVoter {
     SoleVoter::new(

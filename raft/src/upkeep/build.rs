@@ -15,9 +15,9 @@ use proto::{BuildIndex, ChangeSettings, Command, outcome};
 use tokio::time::{Instant, sleep};
 
 use super::COMMAND_TIMEOUT;
+use crate::base::runtime::spawn::run_blocking;
 use crate::connections::SpoolDirectory;
 use crate::node::{NodeConsensus, NodeStorage, RaftNode};
-use crate::runtime::spawn::run_blocking;
 
 /// The number of steps of one build that can be in flight while the next one is read.
 const STEPS_IN_FLIGHT_MAX: usize = 2;

@@ -16,9 +16,9 @@ use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
 use super::COMMAND_TIMEOUT;
+use crate::base::runtime::spawn::run_blocking;
+use crate::base::time::clock::Clock;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_blocking;
-use crate::time::clock::Clock;
 
 /// How often the leader scans for expired documents.
 const EXPIRE_EVERY: Duration = Duration::from_secs(1);

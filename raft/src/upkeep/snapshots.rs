@@ -14,8 +14,8 @@ use proto::{Command, Outcome, RestoreProblem, outcome};
 use tokio::time::{Instant, sleep};
 
 use super::COMMAND_TIMEOUT;
+use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_blocking;
 
 /// The maximum number of documents per restore step.
 const STEP_DOCUMENTS_MAX: usize = 500;

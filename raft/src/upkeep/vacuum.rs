@@ -17,10 +17,10 @@ use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
 use super::{COMMAND_TIMEOUT, MAINTENANCE_INTERVAL, snapshots, spawn_periodic};
+use crate::base::runtime::spawn::{run_blocking, run_in_background};
+use crate::base::time::clock::Clock;
 use crate::messages::Inbox;
 use crate::node::RaftNode;
-use crate::runtime::spawn::{run_blocking, run_in_background};
-use crate::time::clock::Clock;
 
 /// A node responds to a message under this topic with the latest request that it has completed, as
 /// a big-endian number.

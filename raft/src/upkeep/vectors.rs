@@ -6,8 +6,8 @@ use aerodb_engine::view::QueryError;
 use aerodb_proto::command::Op;
 
 use super::build::submit;
+use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_blocking;
 
 /// Computes new centroids for one index that needs them, and proposes rebuilding it. The existing
 /// index serves queries until then.

@@ -9,11 +9,14 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::CatalogExtension;
 use aerodb_api_core::state::ApiState;
 use aerodb_proto as proto;
-use aerodb_sql::system::{RELATION_OID_FUNCTION, SourceAccess, SystemCatalog, SystemContext};
-use aerodb_sql::wire::{WireColumn, WireType};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::system::{
+    RELATION_OID_FUNCTION, SourceAccess, SystemCatalog, SystemContext,
+};
+use aerodb_sql::value::wire::{WireColumn, WireType};
 use aerodb_sql::{
     DeclaredType, ScanPage, ScanRequest, SqlError, SqlResult, SqlTable, SqlType, SqlValue,
-    StoredRow, StructuredType, sqlstate,
+    StoredRow, StructuredType,
 };
 use tokio::runtime::Handle;
 

@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use aerodb_api_core::state::ApiState;
-use aerodb_sql::redaction::{RedactedValues, redact_literals};
-use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use aerodb_sql::base::redaction::{RedactedValues, redact_literals};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult, SqlValue};
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec};
 use serde::{Deserialize, Serialize};

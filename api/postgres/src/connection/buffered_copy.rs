@@ -1,7 +1,8 @@
 //! `COPY FROM` below feature level 11, where the leader expects all rows in one array parameter.
 //! A read-only login also takes this path until its write is refused, and so uses no disk space.
 
-use aerodb_sql::{SqlValue, sqlstate};
+use aerodb_sql::SqlValue;
+use aerodb_sql::base::sqlstate;
 
 use super::ClientConnection;
 use super::copy::CopiedRows;

@@ -3,9 +3,12 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::protocol_commands::{CursorDeclaration, CursorFetch, FetchDirection};
-use aerodb_sql::wire::WireFormat;
-use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::syntax::commands::protocol_commands::{
+    CursorDeclaration, CursorFetch, FetchDirection,
+};
+use aerodb_sql::value::wire::WireFormat;
+use aerodb_sql::{SqlError, SqlResult, SqlValue};
 
 use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};

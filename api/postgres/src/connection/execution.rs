@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_proto::SqlPortalFetch;
-use aerodb_sql::protocol_commands::ProtocolCommand;
-use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
+use aerodb_sql::{SqlError, SqlResult, SqlValue};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 
 use super::portals::ClientPortal;

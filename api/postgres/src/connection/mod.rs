@@ -21,7 +21,8 @@ use std::sync::Arc;
 
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
-use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult, SqlValue};
 use pgwire::messages::extendedquery::CloseComplete;
 use pgwire::messages::response::{
     NotificationResponse, ReadyForQuery, TransactionStatus as ReadyStatus,

@@ -5,8 +5,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use aerodb_sql::wire::ValueDecoder;
-use aerodb_sql::{SqlError, SqlResult, SqlValue, limit_conversion, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::ValueDecoder;
+use aerodb_sql::{SqlError, SqlResult, SqlValue, limit_conversion};
 use pgwire::messages::data::NoData;
 use pgwire::messages::extendedquery::{Bind, BindComplete, Execute, PortalSuspended};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::wire::copy::CopyFormat;
-use aerodb_sql::wire::{WireFormat, pack_values, unpack_values};
+use aerodb_sql::value::wire::copy::CopyFormat;
+use aerodb_sql::value::wire::{WireFormat, pack_values, unpack_values};
 use aerodb_sql::{RowType, SqlResult, SqlValue};
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use aerodb_api_core::sql::wait_for_definitions;
-use aerodb_sql::protocol_commands::ProtocolCommand;
-use aerodb_sql::wire::WireType;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
+use aerodb_sql::value::wire::WireType;
 use aerodb_sql::{
     DeclaredType, ObjectClass, RowType, SqlError, SqlResult, SqlType, SqlValue, StringType,
-    sqlstate,
 };
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Parse, ParseComplete};

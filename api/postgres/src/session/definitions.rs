@@ -10,7 +10,8 @@ use aerodb_engine::prepare;
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_proto::transaction_step::Action;
-use aerodb_sql::{SqlResult, SqlState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlResult, SqlState};
 use tokio_util::sync::CancellationToken;
 
 use super::DatabaseSession;

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::{DeclaredType, PreparedStatement, SqlError, SqlResult, SqlType, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{DeclaredType, PreparedStatement, SqlError, SqlResult, SqlType};
 
 use super::{DatabaseSession, StatementDescription};
 

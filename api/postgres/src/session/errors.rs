@@ -4,7 +4,8 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::sql::{from_refusal, update_connection_state};
 use aerodb_proto::{Refusal, SqlFailure};
 use aerodb_raft::TransactionError;
-use aerodb_sql::{SqlError, SqlState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlState};
 
 use super::DatabaseSession;
 

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use aerodb_proto::SqlPortalFetch;
-use aerodb_sql::{
-    DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
-};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue};
 use futures::FutureExt;
 use tokio_util::sync::CancellationToken;
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use aerodb_raft::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};
-use aerodb_sql::{SqlError, SqlResult, SqlState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult, SqlState};
 use tokio::time::Instant;
 
 use super::{ChannelNotification, DatabaseSession};

@@ -18,7 +18,8 @@ use aerodb_proto::savepoint_change::Change;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{Command, Outcome, SavepointChange, SqlResults, TransactionStep};
 use aerodb_raft::{StatementControl, TransactionError};
-use aerodb_sql::{ConnectionSettings, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ConnectionSettings, SqlError, SqlResult};
 use futures::FutureExt;
 use tokio::time::Instant;
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::{DatabaseSession, convert_problem};
 

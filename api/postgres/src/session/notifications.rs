@@ -10,7 +10,8 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::SQL_NOTIFICATIONS;
 use aerodb_engine::view::{EventImages, FeedCursor, QueryError};
 use aerodb_raft::ReadConsistency;
-use aerodb_sql::{SqlResult, sqlstate};
+use aerodb_sql::SqlResult;
+use aerodb_sql::base::sqlstate;
 use serde::Deserialize;
 
 use super::errors::build_hinted_error;

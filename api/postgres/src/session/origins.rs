@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::wire::WireColumn;
+use aerodb_sql::value::wire::WireColumn;
 use aerodb_sql::{RowType, SessionCommand, SqlResult};
 
 use super::statement::StatementAction;

@@ -5,7 +5,8 @@ use std::ops::Range;
 use aerodb_api_http::panics;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{RunSql, SqlConnectionCall};
-use aerodb_sql::{ParameterSpool, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ParameterSpool, SqlError, SqlResult};
 use bytes::Bytes;
 
 use super::DatabaseSession;

@@ -12,8 +12,9 @@ use aerodb_api_core::sql::note_collection_reads;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{ConnectionRead, PreparedRead, SqlInspection, SqlReadContext};
 use aerodb_proto::{RunSql, SqlConnectionCall, SqlResults};
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    PreparedStatement, RowType, SqlError, SqlMeter, SqlResult, SqlValue, sqlstate, with_memory_pool,
+    PreparedStatement, RowType, SqlError, SqlMeter, SqlResult, SqlValue, with_memory_pool,
 };
 
 use super::queries::BoundQuery;

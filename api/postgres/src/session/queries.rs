@@ -23,10 +23,11 @@ use aerodb_proto::{
     IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
     TransactionStep,
 };
-use aerodb_sql::wire::{pack_parameter_types, pack_values, unpack_rows};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::{pack_parameter_types, pack_values, unpack_rows};
 use aerodb_sql::{
     ConnectionSettings, DeclaredType, PreparedStatement, RowType, SqlError, SqlResult, SqlType,
-    SqlValue, sqlstate,
+    SqlValue,
 };
 
 use super::errors::is_transient;

@@ -14,7 +14,8 @@ use aerodb_engine::sql::{
 use aerodb_engine::view::QueryError;
 use aerodb_proto::SqlResultSet;
 use aerodb_raft::{ReadConsistency, TRANSACTION_TIME_MAX, UNLIMITED_TIME};
-use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue};
 use serde_json::Value;
 
 use super::errors::{build_hinted_error, is_transient};

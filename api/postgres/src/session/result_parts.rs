@@ -3,8 +3,9 @@
 use aerodb_engine::sql::unpack_columns;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{RunSql, SqlConnectionCall};
-use aerodb_sql::wire::unpack_rows;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::unpack_rows;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::queries::BoundQuery;
 use super::{DatabaseSession, ResultSink};

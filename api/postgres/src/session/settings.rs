@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use aerodb_engine::view::InitialGrants;
 use aerodb_proto::SqlNotice;
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ConnectionSettings, ConnectionState, DiscardTarget, RowType, SessionZone, SettingChange,
-    SettingLifetime, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+    SettingLifetime, SqlError, SqlResult, SqlType, SqlValue,
 };
 
 use super::DatabaseSession;

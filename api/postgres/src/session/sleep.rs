@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use aerodb_proto::{IsolationLevel, SqlConnectionResult, SqlLateRead};
 use aerodb_raft::TransactionError;
-use aerodb_sql::{SqlResult, sqlstate};
+use aerodb_sql::SqlResult;
+use aerodb_sql::base::sqlstate;
 use tokio::time::{Instant, sleep_until};
 
 use super::DatabaseSession;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use aerodb_ddl::{StatementKind, classify_script, read_full_vacuum, split_mixed_statement};
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     CodeFacts, CodeFeature, DiscardTarget, SessionCommand, SqlError, SqlResult, SqlStatement,
-    TransactionCommand, parse_session_script, sqlstate,
+    TransactionCommand, parse_session_script,
 };
 
 use super::errors::build_hinted_error;

@@ -11,9 +11,9 @@ use std::time::Duration;
 use aerodb_api_core::sql::definitions::StagedDefinitions;
 use aerodb_engine::StateView;
 use aerodb_proto::IsolationLevel;
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ConnectionSettings, SavedTables, SettingLifetime, SqlError, SqlResult, TransactionCommand,
-    sqlstate,
 };
 use tokio::time::Instant;
 

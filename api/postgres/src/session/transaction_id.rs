@@ -2,8 +2,9 @@
 
 use aerodb_api_core::sql::{TRANSACTION_ID_QUERY, allocate_transaction_id};
 use aerodb_proto::transaction_step::Action;
-use aerodb_sql::wire::unpack_rows;
-use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::unpack_rows;
+use aerodb_sql::{SqlError, SqlResult, SqlValue};
 
 use super::DatabaseSession;
 use super::queries::BoundQuery;

@@ -1,7 +1,8 @@
 //! The failures of a connection, and their messages.
 
 use aerodb_proto as proto;
-use aerodb_sql::{SqlError, SqlState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlState};
 use pgwire::messages::response::{ErrorResponse, NoticeResponse};
 
 pub(crate) type ConnectionResult<T> = Result<T, ConnectionError>;

@@ -1,8 +1,9 @@
 //! Decodes the messages of clients. `pgwire` replaces invalid UTF-8 and ignores missing
 //! terminators, so strings are checked here.
 
-use aerodb_sql::wire::ByteReader;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::ByteReader;
+use aerodb_sql::{SqlError, SqlResult};
 use bytes::BytesMut;
 use pgwire::messages::extendedquery::{Bind, Execute, Parse};
 use pgwire::messages::{DecodeContext, Message, ProtocolVersion};

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use aerodb_api_http::panics;
 use aerodb_raft::SpoolDirectory;
-use aerodb_sql::wire::ByteReader;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::ByteReader;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::messages::{HEADER_BYTES, LENGTH_BYTES};
 use crate::limits::{CONNECTION_SPOOL_BYTES_MAX, SPOOL_MEMORY_BYTES_MAX};

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_sql::wire::ByteReader;
-use aerodb_sql::{SqlError, sqlstate};
+use aerodb_sql::SqlError;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::ByteReader;
 use bytes::{Buf, BytesMut};
 use pgwire::messages::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

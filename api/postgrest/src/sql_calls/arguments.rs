@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aerodb_engine::sql::interpreter::{SqlCatalog, SqlFunction, SqlType, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{SqlCatalog, SqlFunction, SqlType};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, header};

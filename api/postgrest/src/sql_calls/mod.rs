@@ -8,7 +8,8 @@ mod response_settings;
 mod results;
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::interpreter::{SqlFunction, sqlstate};
+use aerodb_engine::sql::interpreter::SqlFunction;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::sql::{SqlSchema, to_failure};
 use aerodb_proto as proto;
 use axum::extract::Request;

@@ -4,7 +4,8 @@
 //! Whatever runs after a write is validated before the call, because the write cannot be undone.
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
 use aerodb_engine::view::CountMode;
 use aerodb_proto as proto;
 use axum::response::{IntoResponse, Response};

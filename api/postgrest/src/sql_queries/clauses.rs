@@ -1,7 +1,7 @@
 //! The clauses of one generated query, and how an embedded resource becomes its columns.
 
 use aerodb_engine::sql::interpreter::UNDECLARED_FIELDS;
-use aerodb_engine::sql::interpreter::names::truncate_identifier;
+use aerodb_engine::sql::interpreter::catalog::names::truncate_identifier;
 
 use super::links::SourceLink;
 use crate::error::RestError;

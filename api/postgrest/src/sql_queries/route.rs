@@ -3,7 +3,7 @@
 
 use aerodb_engine::Catalog;
 use aerodb_engine::order::list_sql_columns;
-use aerodb_engine::sql::interpreter::names::truncate_identifier;
+use aerodb_engine::sql::interpreter::catalog::names::truncate_identifier;
 use aerodb_engine::sql::interpreter::{RowType, SqlType, StringType};
 
 use super::clauses::name_output;

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::interpreter::names::truncate_identifier;
-use aerodb_engine::sql::interpreter::{
-    DOCUMENT_ID_COLUMN, RowType, SessionZone, SqlType, sqlstate,
-};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::catalog::names::truncate_identifier;
+use aerodb_engine::sql::interpreter::{DOCUMENT_ID_COLUMN, RowType, SessionZone, SqlType};
 
 use super::clauses::{EmbeddedSelect, SelectClauses, name_output, render_cast};
 use super::links::{SourceLink, find_link};

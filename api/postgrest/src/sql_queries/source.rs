@@ -5,7 +5,8 @@ use std::sync::Arc;
 use aerodb_engine::Catalog;
 use aerodb_engine::field_access::has_field_policies;
 use aerodb_engine::sql::TableKind;
-use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
 
 use crate::error::RestError;
 use crate::profiles::{is_exposed, split_name};

@@ -3,7 +3,7 @@
 
 use aerodb_engine::Catalog;
 use aerodb_engine::credential::AccessOperation;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::CountMode;
 use aerodb_proto as proto;
 use axum::body::Body;

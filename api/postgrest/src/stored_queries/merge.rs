@@ -8,7 +8,7 @@ use crate::request::{RowSelection, UrlQuery};
 use aerodb_api_core::postgrest_query::{
     EmbeddedResource, SelectItem, SelectedColumn, has_aggregates, order_on_columns,
 };
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 /// The columns that the rows of a stored query have.
 struct StoredColumns<'q> {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::prepare::{SystemCollection, check_collection_name};
 use aerodb_engine::rfc3339;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::CountMode;
 use axum::body::Body;
 use axum::extract::Request;

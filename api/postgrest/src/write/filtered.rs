@@ -7,7 +7,7 @@
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto::bulk_write::Action;
 use aerodb_proto::{FEATURE_LEVEL_10, ListedRows, RunSql};
 use axum::response::{IntoResponse, Response};

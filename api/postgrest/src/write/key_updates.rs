@@ -1,7 +1,7 @@
 //! Updates of a SQL table's single-column primary key, which give a document another ID.
 
 use aerodb_engine::json::{self, Value};
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use bytes::Bytes;
 
 use super::RowWrite;

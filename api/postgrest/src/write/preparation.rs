@@ -2,7 +2,7 @@
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::json::{Value, count_values};
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::{Limits, prepare};
 use aerodb_proto as proto;
 use axum::body::Body;

@@ -3,7 +3,7 @@
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::json::Value;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use aerodb_proto::refusal_reason::Kind as ReasonKind;
 

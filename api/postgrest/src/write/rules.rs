@@ -2,7 +2,8 @@
 //! always uses `RETURNING`, which PostgreSQL rejects for such a statement.
 
 use aerodb_engine::credential::AccessOperation;
-use aerodb_engine::sql::interpreter::{RowOperation, sqlstate};
+use aerodb_engine::sql::interpreter::RowOperation;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 use crate::error::RestError;
 use crate::request::RequestPreferences;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -6,7 +6,8 @@
 use std::sync::{Arc, Weak};
 
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{SessionZone, sqlstate};
+use aerodb_engine::sql::interpreter::SessionZone;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
 use futures::StreamExt;

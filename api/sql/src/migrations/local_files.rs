@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 
 use super::super::errors::sql_problem;
 use super::SqlMigrationFile;

@@ -28,7 +28,7 @@ mod waiting_writers;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Request, State};
 use axum::response::Response;

@@ -9,9 +9,9 @@ use aerodb_ddl::{
 };
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::sql::interpreter::{
     CodeFacts, CodeFeature, QualifiedName, SessionZone, SqlCatalog, SqlError, SqlResult, SqlState,
-    sqlstate,
 };
 use serde_json::Value;
 

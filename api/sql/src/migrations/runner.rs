@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use aerodb_ddl::{DefinitionPlan, MigrationStep, RowSelection, StepAction};
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::{SessionZone, SqlState, TriggerMode, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{SessionZone, SqlState, TriggerMode};
 use aerodb_engine::sql::{require_vault_key, to_failure};
 use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto as proto;

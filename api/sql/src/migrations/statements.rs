@@ -52,7 +52,7 @@ pub(crate) async fn run_in_steps(
 
 fn report_unfinished(problem: &Problem) -> Problem {
     let failure = problem.sql().cloned().unwrap_or_else(|| proto::SqlFailure {
-        sqlstate: aerodb_engine::sql::interpreter::sqlstate::OBJECT_IN_USE.to_string(),
+        sqlstate: aerodb_engine::sql::interpreter::base::sqlstate::OBJECT_IN_USE.to_string(),
         message: problem.detail().to_owned(),
         ..Default::default()
     });

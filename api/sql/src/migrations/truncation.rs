@@ -1,7 +1,7 @@
 //! Runs a `TRUNCATE` of an online migration as one transaction, instead of deleting in batches.
 
 use aerodb_ddl::MigrationStep;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 
 use super::super::errors::has_sqlstate;

@@ -7,7 +7,7 @@
 pub(super) mod undo;
 
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use futures::FutureExt;
 use proto::catalog_change::Change;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{CollectionOrigins, DefinitionPlan, SqlFile, StoredCatalog, plan_earlier_files};
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use serde_json::json;
 
 use super::reinstate;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::credential::AccessOperation;
-use aerodb_engine::sql::interpreter::names::quote_always;
+use aerodb_engine::sql::interpreter::catalog::names::quote_always;
 use aerodb_proto as proto;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};

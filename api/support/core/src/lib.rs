@@ -37,4 +37,4 @@ pub mod slow_queries;
 pub mod sql;
 pub mod state;
 
-pub use aerodb_engine::sql::interpreter::redaction;
+pub use aerodb_engine::sql::interpreter::base::redaction;

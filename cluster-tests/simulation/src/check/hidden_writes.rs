@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::SqlState;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::FeedEvent;
 use aerodb_proto as proto;
 use bytes::Bytes;

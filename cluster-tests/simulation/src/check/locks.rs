@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::decide::SQL_OUTBOX;
-use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::SqlState;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use serde_json::Value;
 

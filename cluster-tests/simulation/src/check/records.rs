@@ -1,5 +1,5 @@
 //! Reads the disks independently of the code that wrote them: the forms are those of
-//! `raft/src/log/records.rs` and `engine/src/storage/state/keys.rs`.
+//! `raft/src/storage/log/records.rs` and `engine/src/storage/state/keys.rs`.
 
 use aerodb_engine::kv::{Cf, StoreWrite, WriteBatch};
 use aerodb_proto as proto;

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::{CodeFacts, QualifiedName, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{CodeFacts, QualifiedName, SqlError, SqlResult};
 
 use super::routines::{RoutineResult, SourceRoutine};
 use super::skipped::{find_check_condition, is_skipped};

@@ -26,7 +26,8 @@ mod without_sql;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{NativeTable, SqlDefinitions, SqlTableSchema};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 use serde_json::Value;
 
 pub use custom_settings::describe_custom_settings;

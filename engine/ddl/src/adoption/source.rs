@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlError, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlError};
 
 use super::closing::{
     AccessClosure, PrivilegeScope, close_skipped, list_called_bodies, revoke_rows,

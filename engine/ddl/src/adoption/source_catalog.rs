@@ -4,7 +4,7 @@
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlDefinitions;
-use aerodb_sql::names::quote_always;
+use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::{
     ColumnDefinition, ColumnSource, SqlCatalog, SqlStatement, SqlType, TableDefinition,
 };

@@ -6,7 +6,7 @@
 //! flag such as `UNLOGGED`.
 
 use aerodb_sql::SqlResult;
-use aerodb_sql::names::find_quoted_body;
+use aerodb_sql::catalog::names::find_quoted_body;
 
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;

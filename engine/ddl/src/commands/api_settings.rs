@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;

@@ -15,7 +15,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aerodb_sql::names::quote_string;
+use aerodb_sql::catalog::names::quote_string;
 use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlResult, SqlStatement, TableDefinition};
 use serde_json::{Map, Value};
 

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 

@@ -4,8 +4,9 @@
 //! `ObjectPart::WHOLE` for the object itself. `model.identities` holds the OID and the comment of
 //! each part.
 
-use aerodb_sql::names::list_row_references;
-use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::list_row_references;
+use aerodb_sql::{SqlError, SqlResult, SqlValue};
 
 use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use crate::model::composite_types::CompositeField;

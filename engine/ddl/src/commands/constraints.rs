@@ -2,8 +2,9 @@
 //! exclusion constraints are represented as indexes. The parameter `key` is always a table's or
 //! index's schema and name.
 
-use aerodb_sql::names::list_row_references;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::list_row_references;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::index_clauses::{IndexClauses, read_null_treatment};
 use super::reader::DefinitionReader;

@@ -1,7 +1,8 @@
 //! Checks a migration's data statements during planning, so that a typo fails before any step runs.
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{SqlResult, SqlState, SqlStatement, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlResult, SqlState, SqlStatement};
 
 use crate::derivation::validate::run_probe;
 use crate::syntax::cursor::{StatementCursor, refuse};

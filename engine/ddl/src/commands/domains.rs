@@ -1,7 +1,8 @@
 //! `ALTER DOMAIN`. The record of a table repeats the constraints of its columns' domains, so
 //! existing rows are validated as for a constraint of the table.
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::constraints::CONSTRAINTS_MAX;
 use super::reader::DefinitionReader;

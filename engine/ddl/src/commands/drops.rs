@@ -1,7 +1,8 @@
 //! `DROP`. The objects that depend on a dropped one are found in `dependencies`.
 
-use aerodb_sql::names::CatalogObject;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::CatalogObject;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::reader::{DefinitionReader, refuse_object};
 use super::tables::USE_COLLECTION_API;

@@ -4,7 +4,8 @@
 //! that it executes are part of the same change. It cannot use rows, the clock or random values.
 
 use aerodb_proto::SqlEventTrigger;
-use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, SqlError, SqlResult};
 
 use super::event_commands::TableCreation;
 use super::reader::{DefinitionReader, read_owner};

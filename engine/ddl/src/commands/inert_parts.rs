@@ -5,7 +5,7 @@
 //! error: earlier releases did not store them, and reverting a migration does not remove them.
 
 use aerodb_sql::SqlResult;
-use aerodb_sql::names::quote_key;
+use aerodb_sql::catalog::names::quote_key;
 
 use super::index_clauses::IndexClauses;
 use super::policies::{read_new_policy, read_policy_clauses, read_policy_name};

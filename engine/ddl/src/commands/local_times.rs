@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use aerodb_sql::names::{apply_edits, quote_string};
+use aerodb_sql::catalog::names::{apply_edits, quote_string};
 use aerodb_sql::{ExpressionContext, SessionZone, SqlResult, SqlType, StructuredType};
 
 use super::reader::DefinitionReader;

@@ -1,7 +1,8 @@
 //! Materialized views. Each becomes a table for its rows, a view for its query, and a trigger that
 //! names that view and refuses every write besides those of `REFRESH`.
 
-use aerodb_sql::{MATERIALIZED_SCHEMA, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{MATERIALIZED_SCHEMA, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;

@@ -2,7 +2,8 @@
 //! partitions share one collection, so their bounds become one check that some partition accepts
 //! each row.
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::foreign_tables::render_refusal;
 use crate::model::partitions::PartitionBound;

@@ -1,7 +1,8 @@
 //! Partitioned tables, which are stored as one table. A partition is only a name: no query can use
 //! it, so its privileges and policies have nothing to protect.
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::index_clauses::IndexClauses;
 use super::partition_bounds::render_condition;

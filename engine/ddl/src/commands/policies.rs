@@ -1,6 +1,7 @@
 //! `CREATE`, `ALTER` and `DROP POLICY`.
 
-use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement};
 
 use super::grants::read_roles;
 use super::reader::DefinitionReader;

@@ -3,7 +3,8 @@
 //! The setting turns on PostgreSQL's stricter rules for roles, privileges and publications. Clients
 //! then cannot read a table's history unless it has the parameter `aerodb.client_history`.
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::annotations::OptionChange;
 use super::database_settings::read_setting_name;

@@ -1,7 +1,8 @@
 //! DDL for the publication `supabase_realtime`. With `aerodb.postgres_rules`, realtime sends
 //! clients only the changes of its tables. `inert_publications` handles all others.
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::reader::{DefinitionReader, read_owner};
 use crate::model::publications::{PUBLICATION, PUBLISHED_OPERATIONS, RealtimePublication};

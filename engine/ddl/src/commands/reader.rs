@@ -9,8 +9,9 @@ use std::sync::Arc;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::view::InitialGrants;
 use aerodb_proto::SqlNotice;
-use aerodb_sql::names::has_long_identifier;
-use aerodb_sql::{SessionZone, SqlError, SqlResult, is_tuning_setting, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::has_long_identifier;
+use aerodb_sql::{SessionZone, SqlError, SqlResult, is_tuning_setting};
 
 use super::database_settings::read_setting_name;
 use super::script::{clears_search_path, find_definition_block, shift_error};

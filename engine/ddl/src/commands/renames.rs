@@ -1,7 +1,8 @@
 //! `ALTER TABLE ... RENAME COLUMN`.
 
-use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;

@@ -1,6 +1,7 @@
 //! Roles, their memberships, and the settings of roles and databases.
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::connection_objects::is_at_exposure;
 use super::grants::read_roles;

@@ -7,8 +7,9 @@
 use std::sync::Arc;
 
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
-use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{ErrorKind, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{ErrorKind, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement};
 
 use super::database_settings::read_setting_name;
 use super::reader::{DefinitionReader, read_owner};

@@ -5,7 +5,8 @@
 //! [`SequenceOptions`] and then applied together. Only ascending sequences are supported.
 
 use aerodb_proto::SqlSequenceBounds;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use crate::model::ModelSequence;
 use crate::syntax::cursor::StatementCursor;

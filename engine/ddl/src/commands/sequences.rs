@@ -6,7 +6,8 @@
 //! A statement is *strict* unless it comes from stored definitions or project files, which can
 //! contain what only an earlier release accepted. `aerodb move` imports a PostgreSQL database.
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::sequence_options::{

@@ -5,7 +5,8 @@
 //! numbers. A migration sets the option before it adds or drops such a key on a table with rows.
 //! The option is part of the table's `source`, so project files, reverts and restores keep it.
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;

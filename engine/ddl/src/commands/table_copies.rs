@@ -9,9 +9,10 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use aerodb_sql::names::apply_edits;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::apply_edits;
 use aerodb_sql::{
-    DeclaredType, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType, sqlstate,
+    DeclaredType, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType,
 };
 
 use super::event_commands::CopiedParts;

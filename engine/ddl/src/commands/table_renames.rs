@@ -3,8 +3,9 @@
 //! Below feature level 9, a renamed table's collection is dropped and a new one is created, so the
 //! table must be empty.
 
-use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::reader::{DefinitionReader, read_owner};
 use super::tables::USE_COLLECTION_API;

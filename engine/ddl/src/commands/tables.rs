@@ -1,8 +1,9 @@
 //! `CREATE TABLE` and `ALTER TABLE`.
 
 use aerodb_proto::SqlCollation;
-use aerodb_sql::names::{CatalogObject, list_row_references};
-use aerodb_sql::{CodeFacts, CodeFeature, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{CatalogObject, list_row_references};
+use aerodb_sql::{CodeFacts, CodeFeature, SqlError, SqlResult};
 
 use super::annotations::OptionChange;
 use super::dependencies::DefinitionKind;

@@ -3,7 +3,8 @@
 //! `aerodb.postgres_rules`, so an invalid value for such a role is an error only then.
 
 use aerodb_proto::SqlDefaultTimeout;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;

@@ -1,8 +1,9 @@
 //! Changes to triggers, which are stored as their `CREATE TRIGGER` statements.
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_sql::names::apply_edits;
-use aerodb_sql::{SqlError, SqlResult, SqlStatement, TriggerState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::apply_edits;
+use aerodb_sql::{SqlError, SqlResult, SqlStatement, TriggerState};
 
 use super::reader::DefinitionReader;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind, report_missing_relation};

@@ -1,7 +1,8 @@
 //! The renaming of types and of enum labels.
 
-use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::reader::{DefinitionReader, read_owner};
 use super::types::report_duplicate_label;

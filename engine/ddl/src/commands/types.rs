@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{
-    SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType, is_absent_type, sqlstate,
-};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType, is_absent_type};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
@@ -221,7 +220,7 @@ impl DefinitionReader {
             match cursor.eat_any(&["not null", "null", "default", "check"]) {
                 Some("null") if domain.is_not_null && self.is_strict() => {
                     let message = "conflicting NULL/NOT NULL constraints";
-                    return Err(SqlError::new(aerodb_sql::sqlstate::SYNTAX_ERROR, message));
+                    return Err(SqlError::new(aerodb_sql::base::sqlstate::SYNTAX_ERROR, message));
                 }
                 Some("default") => domain.default = Some(read_default_expression(cursor)?),
                 Some("check") => domain.add_check(cursor, &key, name)?,

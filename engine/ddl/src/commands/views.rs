@@ -1,8 +1,9 @@
 //! `CREATE`, `ALTER` and `DROP VIEW`, and the privileges on views.
 
 use aerodb_proto::SqlViewSource;
-use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::annotations::OptionChange;
 use super::reader::{DefinitionReader, read_owner};

@@ -8,7 +8,8 @@
 //! - the actions `ON UPDATE` and `SET DEFAULT`, which references lack
 
 use aerodb_proto::{SqlForeignKey, SqlKeyAction};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use crate::model::table_parts::{ForeignKey, IntegerForm};
 use crate::model::{

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use aerodb_engine::sql::{BUCKETS_COLLECTION, OBJECTS_COLLECTION};
 use aerodb_proto::{NativeTable, SqlClosedAccess};
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 use serde_json::{Map, json};
 
 use super::foreign_keys::{is_service_key, stores_numbers};

@@ -2,9 +2,8 @@
 //! dropped alone or have a unique key of its own. As in PostgreSQL, bounds must not overlap.
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{
-    DeclaredType, RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key, sqlstate,
-};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{DeclaredType, RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key};
 
 use super::foreign_keys::is_unique;
 use super::validate::{evaluate_constant, run_probe};

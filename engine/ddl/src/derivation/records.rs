@@ -10,7 +10,7 @@ use aerodb_proto::{
     SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral, SqlDefinitions, SqlDomain,
     SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
-use aerodb_sql::names::{apply_edits, list_row_references};
+use aerodb_sql::catalog::names::{apply_edits, list_row_references};
 
 use super::differences::list_triggers;
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};

@@ -7,8 +7,9 @@
 //! Examples are `EXCLUDE USING gist (room WITH =, during WITH &&)` and `UNIQUE` on an array column.
 
 use aerodb_proto::{Index, IndexField, NativeTable, SqlFunctionSource};
-use aerodb_sql::names::{apply_edits, list_row_references};
-use aerodb_sql::{SqlState, sqlstate};
+use aerodb_sql::SqlState;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{apply_edits, list_row_references};
 
 use super::native_table::TableTranslation;
 use crate::model::names::{free_name, name_field};

@@ -6,7 +6,7 @@
 use aerodb_engine::sql::{BUCKET_POLICY_FUNCTION, CHANNEL_POLICY_FUNCTION, SqlSchema};
 use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::SqlStatement;
-use aerodb_sql::names::remove_column_schemas;
+use aerodb_sql::catalog::names::remove_column_schemas;
 
 use super::validate::run_probe;
 use crate::model::table_parts::PolicyStatement;

@@ -4,7 +4,7 @@
 //! - `identities`: the OIDs and comments of objects.
 
 use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
-use aerodb_sql::logical::TypeRules;
+use aerodb_sql::plan::logical::TypeRules;
 use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::codec::{encode_identity, encode_shared, encode_table};

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
-use aerodb_sql::names::list_row_references;
-use aerodb_sql::system::{SystemCatalog, SystemContext};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::list_row_references;
+use aerodb_sql::catalog::system::{SystemCatalog, SystemContext};
 use aerodb_sql::{
     CodeFacts, CodeFeature, QueryResult, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError,
     SqlHost, SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
-    TriggerState, sqlstate,
+    TriggerState,
 };
 
 use super::foreign_keys::is_service_key;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::names::CatalogObject;
+use aerodb_sql::catalog::names::CatalogObject;
 use aerodb_sql::{CodeFacts, SqlCatalog, SqlResult};
 
 use super::comments::dump_comments;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::names::{BoundNames, CatalogObject};
+use aerodb_sql::catalog::names::{BoundNames, CatalogObject};
 use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::objects::{ObjectKind, SchemaObject};

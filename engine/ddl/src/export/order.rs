@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::names::CatalogObject;
+use aerodb_sql::catalog::names::CatalogObject;
 
 use super::objects::{ObjectKind, SchemaObject};
 

@@ -7,9 +7,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::names::quote_string;
-use aerodb_sql::wire::copy::CopyFormat;
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::quote_string;
+use aerodb_sql::value::wire::copy::CopyFormat;
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::foreign_keys::has_reference;

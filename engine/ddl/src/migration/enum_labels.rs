@@ -2,7 +2,7 @@
 //! keeps the former label beside the new one until they are updated.
 
 use aerodb_proto::SqlColumnSource;
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 
 use super::StepAction;
 use super::rewrite::TableState;

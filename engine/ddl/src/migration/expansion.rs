@@ -4,7 +4,8 @@
 //! For example, a `DO` block that loops over `pg_tables` and enables row-level security becomes one
 //! `ALTER TABLE` for each table. The rest of the planner then sees only plain statements.
 
-use aerodb_sql::{CodeFacts, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{CodeFacts, SqlError, SqlResult};
 
 use super::{MigrationPlanner, PlacedStatement};
 use crate::commands::blocks::{calls_defining, is_defining};

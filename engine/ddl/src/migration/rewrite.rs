@@ -10,8 +10,9 @@
 
 use aerodb_engine::sql::CONVERTED_COLUMN;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
-use aerodb_sql::names::{apply_edits, list_row_references};
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, SqlState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{apply_edits, list_row_references};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, SqlState};
 
 use super::enum_labels::list_label_actions;
 use super::key_changes::KeyChange;

@@ -4,7 +4,8 @@
 //! the session settings of earlier parts. Each piece of an `INSERT` needs the clauses after its
 //! last row, so a script is read twice: for its [`ScriptSummary`], and then for its parts.
 
-use aerodb_sql::{CodeFacts, CodeFeature, SourcePosition, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{CodeFacts, CodeFeature, SourcePosition, SqlError, SqlResult};
 
 use crate::commands::script::{ScriptStatement, StatementKind, classify_script};
 use crate::syntax::cursor::{StatementCursor, refuse};

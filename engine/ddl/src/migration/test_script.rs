@@ -4,7 +4,7 @@
 //! table there, because each statement is a request of its own.
 
 use aerodb_sql::SqlResult;
-use aerodb_sql::names::apply_edits;
+use aerodb_sql::catalog::names::apply_edits;
 
 use crate::commands::script::{ScriptStatement, StatementKind, classify_script, find_block_body};
 use crate::rendering::{quote_key, quote_string};

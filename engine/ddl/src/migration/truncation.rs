@@ -9,7 +9,8 @@
 use std::collections::BTreeSet;
 
 use aerodb_proto::SqlTruncation;
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SourcePosition, SqlError, SqlResult};
 
 use super::rewrite::has_text_key;
 use super::{MigrationPlanner, RowSelection, StepAction};

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use aerodb_sql::names::{CatalogObject, InputType};
+use aerodb_sql::catalog::names::{CatalogObject, InputType};
 use aerodb_sql::{SqlCatalog, SqlFunction};
 
 pub(crate) use aerodb_proto::{SqlAnnotationKind as AnnotationKind, SqlPartKind as PartKind};

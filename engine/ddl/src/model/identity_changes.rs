@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_sql::SqlCatalog;
-use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
 
 use super::DefinitionModel;
 use super::extensions::DEFAULT_EXTENSIONS;

@@ -2,7 +2,7 @@
 //! copies of a table's indexes in its partitions.
 
 use aerodb_sql::IndexKind;
-use aerodb_sql::names::quote_key;
+use aerodb_sql::catalog::names::quote_key;
 
 use super::{
     AnnotationKind, DefinitionModel, IndexKey, ModelIndex, ModelTable, ObjectName, ObjectPart,

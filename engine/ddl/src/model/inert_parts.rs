@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use aerodb_sql::names::quote_always;
+use aerodb_sql::catalog::names::quote_always;
 
 use super::table_parts::PolicyStatement;
 use super::{

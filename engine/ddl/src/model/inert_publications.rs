@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use aerodb_sql::names::quote_always;
+use aerodb_sql::catalog::names::quote_always;
 
 use super::publications::PUBLICATION;
 use super::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart};

@@ -45,8 +45,9 @@ use aerodb_proto::{
     SqlApiSettings, SqlCollation, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds,
     SqlViewSource,
 };
-pub(crate) use aerodb_sql::names::choose_name;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+pub(crate) use aerodb_sql::catalog::names::choose_name;
+use aerodb_sql::{SqlError, SqlResult};
 
 pub use copy_on_write::CopyOnWrite;
 pub(crate) use identities::{

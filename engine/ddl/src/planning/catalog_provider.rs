@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aerodb_engine::sql::{CatalogProvider, CatalogSources, install_catalog_provider};
 use aerodb_proto::SqlOwnerRole;
-use aerodb_sql::system::{SystemCatalog, SystemFunction, SystemLibrary};
+use aerodb_sql::catalog::system::{SystemCatalog, SystemFunction, SystemLibrary};
 use aerodb_sql::{SqlResult, SqlTable};
 
 use super::load::load_stored;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{ChangeColumns, ColumnChange, SqlColumn, SqlColumnSource, SqlTableSchema};
-use aerodb_sql::names::{apply_edits, list_row_references};
+use aerodb_sql::catalog::names::{apply_edits, list_row_references};
 use aerodb_sql::{SessionZone, SqlValue};
 
 use super::{CollectionChange, DefinitionPlan};

@@ -8,7 +8,7 @@
 
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{SqlObjectKind, SqlTableSchema};
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 
 use super::stored_state::CatalogDifference;
 use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};

@@ -4,7 +4,7 @@
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
-use aerodb_sql::names::list_row_references;
+use aerodb_sql::catalog::names::list_row_references;
 use aerodb_sql::{SessionZone, SqlValue};
 
 use super::column_edits::{InitialValue, InitialValues, follow_column};

@@ -14,7 +14,7 @@ use aerodb_proto::{SqlCollation, SqlDefinitions, SqlTableSchema, SqlViewSource};
 use aerodb_sql::TriggerState;
 use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 
-pub(crate) use aerodb_sql::names::{quote_always, quote_key, quote_name, quote_string};
+pub(crate) use aerodb_sql::catalog::names::{quote_always, quote_key, quote_name, quote_string};
 pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
 
 use crate::model::publications::PUBLICATION;

@@ -1,6 +1,6 @@
 //! Resolves `FROM CURRENT` in a routine, whose stored source must not depend on a session.
 
-use aerodb_sql::names::{SourceEdit, apply_edits, quote_string};
+use aerodb_sql::catalog::names::{SourceEdit, apply_edits, quote_string};
 
 use super::cursor::StatementCursor;
 use super::tokens::tokenize;

@@ -1,7 +1,8 @@
 //! Reads a statement token by token. A token that no rule consumes is an error, so no option is
 //! ever ignored by accident.
 
-use aerodb_sql::{ErrorKind, SourcePosition, SqlError, SqlResult, SqlStatement, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, SourcePosition, SqlError, SqlResult, SqlStatement};
 
 use super::names::{ObjectKey, truncate_name};
 use super::tokens::{SqlToken, TokenCursor, TokenKind};

@@ -1,7 +1,7 @@
 //! Finds the ends of statements. Semicolons in quotes, comments, parentheses and function bodies do
 //! not count. The input arrives line by line, so a statement of any size needs little memory.
 
-use aerodb_sql::lexer::{LexemeKind, SqlLexer};
+use aerodb_sql::base::lexer::{LexemeKind, SqlLexer};
 
 /// The number of leading words to keep, which is enough for `CREATE OR REPLACE FUNCTION`.
 const FIRST_WORDS: usize = 4;

@@ -1,6 +1,6 @@
 //! Whose rows follow: the beginnings of `COPY` and `INSERT`.
 
-use aerodb_sql::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
+use aerodb_sql::base::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
 
 /// A table as a statement names it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

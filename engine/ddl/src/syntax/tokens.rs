@@ -1,7 +1,7 @@
 //! Tokens of any input, including SQL that `sqlparser` rejects: PL/pgSQL, fragments of dynamic
 //! SQL and newer syntax. A statement that restricts access must be recognized in all of them.
 
-use aerodb_sql::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
+use aerodb_sql::base::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
 
 /// What a token is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

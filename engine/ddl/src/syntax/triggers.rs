@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_sql::names::apply_edits;
+use aerodb_sql::catalog::names::apply_edits;
 use aerodb_sql::{SqlResult, TriggerState};
 
 use super::cursor::StatementCursor;

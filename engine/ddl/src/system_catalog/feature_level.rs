@@ -3,7 +3,7 @@
 //! During a rolling upgrade, older nodes could not bind a stored definition such as `CREATE VIEW
 //! names AS SELECT relname FROM pg_class`.
 
-use aerodb_sql::names::BoundNames;
+use aerodb_sql::catalog::names::BoundNames;
 use aerodb_sql::{ExpressionContext, ObjectClass, SqlCatalog, SqlResult, SqlType, StructuredType};
 
 use crate::model::{DefinitionModel, ValueSource};

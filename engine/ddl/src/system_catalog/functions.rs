@@ -14,8 +14,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use aerodb_sql::deparse::{DefinitionPrinter, TextStyle};
-use aerodb_sql::system::{SourceAccess, SystemContext, SystemFunction};
+use aerodb_sql::catalog::system::{SourceAccess, SystemContext, SystemFunction};
+use aerodb_sql::print::{DefinitionPrinter, TextStyle};
 use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue};
 
 use super::declarations::Oid;

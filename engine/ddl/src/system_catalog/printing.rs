@@ -1,4 +1,4 @@
-//! Prints the definitions of a snapshot as PostgreSQL does. `aerodb_sql::deparse` prints their
+//! Prints the definitions of a snapshot as PostgreSQL does. `aerodb_sql::print` prints their
 //! expressions and queries.
 
 mod constraints;
@@ -9,7 +9,7 @@ mod routines;
 mod schema;
 mod triggers;
 
-use aerodb_sql::deparse::{DefinitionPrinter, RowContext, TextStyle};
+use aerodb_sql::print::{DefinitionPrinter, RowContext, TextStyle};
 
 pub(super) use references::{REDACTED_MARK, TextKind, TextReference};
 pub(super) use routines::ArgumentList;

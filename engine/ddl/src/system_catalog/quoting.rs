@@ -1,7 +1,7 @@
 //! Quotes identifiers in catalog output exactly where PostgreSQL does. The functions of the same
 //! names in `rendering`, which write stored definitions, quote more words, such as `storage`.
 
-pub(super) use aerodb_sql::names::quote_printed as quote_name;
+pub(super) use aerodb_sql::catalog::names::quote_printed as quote_name;
 
 use crate::syntax::names::ObjectKey;
 

@@ -30,7 +30,7 @@ mod triggers;
 mod types;
 
 use aerodb_sql::SqlResult;
-use aerodb_sql::system::SystemContext;
+use aerodb_sql::catalog::system::SystemContext;
 
 use super::declarations::{SETTINGS, SystemRelation};
 use super::functions::connections::CONNECTION_RELATIONS;

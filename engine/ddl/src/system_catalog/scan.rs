@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError};
 
-use aerodb_sql::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess, SystemContext};
+use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess, SystemContext};
 use aerodb_sql::{
     ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest, SqlResult, SqlValue,
     StoredRow, TableField,

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, TableKind};
-use aerodb_sql::system::{CatalogVersion, RELATION_OID_FUNCTION, SystemCatalog, SystemContext};
-use aerodb_sql::wire::{WireColumn, WireType};
+use aerodb_sql::catalog::system::{
+    CatalogVersion, RELATION_OID_FUNCTION, SystemCatalog, SystemContext,
+};
+use aerodb_sql::value::wire::{WireColumn, WireType};
 use aerodb_sql::{
     DeclaredType, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue,
 };

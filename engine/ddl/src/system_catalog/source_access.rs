@@ -1,8 +1,9 @@
 //! Decides who can read source text and comments, and redacts them.
 
-use aerodb_sql::redaction::{RedactedValues, redact_literals};
-use aerodb_sql::system::SourceAccess;
-use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
+use aerodb_sql::base::redaction::{RedactedValues, redact_literals};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::system::SourceAccess;
+use aerodb_sql::{SqlError, SqlResult, SqlValue};
 
 use crate::syntax::cursor::advise;
 

@@ -1,7 +1,8 @@
 //! Maps the interpreter's types to the OIDs that PostgreSQL's protocol uses, and back.
 
-use aerodb_sql::wire::WireType;
-use aerodb_sql::{DeclaredType, SqlError, SqlResult, SqlType, StringType, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::WireType;
+use aerodb_sql::{DeclaredType, SqlError, SqlResult, SqlType, StringType};
 
 use super::declarations::{Oid, PG_CATALOG};
 use super::snapshot::CatalogSnapshot;

@@ -1,7 +1,7 @@
 //! Tests name collisions between the collections that store tables. Both `shop.items` and
 //! `public.shop_items` map to the collection `shop_items`, so the later table gets `shop_items_2`.
 
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 
 use super::*;
 

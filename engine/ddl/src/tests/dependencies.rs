@@ -5,7 +5,7 @@
 //! change. A `DROP` must affect only the objects that really use the dropped one.
 
 use aerodb_sql::SqlState;
-use aerodb_sql::sqlstate::{DEPENDENT_OBJECTS_STILL_EXIST, FEATURE_NOT_SUPPORTED};
+use aerodb_sql::base::sqlstate::{DEPENDENT_OBJECTS_STILL_EXIST, FEATURE_NOT_SUPPORTED};
 
 use super::alterations::render_after;
 use super::*;

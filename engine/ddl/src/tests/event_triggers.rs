@@ -1,6 +1,6 @@
 //! Event triggers on new tables.
 
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 
 use super::exports::diff_change;
 use super::*;

@@ -1,7 +1,7 @@
 //! Tests `ALTER FUNCTION ... OWNER TO` a custom role. A `SECURITY DEFINER` function then runs under
 //! the grants and policies of that role, which the planner stores in `owner_roles`.
 
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 
 use super::exports::diff_change;
 use super::*;

@@ -5,7 +5,8 @@
 //! populated table.
 
 use aerodb_proto::SqlTableSchema;
-use aerodb_sql::{SqlState, sqlstate};
+use aerodb_sql::SqlState;
+use aerodb_sql::base::sqlstate;
 
 use super::*;
 use crate::migration::{MigrationInputs, StepAction, plan_migration};

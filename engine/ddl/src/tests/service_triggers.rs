@@ -17,7 +17,7 @@ fn a_trigger_that_would_never_fire_is_refused_with_an_alternative() {
         (format!("create function storage.{function}"), "public"),
     ] {
         let error = try_plan(&stored, &script).unwrap_err().error;
-        assert_eq!(error.code, aerodb_sql::sqlstate::FEATURE_NOT_SUPPORTED, "{script}");
+        assert_eq!(error.code, aerodb_sql::base::sqlstate::FEATURE_NOT_SUPPORTED, "{script}");
         assert!(error.hint.as_ref().is_some_and(|hint| hint.contains(alternative)), "{error}");
     }
 }

@@ -183,7 +183,7 @@ fn a_new_object_does_not_inherit_the_comment_of_a_dropped_one() {
         assert!(!render_files(&stored).contains("former"), "{target}");
     }
     let failure = try_plan(&stored, "comment on column t.b is 'none'").unwrap_err();
-    assert_eq!(failure.error.code, aerodb_sql::sqlstate::UNDEFINED_COLUMN);
+    assert_eq!(failure.error.code, aerodb_sql::base::sqlstate::UNDEFINED_COLUMN);
 }
 
 #[test]

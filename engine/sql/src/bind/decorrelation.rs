@@ -9,13 +9,14 @@
 use std::collections::BTreeSet;
 
 use super::QueryBinder;
-use super::disjunctions::factor_conditions;
-use super::optimize::{optimize, reads_any};
-use super::walk::{count_copied_nodes, list_operands};
-use crate::limits::{RETAINED_NODES_MAX, with_stack};
+use crate::base::SqlResult;
+use crate::base::limits::{RETAINED_NODES_MAX, with_stack};
+use crate::optimize::disjunctions::factor_conditions;
+use crate::optimize::{optimize, reads_any};
+use crate::plan::walk::{count_copied_nodes, list_operands};
 use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
-use crate::{SqlResult, SqlType};
+use crate::value::SqlType;
 
 /// The maximum number of columns in the rows of a partition.
 const PARTITION_COLUMNS_MAX: usize = 64;

@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 
 use super::QueryBinder;
-use crate::catalog::SearchPath;
-use crate::limits::with_stack;
+use crate::base::limits::with_stack;
+use crate::catalog::{SearchPath, SqlCatalog};
 use crate::plan::{ExprKind, PlanNode};
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::{ChangeSyntax, ModifyAction, QueryBody, QuerySyntax, SyntaxExpr};
+use crate::value::SqlType;
 use crate::value::types::TypeCategory;
-use crate::{SqlCatalog, SqlType};
 
 /// Returns the type to which each literal must be converted, or `None` if the plan could depend on
 /// a value. The parameters of `program` replace literals of the `written` types.

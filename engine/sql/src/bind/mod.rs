@@ -7,86 +7,38 @@
 //! A running statement keeps its current row values in one array, whose positions are *slots*. The
 //! rows of CTEs and subqueries are kept in numbered *buffers*. The binder allocates both.
 
-mod aggregate;
-mod barrier;
-mod blind_writes;
-mod bodies;
-mod call;
-mod casts;
-mod column_names;
-mod comparisons;
-mod conflict_target;
-pub(crate) mod cursor_plan;
-mod cursor_streaming;
+pub(crate) mod analysis;
 mod decorrelation;
 mod definitions;
-mod disjunctions;
-mod expr;
-mod field_uses;
-mod from;
-mod grouping;
-mod implication;
-mod inspection;
-mod join_costs;
-mod join_graph;
-mod joins;
-mod json_table;
+pub(crate) mod expr;
 mod literals;
-mod logical_form;
-mod logical_sources;
-mod merge;
-mod modify;
-mod name_order;
-mod narrow;
-mod operators;
-mod optimize;
-mod order;
-mod overload_variants;
-mod overloads;
 mod parameters;
-mod parts;
-mod pending_calls;
-mod pinning;
-pub(crate) mod polymorphic;
-mod query;
-mod recorder;
-mod required_calls;
-mod row_locks;
-mod search;
-mod select;
+pub(crate) mod query;
 mod semi_join;
-mod sql_json;
-mod stable;
-mod system_columns;
-mod type_names;
-mod unordered_limits;
-mod view;
-mod walk;
-mod write_targets;
+mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use definitions::ExpressionContext;
-pub(crate) use disjunctions::is_simple_test;
-pub use inspection::{CallerFilter, PlanFacts, ScanFacts};
-pub(crate) use join_costs::{
+pub(crate) use crate::optimize::disjunctions::is_simple_test;
+pub(crate) use crate::optimize::join_costs::{
     AccessCosts, DEFAULT_SELECTIVITY, DistinctValues, JoinCosts, RowEstimate, get_cost,
 };
-pub(crate) use join_graph::JoinGraph;
+pub(crate) use crate::optimize::join_graph::JoinGraph;
+pub(crate) use crate::optimize::search::is_call_of;
+pub use analysis::inspection::{CallerFilter, PlanFacts, ScanFacts};
+pub use definitions::ExpressionContext;
 pub(crate) use literals::infer_literal_types;
 pub(crate) use parameters::infer_parameter_types;
-pub(crate) use search::is_call_of;
-pub(crate) use view::{describe_view, trace_origins};
+pub(crate) use query::view::{describe_view, trace_origins};
 
-use crate::catalog::SearchPath;
-use crate::limits::{PLAN_NODES_MAX, too_complex};
+use crate::base::limits::{PLAN_NODES_MAX, too_complex};
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::{SearchPath, SqlCatalog, SqlTable};
 use crate::plan::*;
 use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
 use crate::syntax::tree::{QualifiedName, QueryBody, QuerySyntax};
-use crate::{
-    RowType, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue, UNDECLARED_FIELDS, sqlstate,
-};
+use crate::value::{RowType, SqlType, SqlValue, UNDECLARED_FIELDS};
 
 /// An item of `FROM`.
 #[derive(Clone)]
@@ -134,7 +86,7 @@ struct PendingCalls {
     windows: Option<Vec<AggregateCall>>,
     sets: Option<Vec<SetCall>>,
     /// Allowed wherever aggregates are.
-    groupings: Vec<grouping::GroupingCall>,
+    groupings: Vec<query::grouping::GroupingCall>,
     /// The first slot of this query. Lower slots belong to enclosing queries.
     first_slot: usize,
 }
@@ -159,7 +111,7 @@ struct QueryBinder<'a> {
     /// While types are inferred, the first conversion of each untyped parameter that is used.
     inferred_parameters: Vec<Option<Arc<std::sync::OnceLock<SqlType>>>>,
     /// The untyped parameters that are compared with a `name` or a `"char"`, by variable.
-    inferred_strings: BTreeMap<usize, crate::StringType>,
+    inferred_strings: BTreeMap<usize, crate::value::StringType>,
     /// The enclosing `FROM` clauses, innermost last.
     scopes: Vec<NameScope>,
     ctes: Vec<VisibleCte>,
@@ -172,15 +124,15 @@ struct QueryBinder<'a> {
     has_writing_cte: bool,
     /// Whether the statement has an `ON CONFLICT` clause.
     has_upsert: bool,
-    field_uses: field_uses::FieldUses,
+    field_uses: analysis::field_uses::FieldUses,
     /// The [`BoundRelation::marker`] slots that system columns can read, and what each one holds.
-    system_columns: Vec<(usize, system_columns::SystemColumn)>,
+    system_columns: Vec<(usize, query::system_columns::SystemColumn)>,
     /// The number of function calls and writes that can change a table while a scan is open.
     writing_calls: usize,
     /// How many calls of volatile functions have been bound so far.
     volatile_calls: usize,
     /// Those of the called functions that are volatile and user-defined.
-    volatile_functions: Vec<Arc<crate::SqlFunction>>,
+    volatile_functions: Vec<Arc<crate::catalog::SqlFunction>>,
     /// The slot of `merge_action()`, while the `RETURNING` list of `MERGE` is bound.
     merge_action_slot: Option<usize>,
     /// The locking clauses of the innermost query.
@@ -191,22 +143,22 @@ struct QueryBinder<'a> {
     has_effects: bool,
     needs_declared_types: bool,
     /// What `anyelement` stands for in the function whose body is bound.
-    declared_element: crate::DeclaredType,
+    declared_element: crate::value::DeclaredType,
     /// The collation of the arguments of the function whose body is bound.
-    call_collation: Option<crate::TextOrder>,
+    call_collation: Option<crate::value::TextOrder>,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
     assigned_row: Option<BoundExpr>,
     slot_count: usize,
     buffer_count: usize,
     node_count: usize,
-    view: view::ViewContext,
+    view: query::view::ViewContext,
     views: Vec<ViewUse>,
     /// The schemas that qualify calls and need `USAGE`. Calls in views need none.
     called_schemas: Vec<String>,
     /// Set while a definition is bound only for its names.
-    recorder: Option<Box<recorder::NameRecorder>>,
-    /// Set while a source is bound for [`crate::logical`], which keeps it as it is written.
-    logical_rules: Option<crate::logical::TypeRules>,
+    recorder: Option<Box<definitions::recorder::NameRecorder>>,
+    /// Set while a source is bound for [`crate::plan::logical`], which keeps it as it is written.
+    logical_rules: Option<crate::plan::logical::TypeRules>,
 }
 
 /// Binds a query of `program`, whose variables currently have `variable_types`. Also returns the
@@ -251,7 +203,7 @@ fn bind_with<'a>(
 fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult<BoundQuery> {
     let QueryOutput { plan, columns } = binder.bind_statement(syntax, true)?;
     let row_type = describe_columns(&columns)?;
-    let (plan, outputs) = match optimize::optimize(plan, Vec::new()) {
+    let (plan, outputs) = match crate::optimize::optimize(plan, Vec::new()) {
         // Without `FROM`, evaluate the outputs directly instead of storing them in slots.
         PlanNode::Project(input, outputs, _) if matches!(*input, PlanNode::Unit) => {
             (*input, outputs)
@@ -261,7 +213,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
     let checks_calls = binder.catalog.has_postgres_rules && !binder.program.is_resolved_early;
     Ok(BoundQuery {
         required_calls: if checks_calls {
-            required_calls::list_required_calls(&plan, &outputs)
+            analysis::required_calls::list_required_calls(&plan, &outputs)
         } else {
             Vec::new()
         },
@@ -270,7 +222,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         } else {
             Vec::new()
         },
-        used_slots: walk::find_used_slots(&plan, &outputs, binder.slot_count),
+        used_slots: crate::plan::walk::find_used_slots(&plan, &outputs, binder.slot_count),
         plan,
         outputs,
         row_type,
@@ -335,7 +287,7 @@ impl BoundRelation {
         let scanned = BoundExpr::slot(slot, result.clone());
         if let Some(table) = &self.table
             && table.printed_columns.contains(&(slot - self.base))
-            && let Some(print) = crate::system::find_print_function()
+            && let Some(print) = crate::catalog::system::find_print_function()
         {
             return BoundExpr::new(ExprKind::BuiltIn(print), vec![scanned], result.clone());
         }
@@ -412,7 +364,7 @@ impl<'a> QueryBinder<'a> {
             written_tables: Vec::new(),
             has_writing_cte: false,
             has_upsert: false,
-            field_uses: field_uses::FieldUses::default(),
+            field_uses: analysis::field_uses::FieldUses::default(),
             system_columns: Vec::new(),
             writing_calls: 0,
             volatile_calls: 0,
@@ -423,13 +375,13 @@ impl<'a> QueryBinder<'a> {
             locks_rows: false,
             has_effects: false,
             needs_declared_types: false,
-            declared_element: crate::DeclaredType::default(),
+            declared_element: crate::value::DeclaredType::default(),
             call_collation: None,
             assigned_row: None,
             slot_count: 0,
             buffer_count: 0,
             node_count: 0,
-            view: view::ViewContext::default(),
+            view: query::view::ViewContext::default(),
             views: Vec::new(),
             called_schemas: Vec::new(),
             recorder: None,

@@ -7,11 +7,12 @@
 use std::sync::Arc;
 
 use super::QueryBinder;
-use crate::catalog::SearchPath;
+use crate::base::SqlResult;
+use crate::catalog::{SearchPath, SqlCatalog, SqlTable};
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::SyntaxExpr;
-use crate::{DeclaredType, SqlCatalog, SqlResult, SqlTable, SqlType, StringType, TextOrder};
+use crate::value::{DeclaredType, SqlType, StringType, TextOrder};
 
 /// Binds the statement once, and replaces each [`SqlType::Unknown`] in `types` that it uses: in
 /// `WHERE id = $1`, the parameter gets the type of `id`. The default is `text`. Returns the

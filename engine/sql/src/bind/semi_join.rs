@@ -7,11 +7,14 @@ use std::sync::Arc;
 
 use super::QueryBinder;
 use super::decorrelation::find_inner_key;
-use super::optimize::{estimate_access_class, optimize, reads_any, split_conjunction};
-use super::walk::can_copy;
+use crate::base::SqlResult;
+use crate::catalog::IndexKind;
+use crate::optimize::{estimate_access_class, optimize, reads_any, split_conjunction};
+use crate::plan::host::TableField;
+use crate::plan::walk::can_copy;
 use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
-use crate::{IndexKind, SqlResult, SqlType, TableField};
+use crate::value::SqlType;
 
 /// Splits a subquery into its `FROM`, `WHERE` and select list. Returns `None` unless it is small
 /// enough to copy, is not volatile, only joins and filters tables, and has an uncorrelated `FROM`.

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlFunction};
-use crate::builtins::{self, BuiltInFunction, FunctionBody};
-use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
+use crate::run::builtins::{self, BuiltInFunction, FunctionBody};
+use crate::syntax::commands::definitions::{FunctionSyntax, SqlStatement, TopLevelSyntax};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
-use crate::{SqlStatement, SqlType};
+use crate::value::SqlType;
 
 /// The relations and functions that only the node of a connection can serve.
 const CONNECTION_OBJECTS: [&str; 7] = [
@@ -31,7 +31,7 @@ fn has_writes(summary: &SyntaxSummary) -> bool {
 }
 
 fn has_locks(summary: &SyntaxSummary) -> bool {
-    summary.has_locks || summary.calls.iter().any(builtins::locks::is_advisory)
+    summary.has_locks || summary.calls.iter().any(builtins::session::locks::is_advisory)
 }
 
 fn reads_sequence_state(summary: &SyntaxSummary) -> bool {
@@ -57,7 +57,7 @@ impl SqlCatalog {
     /// Whether a call of `function` can take or release an advisory lock.
     pub fn can_use_advisory_locks(&self, function: &SqlFunction) -> bool {
         self.reaches(summarize(&function.syntax).collect(), |summary| {
-            summary.calls.iter().any(builtins::locks::is_advisory)
+            summary.calls.iter().any(builtins::session::locks::is_advisory)
         })
     }
 
@@ -98,7 +98,8 @@ impl SqlCatalog {
     pub fn only_inspects_connections(&self, statement: &SqlStatement) -> bool {
         let TopLevelSyntax::Query(program) = &statement.0 else { return false };
         let SyntaxSummary { relations, calls, .. } = &program.summary;
-        let is_system = |name| matches!(crate::system::find_relation(name, None), Ok(Some(_)));
+        let is_system =
+            |name| matches!(crate::catalog::system::find_relation(name, None), Ok(Some(_)));
         relations.iter().chain(calls).any(|name| CONNECTION_OBJECTS.contains(&name.name.as_str()))
             && relations.iter().all(is_system)
             && calls.iter().all(|call| self.functions.keys().all(|key| key.1 != call.name))

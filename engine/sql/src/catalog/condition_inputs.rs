@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 
 use super::SqlCatalog;
 use super::own_writes::can_mean;
-use crate::view::find_program;
-use crate::{SqlResult, SqlStatement, builtins};
+use crate::base::SqlResult;
+use crate::catalog::view::find_program;
+use crate::run::builtins;
+use crate::syntax::commands::definitions::SqlStatement;
 
 /// The built-in functions that read the clock, and that a policy can call.
 const CLOCK_FUNCTIONS: [&str; 11] = [

@@ -4,10 +4,14 @@
 use std::sync::Arc;
 
 use super::{BACKEND_ROLE, DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
-use crate::builtins;
-use crate::syntax::definitions::{FunctionSelector, FunctionSyntax, TopLevelSyntax, TriggerSyntax};
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::TriggerState;
+use crate::run::builtins;
+use crate::syntax::commands::definitions::{
+    FunctionSelector, FunctionSyntax, SqlStatement, TopLevelSyntax, TriggerSyntax,
+};
 use crate::syntax::tree::TypeSyntax;
-use crate::{RowType, SqlResult, SqlStatement, SqlType, TriggerState, sqlstate};
+use crate::value::{RowType, SqlType};
 
 impl SqlCatalog {
     /// Applies `CREATE` or `DROP` of a function or trigger, `GRANT` or `REVOKE`. The names inside
@@ -207,7 +211,7 @@ impl SqlCatalog {
             outputs,
             result,
             is_polymorphic,
-            declared_element: crate::DeclaredType::default(),
+            declared_element: crate::value::DeclaredType::default(),
             grantees,
             owner: self.default_owner.clone(),
         };
@@ -220,7 +224,7 @@ impl SqlCatalog {
                 && !matches!(schema, "public" | "jobs")
         {
             let mut error = error!(
-                crate::sqlstate::DUPLICATE_FUNCTION,
+                crate::base::sqlstate::DUPLICATE_FUNCTION,
                 "function {} is built in and cannot be replaced", syntax.name
             );
             error.hint =
@@ -309,7 +313,7 @@ impl SqlCatalog {
             (None, "moddatetime") => {
                 let is_valid = syntax.is_before
                     && syntax.firing.is_per_row
-                    && syntax.operations == [crate::RowOperation::Update];
+                    && syntax.operations == [crate::plan::host::RowOperation::Update];
                 let column = syntax.arguments.first().and_then(|name| table.row_type.find(name));
                 let is_time = |at: &usize| {
                     let column_type = table.field_types[*at].base();

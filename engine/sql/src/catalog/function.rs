@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{SqlCatalog, TypeVariant};
-use crate::syntax::definitions::FunctionSyntax;
+use crate::base::{SqlResult, sqlstate};
+use crate::syntax::commands::definitions::FunctionSyntax;
 use crate::syntax::tree::{QueryBody, TypeSyntax};
-use crate::{DeclaredType, RowType, SqlResult, SqlType, SqlValue, TextOrder, sqlstate};
+use crate::value::{DeclaredType, RowType, SqlType, SqlValue, TextOrder};
 
 /// A user-defined function or procedure, with the types of its signature resolved.
 #[derive(Clone, Debug)]

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
-use crate::SqlType;
-use crate::names::{CatalogObject, InputType};
+use crate::catalog::names::{CatalogObject, InputType};
 use crate::syntax::tree::QualifiedName;
+use crate::value::SqlType;
 
 impl SqlCatalog {
     /// The name of an enum, of a composite type, or of the relation that has this row type.

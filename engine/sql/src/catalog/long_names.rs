@@ -7,10 +7,10 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlTrigger};
-use crate::lexer::{LexemeKind, SqlLexeme, take_lexeme};
-use crate::names::{quote_always, quote_string};
+use crate::base::lexer::{LexemeKind, SqlLexeme, take_lexeme};
+use crate::catalog::names::{quote_always, quote_string};
 use crate::syntax::tokens::{TokenCursor, tokenize};
-use crate::{RowType, SqlType, UNDECLARED_FIELDS};
+use crate::value::{RowType, SqlType, UNDECLARED_FIELDS};
 
 /// The maximum length of an identifier in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;

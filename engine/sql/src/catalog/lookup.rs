@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
-use crate::absent::{can_be_built_in, is_absent_type, report_absent};
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::absent::{can_be_built_in, is_absent_type, report_absent};
+use crate::catalog::{ColumnSource, IndexKind, SqlTable, SqlView, TableDefinition, system};
+use crate::plan::host::TableField;
+use crate::run::builtins;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::{
-    ColumnSource, DeclaredType, IndexKind, SqlResult, SqlTable, SqlType, SqlView, TableDefinition,
-    TableField, builtins, sqlstate, system,
-};
+use crate::value::{DeclaredType, SqlType};
 
 /// The maximum length of a table's name, as in PostgreSQL.
 const TABLE_NAME_BYTES_MAX: usize = 63;
@@ -232,7 +233,7 @@ impl SqlCatalog {
             }
             TypeSyntax::Named(name, _) => {
                 let named = expand_search_path(name, path).find_map(|key| self.types.get(&key));
-                let named = named.or(builtins::http::find_type(name));
+                let named = named.or(builtins::services::http::find_type(name));
                 if named.is_none()
                     && let Some(table) = system::find_relation(name, path)?
                 {

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use super::call_analysis::summarize;
 use super::{ObjectKey, SqlCatalog, SqlFunction, TriggerAction};
-use crate::SqlTable;
+use crate::catalog::SqlTable;
+use crate::catalog::view::find_program;
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
-use crate::view::find_program;
 
 /// The functions and relations that code can use, directly or through functions and views.
 #[derive(Default)]

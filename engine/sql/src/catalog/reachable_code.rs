@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlFunction};
-use crate::{CodeFacts, QualifiedName};
+use crate::syntax::facts::CodeFacts;
+use crate::syntax::tree::QualifiedName;
 
 impl SqlFunction {
     /// Returns the facts of the body and the parameter defaults, without those of called functions.
@@ -50,7 +51,7 @@ impl SqlCatalog {
                 }
             }
             for ((schema, name), view) in &self.views {
-                let Ok(program) = crate::view::find_program(&view.query) else { continue };
+                let Ok(program) = crate::catalog::view::find_program(&view.query) else { continue };
                 let summary = &program.summary;
                 let is_written = has_name(&facts.writes, schema, name);
                 if is_written {

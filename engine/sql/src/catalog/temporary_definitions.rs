@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use super::{SearchPath, SqlCatalog};
-use crate::limits::{COLUMNS_MAX, too_complex};
-use crate::names::choose_name;
-use crate::syntax::table_commands::{KeySyntax, TableElement, TemporaryTableSyntax};
-use crate::syntax::tree::QualifiedName;
-use crate::system::LISTED_TEMPORARY_SCHEMA;
-use crate::{
-    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, RowType, SqlResult, SqlTable,
-    SqlType, TableDefinition, TableField, sqlstate,
+use crate::base::limits::{COLUMNS_MAX, too_complex};
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::names::choose_name;
+use crate::catalog::system::LISTED_TEMPORARY_SCHEMA;
+use crate::catalog::{
+    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition,
 };
+use crate::plan::host::TableField;
+use crate::syntax::commands::table_commands::{KeySyntax, TableElement, TemporaryTableSyntax};
+use crate::syntax::tree::QualifiedName;
+use crate::value::{RowType, SqlType};
 
 pub(crate) const TEMPORARY_SCHEMA: &str = "pg_temp";
 /// The ID of every temporary table, which is just below those of views.

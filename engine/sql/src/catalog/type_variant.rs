@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use super::{ObjectKey, SqlCatalog};
-use crate::names::{InputType, quote_key};
-use crate::syntax::definitions::ParameterSyntax;
+use crate::catalog::names::{InputType, quote_key};
+use crate::syntax::commands::definitions::ParameterSyntax;
 use crate::value::types::TypeCategory;
-use crate::{DeclaredType, SqlType, StringType, TextOrder};
+use crate::value::{DeclaredType, SqlType, StringType, TextOrder};
 
 /// The types of text search objects. Their values cannot be told from `text`.
 const SEARCH_TYPES: [&str; 2] = ["regconfig", "regdictionary"];

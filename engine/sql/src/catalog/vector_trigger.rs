@@ -1,9 +1,12 @@
 //! Resolves the arguments of `tsvector_update_trigger` and `tsvector_update_trigger_column`.
 
-use crate::sqlstate::{DATATYPE_MISMATCH, INVALID_OBJECT_DEFINITION, UNDEFINED_COLUMN};
-use crate::syntax::definitions::TriggerSyntax;
+use crate::base::SqlResult;
+use crate::base::sqlstate::{DATATYPE_MISMATCH, INVALID_OBJECT_DEFINITION, UNDEFINED_COLUMN};
+use crate::catalog::SqlTable;
+use crate::plan::host::RowOperation;
+use crate::syntax::commands::definitions::TriggerSyntax;
+use crate::value::SqlType;
 use crate::value::types::TypeCategory;
-use crate::{RowOperation, SqlResult, SqlTable, SqlType};
 
 /// A trigger that computes a `tsvector` column. Columns are given by their positions.
 #[derive(Clone, Debug, PartialEq)]

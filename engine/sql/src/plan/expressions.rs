@@ -6,10 +6,11 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::PlanNode;
-use crate::builtins::BuiltInFunction;
-use crate::limits::with_stack;
+use crate::base::limits::with_stack;
+use crate::catalog::SqlFunction;
+use crate::run::builtins::BuiltInFunction;
 use crate::syntax::tree::SubqueryKind;
-use crate::{JsonOrder, RowType, SqlFunction, SqlType, SqlValue, StringType, TextOrder};
+use crate::value::{JsonOrder, RowType, SqlType, SqlValue, StringType, TextOrder};
 
 /// A shared value that is equal only to itself.
 #[derive(Debug)]
@@ -61,7 +62,7 @@ pub(crate) struct BoundExpr {
     pub(crate) inferred_type: Option<Arc<std::sync::OnceLock<SqlType>>>,
     /// The details of the type that `result` omits, such as a domain. An implicit cast that only
     /// changes `result` keeps them.
-    pub(crate) declared: crate::DeclaredType,
+    pub(crate) declared: crate::value::DeclaredType,
 }
 
 /// Equality ignores `result`, because a cast that leaves the value unchanged only changes that
@@ -231,11 +232,11 @@ impl ValueComparison {
 
 impl BoundExpr {
     pub(crate) fn new(kind: ExprKind, operands: Vec<Self>, result: SqlType) -> Self {
-        let declared = crate::DeclaredType::default().fit(&result);
+        let declared = crate::value::DeclaredType::default().fit(&result);
         Self { kind, operands, result, inferred_type: None, declared }
     }
 
-    pub(crate) fn declared_as(self, declared: crate::DeclaredType) -> Self {
+    pub(crate) fn declared_as(self, declared: crate::value::DeclaredType) -> Self {
         Self { declared: declared.fit(&self.result), ..self }
     }
 

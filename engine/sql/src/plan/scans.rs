@@ -6,7 +6,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::BoundExpr;
-use crate::{RowOperation, ScanFunction, ScanOperator, ScanOrder, SqlTable, TableField};
+use crate::catalog::SqlTable;
+use crate::plan::host::{RowOperation, ScanFunction, ScanOperator, ScanOrder, TableField};
 
 /// Writes a table's fields into the slots from `base` on, and the row's key after them.
 #[derive(Clone, Debug)]

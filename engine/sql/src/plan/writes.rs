@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{BoundExpr, PlanNode};
-use crate::{RowOperation, SqlTable, TableField};
+use crate::catalog::SqlTable;
+use crate::plan::host::{RowOperation, TableField};
 
 /// Values for fields. `None` is `DEFAULT`.
 pub(crate) type FieldAssignments = Vec<(TableField, Option<BoundExpr>)>;

@@ -9,14 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{QueryFrame, ReadResult, RowList, count_row_bytes};
-use crate::bind::cursor_plan::{CursorPlan, CursorStage, SourceKind};
+use crate::base::{SqlError, SqlResult};
 use crate::catalog::SearchPath;
-use crate::host::EarlyAccesses;
-use crate::plan::{BoundExpr, BoundQuery, PlanNode};
-use crate::{
-    LockMode, LockPolicy, QueryResult, RetainedSnapshot, RowVersion, RowVisibility, SqlError,
-    SqlResult, SqlSession, SqlValue,
+use crate::optimize::cursor_plan::{CursorPlan, CursorStage, SourceKind};
+use crate::plan::host::{
+    EarlyAccesses, LockMode, LockPolicy, RetainedSnapshot, RowVersion, RowVisibility,
 };
+use crate::plan::{BoundExpr, BoundQuery, PlanNode};
+use crate::run::{QueryResult, SqlSession};
+use crate::value::SqlValue;
 
 /// The factor by which the limit of a source grows when too many of its rows were skipped.
 const SOURCE_LIMIT_GROWTH: usize = 4;

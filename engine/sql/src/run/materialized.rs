@@ -4,10 +4,11 @@
 //! with the query. A guard trigger on the table blocks other writes, and its argument names that
 //! view.
 
-use crate::catalog::{SearchPath, TriggerAction};
-use crate::names::quote_always;
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::names::quote_always;
+use crate::catalog::{MATERIALIZED_SCHEMA, SearchPath, TriggerAction};
+use crate::run::SqlSession;
 use crate::syntax::tree::QualifiedName;
-use crate::{MATERIALIZED_SCHEMA, SqlResult, SqlSession, sqlstate};
 
 fn quote_relation(schema: &str, name: &str) -> String {
     format!("{}.{}", quote_always(schema), quote_always(name))

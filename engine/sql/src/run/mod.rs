@@ -6,56 +6,37 @@
 //! operators pass that result on. Scans, filters, projections, hash joins and aggregates can also
 //! pass many rows at once: see `row_batch`.
 
-mod aggregate;
-mod batch_eval;
-pub(crate) mod call_stack;
-mod cardinality;
-mod collation;
-pub(crate) mod condition;
-mod copy_rows;
-mod cte;
+pub(crate) mod builtins;
+pub(crate) mod connection;
 mod cursor;
-mod domain;
-pub(crate) mod dynamic;
-mod estimate;
-mod eval;
-mod function;
-mod join;
-mod join_planning;
+pub(crate) mod eval;
 pub(crate) mod materialized;
-mod path_owner;
+mod operators;
+mod planning;
 pub(crate) mod portal;
-mod program;
-mod row_batch;
-mod row_table;
-mod rows;
-pub(crate) mod scalar;
-mod scan;
-mod search;
-mod semi_join;
-mod set_operations;
-mod sort;
+pub(crate) mod prepared;
+pub(crate) mod program;
+pub(crate) mod session;
+pub(crate) mod session_state;
 pub(crate) mod stream;
-mod subquery;
 mod table_commands;
-mod vector_trigger;
-mod view;
-mod window;
-mod window_frame;
+pub(crate) mod temporary_tables;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-pub(crate) use rows::compare_rows;
+pub(crate) use self::operators::rows::compare_rows;
+pub use self::session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 
-pub(crate) use self::path_owner::PathOwner;
+pub(crate) use self::program::path_owner::PathOwner;
+use crate::base::{SqlResult, sqlstate};
 use crate::bind::bind_in_context;
 use crate::catalog::{ProgramCache, SearchPath};
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};
 use crate::syntax::program::{ProgramSyntax, QueryId};
-use crate::{QueryResult, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
+use crate::value::{SqlType, SqlValue};
 
 /// The work budget, in steps, that is charged for binding one node of a plan that is not cached.
 const BIND_STEPS_PER_NODE: usize = 64;
@@ -99,20 +80,20 @@ struct QueryFrame<'p> {
     /// The cached values of `ExprKind::Once` expressions, keyed by their memory address.
     stable_values: BTreeMap<usize, SqlValue>,
     /// The plan of each join, keyed by the candidate list's memory address.
-    join_orders: BTreeMap<usize, join_planning::ChosenJoin>,
+    join_orders: BTreeMap<usize, planning::join_planning::ChosenJoin>,
     /// Plans that were built for estimates. Keeping them keeps the keys of `stable_values` unique.
     estimated_plans: Vec<Rc<PlanNode>>,
     /// What the runs of each correlated subquery share, keyed by its buffer number.
-    subqueries: BTreeMap<usize, Box<subquery::SubqueryState>>,
+    subqueries: BTreeMap<usize, Box<operators::subquery::SubqueryState>>,
     /// The rows that each decorrelated subquery currently reads, keyed by their buffer number.
-    partitions: BTreeMap<usize, subquery::RowPartition>,
+    partitions: BTreeMap<usize, operators::subquery::RowPartition>,
     /// The cost so far of single-key lookups in each subquery, keyed by its buffer number.
-    probe_costs: BTreeMap<usize, estimate::LookupCost>,
+    probe_costs: BTreeMap<usize, planning::estimate::LookupCost>,
     /// How many leading `ORDER BY` keys each scan satisfies, keyed by the scan's first slot. A sort
     /// requests an order by inserting 0, and the scan then stores the actual count.
     ordered_keys: BTreeMap<usize, usize>,
     /// The results of CTEs and uncorrelated subqueries, once they are computed.
-    buffers: Vec<Option<Rc<row_table::PackedRows>>>,
+    buffers: Vec<Option<Rc<operators::row_table::PackedRows>>>,
     /// Whether scans must finish before their rows are used, because writes invalidate cursors.
     /// Under streaming limits, the cursors of ordinary table scans stay valid.
     drains_scans: bool,
@@ -364,7 +345,7 @@ impl SqlSession<'_> {
         &mut self,
         context: &QueryContext<'_>,
         id: QueryId,
-        describe: impl FnOnce(&crate::RowType),
+        describe: impl FnOnce(&crate::value::RowType),
     ) -> SqlResult<(SqlValue, SqlType)> {
         if let Some(output) = self.try_delegate(context, id, 2) {
             let (result, ..) = output?;
@@ -446,7 +427,7 @@ impl SqlSession<'_> {
         let value = self.evaluate(&context, 0).and_then(|(value, source)| {
             // Cast strings in UTC, so that a default such as `'2024-01-01'` does not depend on the
             // session's time zone.
-            let zone = (source == SqlType::Text).then(crate::SessionZone::default);
+            let zone = (source == SqlType::Text).then(crate::value::SessionZone::default);
             self.with_zone(zone, |session| session.cast_value(value, &source, target, None))
         });
         self.is_in_stored_expression = was_stored;

@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::QueryFrame;
 use super::cursor::{CursorProgress, SuspendedQuery};
-use crate::bind::cursor_plan::CursorPlan;
+use crate::base::{SqlResult, sqlstate};
+use crate::optimize::cursor_plan::CursorPlan;
 use crate::plan::{BoundQuery, PlanNode};
-use crate::{QueryResult, SqlResult, SqlSession, sqlstate};
+use crate::run::{QueryResult, SqlSession};
 
 /// What a plan must have in common with an earlier one to continue its progress.
 #[derive(PartialEq)]

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use super::QueryContext;
-use crate::{QueryResult, RowType, SqlMeter, SqlResult, SqlSession, SqlValue};
+use crate::base::{SqlMeter, SqlResult};
+use crate::run::{QueryResult, SqlSession};
+use crate::value::{RowType, SqlValue};
 
 /// Receives the result of a statement. Its methods may block, and their errors fail the statement.
 /// A statement can still fail after it has sent rows.

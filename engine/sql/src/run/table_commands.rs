@@ -7,18 +7,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::QueryContext;
-use super::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
+use super::program::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::names::{quote_ident, quote_key};
 use crate::catalog::temporary_definitions::{add_key, name_key};
-use crate::catalog::{SearchPath, TriggerAction};
-use crate::names::{quote_ident, quote_key};
-use crate::syntax::table_commands::*;
+use crate::catalog::{ColumnSource, SearchPath, SqlTable, TableDefinition, TriggerAction};
+use crate::run::SqlSession;
+use crate::run::temporary_tables::listing::derive_temporary_oid;
+use crate::run::temporary_tables::serials::{SerialColumn, SerialCounters};
+use crate::run::temporary_tables::{SerialColumns, TableProperties};
+use crate::syntax::commands::table_commands::*;
 use crate::syntax::tree::QualifiedName;
-use crate::temporary_tables::listing::derive_temporary_oid;
-use crate::temporary_tables::serials::{SerialColumn, SerialCounters};
-use crate::temporary_tables::{SerialColumns, TableProperties};
-use crate::{
-    ColumnSource, ObjectClass, SqlResult, SqlSession, SqlTable, SqlValue, TableDefinition, sqlstate,
-};
+use crate::value::{ObjectClass, SqlValue};
 
 /// The memory that is counted for each column, index and byte of an expression in a definition.
 const DEFINITION_PART_BYTES: usize = 128;

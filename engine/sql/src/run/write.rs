@@ -27,12 +27,12 @@ pub(crate) use row_events::{PendingTrigger, TransitionTable};
 pub(super) use statements::StatementEvents;
 
 use super::QueryFrame;
-use crate::catalog::TriggerAction;
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::{ColumnSource, SqlTable, SqlTrigger, TriggerAction};
+use crate::plan::host::{HttpRequest, RowOperation, StoredRow, TableField};
 use crate::plan::{ConflictPlan, FieldAssignments};
-use crate::{
-    ColumnSource, HttpRequest, JsonValue, RowOperation, SqlResult, SqlSession, SqlTable,
-    SqlTrigger, SqlType, SqlValue, StoredRow, TableField, sqlstate,
-};
+use crate::run::SqlSession;
+use crate::value::{JsonValue, SqlType, SqlValue};
 
 /// Values for fields. `None` is `DEFAULT`.
 type FieldValues<'f> = Vec<(&'f TableField, Option<SqlValue>)>;
@@ -287,14 +287,14 @@ impl SqlSession<'_> {
             TriggerAction::DoNothing => Err(error!(
                 sqlstate::FEATURE_NOT_SUPPORTED,
                 "cannot perform {} on relation \"{}\", which has a DO INSTEAD NOTHING rule",
-                super::function::name_operation(change.operation),
+                super::program::function::name_operation(change.operation),
                 change.table.definition.name
             )),
             TriggerAction::RefuseWrite => Err(error!(
                 sqlstate::INSUFFICIENT_PRIVILEGE,
                 "{} on table \"{}\" is closed because a guard of the source was not migrated; \
                  replace the guard, then drop trigger \"{}\"",
-                super::function::name_operation(change.operation),
+                super::program::function::name_operation(change.operation),
                 change.table.definition.name,
                 trigger.name()
             )),
@@ -321,7 +321,7 @@ impl SqlSession<'_> {
             if row.is_null() { None } else { self.find_partition(&change.table, row.items())? };
         let string = |text: &str| JsonValue::String(text.into());
         let body = JsonValue::object(vec![
-            ("type".into(), string(super::function::name_operation(change.operation))),
+            ("type".into(), string(super::program::function::name_operation(change.operation))),
             ("schema".into(), string(partition.map_or(&table.schema, |it| &it.schema).as_str())),
             ("table".into(), string(partition.map_or(&table.name, |it| &it.name).as_str())),
             ("record".into(), change.new.to_json()?),

@@ -1,6 +1,6 @@
 //! The names of error conditions in `RAISE` and `EXCEPTION WHEN`.
 
-use crate::{SqlResult, SqlState, sqlstate};
+use crate::base::{SqlResult, SqlState, sqlstate};
 
 /// The SQLSTATE that `condition` is or names.
 pub(crate) fn find_sqlstate(condition: &str) -> SqlResult<SqlState> {

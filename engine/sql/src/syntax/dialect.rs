@@ -10,7 +10,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::normalize::{ALL_ELEMENTS, ANY_ELEMENT};
+use super::rewrite::normalize::{ALL_ELEMENTS, ANY_ELEMENT};
 use super::time_syntax::{is_at_local, parse_at_local, parse_rounded_interval};
 use super::tokens::is_token;
 
@@ -219,7 +219,7 @@ impl Dialect for MeteredDialect {
     }
 
     fn is_identifier_generating_function_name(&self, name: &Ident, _: &[ObjectNamePart]) -> bool {
-        name.value == super::enclose::ASSIGNED_PART
+        name.value == super::rewrite::enclose::ASSIGNED_PART
     }
 
     forward! {

@@ -12,7 +12,7 @@ mod visitor;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::tree::QualifiedName;
-use crate::SourcePosition;
+use crate::base::SourcePosition;
 use templates::COMPUTED_NAME;
 
 /// Something that code has or does.

@@ -5,9 +5,10 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::tokens::{TokenCursor, tokenize_at};
 use super::tree::QualifiedName;
-use crate::builtins::locks::LOCK_TABLE;
-use crate::names::quote_string;
-use crate::{LockMode, LockPolicy, SqlResult};
+use crate::base::SqlResult;
+use crate::catalog::names::quote_string;
+use crate::plan::host::{LockMode, LockPolicy};
+use crate::run::builtins::session::locks::LOCK_TABLE;
 
 /// `sqlparser` lacks `FOR NO KEY UPDATE` and `FOR KEY SHARE`. They become `FOR UPDATE` and
 /// `FOR SHARE`, with this as the first part of the name after `OF`.

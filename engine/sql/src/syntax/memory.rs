@@ -6,9 +6,9 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::lexer::{LexemeKind, take_lexeme};
-use crate::limits::{LIST_ITEMS_MAX, SOURCE_BYTES_MAX, SYNTAX_TREE_BYTES_MAX, too_complex};
-use crate::{MemoryLease, SqlResult};
+use crate::base::lexer::{LexemeKind, take_lexeme};
+use crate::base::limits::{LIST_ITEMS_MAX, SOURCE_BYTES_MAX, SYNTAX_TREE_BYTES_MAX, too_complex};
+use crate::base::{MemoryLease, SqlResult};
 
 /// SQL up to this size is not measured.
 pub(crate) const SMALL_SOURCE_BYTES_MAX: usize = 4 << 10;

@@ -18,9 +18,10 @@ use super::program::*;
 use super::rewrite::write_tokens;
 use super::tokens::{TokenCursor, parse_expression, parse_query, starts_query};
 use super::tree::TypeSyntax;
-use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
+use crate::base::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
+use crate::base::{SqlResult, SqlState, sqlstate};
+use crate::value::SqlType;
 use crate::value::parts::PartStep;
-use crate::{SqlResult, SqlState, SqlType, sqlstate};
 
 /// The first words of statements that are accepted in a function, but fail if they are reached.
 /// They are usually behind a check for an administrator, and refusing the function would fail its
@@ -461,7 +462,7 @@ impl<'a> ProgramParser<'a> {
             {
                 StatementKind::Definition(write_tokens(self.cursor.take_until(&[])))
             }
-            None if super::settings::SettingSyntax::is_next(&self.cursor) => {
+            None if super::commands::settings::SettingSyntax::is_next(&self.cursor) => {
                 self.read_local_setting()?
             }
             None => self.read_sql()?,

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::table_commands::TableCommand;
+use super::commands::table_commands::TableCommand;
 use super::tree::{QuerySyntax, SyntaxSummary, TypeSyntax};
-use crate::{SourcePosition, SqlState};
+use crate::base::{SourcePosition, SqlState};
 
 /// The implicit variables of a trigger function, in the order in which they are declared after
 /// `found`.
@@ -52,7 +52,7 @@ pub(crate) struct ProgramSyntax {
     pub(crate) parameter_types: Vec<TypeSyntax>,
     /// The declared types of the variables, if they are columns, the value of a domain or the
     /// parameters of a statement.
-    pub(crate) column_types: Vec<crate::DeclaredType>,
+    pub(crate) column_types: Vec<crate::value::DeclaredType>,
     /// The variables that `$1`, `$2` and so on refer to.
     pub(crate) positional: Vec<usize>,
     /// The position of the variable `FOUND`.
@@ -289,7 +289,7 @@ pub(crate) struct RaiseSyntax {
 }
 
 /// The error for reaching a statement that starts with `verb`, which a function cannot run.
-pub(crate) fn refuse_in_function(verb: &str) -> crate::SqlError {
+pub(crate) fn refuse_in_function(verb: &str) -> crate::base::SqlError {
     let what = format!("{} in a function", verb.to_uppercase());
-    crate::SqlError::unsupported(what, "Use a migration.")
+    crate::base::SqlError::unsupported(what, "Use a migration.")
 }

@@ -3,9 +3,9 @@
 use sqlparser::tokenizer::{Location, TokenWithSpan};
 
 use super::tokens::tokenize_at;
-use crate::lexer::take_lexeme;
-use crate::limits::SCRIPT_BYTES_MAX;
-use crate::{SourcePosition, SqlResult};
+use crate::base::lexer::take_lexeme;
+use crate::base::limits::SCRIPT_BYTES_MAX;
+use crate::base::{SourcePosition, SqlResult};
 
 /// A piece ends at the first comma or semicolon from this size on.
 const PIECE_BYTES_MIN: usize = 64 << 10;

@@ -391,7 +391,7 @@ impl<'p, 'a> JsonCallParser<'p, 'a> {
         self.expect("columns (")?;
         loop {
             let mut column = JsonCallParser::new(self.parser);
-            let name = crate::limits::with_stack(|| column.read_column())?;
+            let name = crate::base::limits::with_stack(|| column.read_column())?;
             let call = Expr::Function(column.finish(Ident::new(name)));
             self.clauses.push((JsonClause::Column, call));
             if !self.eat(",") {
@@ -421,7 +421,8 @@ impl<'p, 'a> JsonCallParser<'p, 'a> {
             self.read_operand()?;
         } else {
             // The default path is the member with the column's name, quoted as a JSON string.
-            self.operands.push(make_string(format!("$.{}", crate::JsonValue::String(name.into()))));
+            self.operands
+                .push(make_string(format!("$.{}", crate::value::JsonValue::String(name.into()))));
         }
         self.read_wrapper()?;
         self.read_behaviors().map(|()| function)

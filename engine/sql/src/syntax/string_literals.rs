@@ -3,8 +3,8 @@
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, TokenizerError};
 
 use super::dialect::MeteredDialect;
-use crate::lexer::{LexemeKind, take_lexeme};
-use crate::{SqlError, sqlstate};
+use crate::base::lexer::{LexemeKind, take_lexeme};
+use crate::base::{SqlError, sqlstate};
 
 /// Reads the content of an ordinary literal as that of an `E'..'` literal.
 fn decode_backslashes(text: &str) -> Option<String> {

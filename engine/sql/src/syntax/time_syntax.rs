@@ -6,12 +6,13 @@ use sqlparser::ast::{self, DataType, Expr};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
-use super::lower_expr::{TreeLowering, lower_type, make_literal};
+use super::lower::expr::{TreeLowering, lower_type, make_literal};
 use super::tokens::is_token;
 use super::tree::{SyntaxExpr, TypeSyntax};
-use crate::value::interval_input::IntervalQualifier;
-use crate::value::time_units::TimeUnit;
-use crate::{SqlResult, SqlType, SqlValue, TimeInterval, sqlstate};
+use crate::base::{SqlResult, sqlstate};
+use crate::value::datetime::interval_input::IntervalQualifier;
+use crate::value::datetime::time_units::TimeUnit;
+use crate::value::{SqlType, SqlValue, TimeInterval};
 
 /// Parses `interval(p) 'literal'` as a cast, because `sqlparser` drops the precision.
 pub(super) fn parse_rounded_interval(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {

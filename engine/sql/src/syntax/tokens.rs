@@ -6,19 +6,20 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::dialect::MeteredDialect;
-use super::literal_lists::parse_with_long_lists;
-use super::lower_expr::TreeLowering;
+use super::lower::expr::TreeLowering;
 use super::memory::{SMALL_QUERY_TOKENS_MAX, SMALL_SOURCE_BYTES_MAX, check_tree_size};
+use super::rewrite::literal_lists::parse_with_long_lists;
 use super::script_pieces::{ScriptPieces, advance_location};
 use super::string_literals;
 use super::tree::{QualifiedName, QuerySyntax, SyntaxSummary, TypeSyntax};
-use crate::lexer::take_lexeme;
-use crate::limits::{
+use crate::base::lexer::take_lexeme;
+use crate::base::limits::{
     CHAIN_TOKENS_MAX, NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SCRIPT_BYTES_MAX,
     SOURCE_BYTES_MAX, SYNTAX_DEPTH_MAX, too_complex,
 };
+use crate::base::{SourcePosition, SqlError, SqlResult, sqlstate};
 use crate::value::structured::{PADDED_CHARS_MAX, StructuredType};
-use crate::{SourcePosition, SqlError, SqlResult, SqlType, StringType, sqlstate};
+use crate::value::{SqlType, StringType};
 
 /// Ordinary names in PostgreSQL, which `sqlparser` would read as the syntax of other dialects.
 const FOREIGN_KEYWORDS: [Keyword; 42] = {
@@ -278,7 +279,7 @@ fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
         }
         if matches!(token, Token::LParen | Token::LBracket) {
             levels.push(BracketLevel::default());
-            crate::limits::check_syntax_depth(levels.len())
+            crate::base::limits::check_syntax_depth(levels.len())
                 .map_err(|error| error.at(locate(*span)))?;
         }
     }
@@ -321,7 +322,7 @@ pub(crate) fn parse_query(
     if cursor.is_at("refresh") {
         tokens = super::rewrite::rewrite_refresh(cursor)?;
     } else if cursor.is_at("notify") {
-        tokens = super::session_commands::rewrite_notify(cursor)?;
+        tokens = super::commands::session_commands::rewrite_notify(cursor)?;
     } else if cursor.is_at("set constraints") {
         tokens = super::rewrite::rewrite_set_constraints(cursor)?;
     } else if cursor.is_at("lock") {
@@ -351,11 +352,11 @@ pub(crate) fn parse_tree<T>(
     let start = TokenCursor::new(&tokens).position();
     check_chain_length(&tokens)?;
     check_tree_size(&tokens)?;
-    tokens = super::normalize::normalize_clauses(&tokens)?;
-    tokens = super::rewrite_from::rewrite_from_items(&tokens);
-    tokens = super::rewrite_calls::rewrite_calls(&tokens);
+    tokens = super::rewrite::normalize::normalize_clauses(&tokens)?;
+    tokens = super::rewrite::from::rewrite_from_items(&tokens);
+    tokens = super::rewrite::calls::rewrite_calls(&tokens);
     tokens = super::rewrite::rewrite_query(&tokens);
-    tokens = super::enclose::enclose_expressions(tokens);
+    tokens = super::rewrite::enclose::enclose_expressions(tokens);
     if is_token(&tokens[0].token, "call") {
         // A procedure is a function without a result.
         tokens[0].token = Token::make_keyword("SELECT");

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::window_frame::WindowFrame;
-use crate::{JsonOrder, RowOperation, SourcePosition, SqlError, SqlType, SqlValue, TextOrder};
+use crate::base::{SourcePosition, SqlError};
+use crate::plan::host::RowOperation;
+use crate::value::{JsonOrder, SqlType, SqlValue, TextOrder};
 
 /// The operator for a linguistic `COLLATE` clause. Like all operators in brackets, it keeps the
 /// column name of its operand.
@@ -30,7 +32,7 @@ impl fmt::Display for QualifiedName {
 pub(crate) enum TypeSyntax {
     BuiltIn(SqlType),
     /// A type that resolves to `text`.
-    String(crate::StringType),
+    String(crate::value::StringType),
     Named(QualifiedName, SourcePosition),
     Array(Box<TypeSyntax>),
     /// `name%TYPE`, of a variable or column.

@@ -3,7 +3,7 @@
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::tokens::{TokenCursor, is_token};
-use crate::{SqlResult, sqlstate};
+use crate::base::{SqlResult, sqlstate};
 
 /// Replaces each escape of four hexadecimal digits, or of `+` and six, by its character.
 fn decode_escapes(mut text: &str, escape: char) -> Option<String> {

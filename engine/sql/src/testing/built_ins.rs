@@ -1,7 +1,10 @@
 //! Direct calls of the registry's functions and of casts, for tests that must cover all of them.
 
-use crate::builtins::{BuiltInFunction, FunctionBody, TypePattern, list_overloads};
-use crate::{SqlResult, SqlSession, SqlStatement, SqlType, SqlValue};
+use crate::base::SqlResult;
+use crate::run::SqlSession;
+use crate::run::builtins::{BuiltInFunction, FunctionBody, TypePattern, list_overloads};
+use crate::syntax::commands::definitions::SqlStatement;
+use crate::value::{SqlType, SqlValue};
 
 /// The rows on which an aggregate or window function is called.
 const AGGREGATED_ROWS: usize = 300;

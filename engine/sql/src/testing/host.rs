@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::{
-    CascadeAction, HttpRequest, IndexKind, JsonValue, RowOperation, ScanCondition, ScanOperator,
-    ScanPage, ScanRequest, ScanTest, SqlCaller, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue,
-    StoredRow, TableField, sqlstate,
+use crate::base::{SqlMeter, SqlResult, sqlstate};
+use crate::catalog::{IndexKind, SqlTable};
+use crate::plan::host::{
+    CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanPage, ScanRequest,
+    ScanTest, SqlCaller, SqlHost, StoredRow, TableField,
 };
+use crate::value::{JsonValue, SqlValue};
 
 /// Decides whether the caller can read (no operation) or write a row.
 pub type RowPolicy = fn(&SqlCaller, Option<RowOperation>, &[SqlValue]) -> bool;
@@ -48,7 +50,7 @@ pub struct MemoryHost {
     /// The tables that have statistics, by name, with a factor that exaggerates their size.
     pub size_factors: BTreeMap<String, usize>,
     /// Where the queued triggers of a streaming call overflow.
-    pub spool: Option<crate::SpoolTarget<'static>>,
+    pub spool: Option<crate::value::SpoolTarget<'static>>,
     pub(super) tables: Vec<Arc<SqlTable>>,
     pub(super) foreign_keys: Vec<ForeignKey>,
     rows: BTreeMap<(u32, Arc<str>), Vec<SqlValue>>,
@@ -217,7 +219,7 @@ impl SqlHost for MemoryHost {
         self.now_micros
     }
 
-    fn find_spool(&self) -> Option<crate::SpoolTarget<'_>> {
+    fn find_spool(&self) -> Option<crate::value::SpoolTarget<'_>> {
         self.spool
     }
 
@@ -234,7 +236,7 @@ impl SqlHost for MemoryHost {
         &self.caller
     }
 
-    fn authorize_fields(&self, _uses: &[crate::FieldUse]) -> SqlResult<()> {
+    fn authorize_fields(&self, _uses: &[crate::plan::host::FieldUse]) -> SqlResult<()> {
         Ok(())
     }
 
@@ -282,7 +284,7 @@ impl SqlHost for MemoryHost {
         &mut self,
         request: &ScanRequest<'_>,
         _: &mut SqlMeter,
-    ) -> SqlResult<Option<crate::TableSample>> {
+    ) -> SqlResult<Option<crate::plan::host::TableSample>> {
         let Some(factor) = self.size_factors.get(&request.table.definition.name) else {
             return Ok(None);
         };
@@ -290,7 +292,11 @@ impl SqlHost for MemoryHost {
         let drawn_rows = request.rows_wanted.min(all.len());
         let drawn = (0..drawn_rows).map(|index| all[index * all.len() / drawn_rows]);
         let rows = drawn.filter(|row| self.allows(request.table, None, row)).cloned().collect();
-        Ok(Some(crate::TableSample { table_rows: factor * all.len(), drawn_rows, rows }))
+        Ok(Some(crate::plan::host::TableSample {
+            table_rows: factor * all.len(),
+            drawn_rows,
+            rows,
+        }))
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
@@ -311,7 +317,8 @@ impl SqlHost for MemoryHost {
         let mut page = ScanPage {
             ordered_keys: keys.len(),
             rows: Vec::new(),
-            next: (end < rows.len()).then(|| std::rc::Rc::new(end) as crate::ScanCursor),
+            next: (end < rows.len())
+                .then(|| std::rc::Rc::new(end) as crate::plan::host::ScanCursor),
         };
         for &row in &rows[start..end] {
             meter.count_read(SqlValue::count_bytes(row.1))?;

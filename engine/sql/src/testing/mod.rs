@@ -9,9 +9,12 @@ pub use built_ins::{BuiltInOverload, cast_value};
 pub use disks::{FullDisk, MemoryDisk};
 pub use host::{MemoryHost, RowPolicy};
 
-use crate::{
-    JsonValue, SqlCatalog, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlValue, split_script,
-};
+use crate::base::{SqlLimits, SqlResult};
+use crate::catalog::SqlCatalog;
+use crate::run::SqlSession;
+use crate::syntax::commands::definitions::SqlStatement;
+use crate::syntax::tokens::split_script;
+use crate::value::{JsonValue, SqlValue};
 
 /// A catalog with its data.
 pub struct MemoryDatabase {

@@ -5,11 +5,10 @@ use sqlparser::tokenizer::Token;
 
 use super::MemoryDatabase;
 use super::host::ForeignKey;
+use crate::base::SqlResult;
+use crate::catalog::{ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, TableDefinition};
+use crate::plan::host::TableField;
 use crate::syntax::tokens::{TokenCursor, tokenize};
-use crate::{
-    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlResult, TableDefinition,
-    TableField,
-};
 
 /// Returns false if `source` does not create a table, enum or sequence, or turn on PostgreSQL's
 /// rules.
@@ -81,7 +80,7 @@ fn read_source(cursor: &mut TokenCursor<'_>) -> String {
         "stored",
     ]);
     let write = |token: &Token| match token {
-        Token::SingleQuotedString(text) => crate::names::quote_string(text),
+        Token::SingleQuotedString(text) => crate::catalog::names::quote_string(text),
         other => other.to_string(),
     };
     tokens.iter().map(|token| write(&token.token)).collect::<Vec<_>>().join(" ")

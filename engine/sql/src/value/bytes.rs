@@ -1,10 +1,11 @@
 //! The input formats of `bytea`, and its casts from and to integers.
 
 use super::text::decode_hex;
-use crate::sqlstate::{
+use crate::base::SqlResult;
+use crate::base::sqlstate::{
     INVALID_PARAMETER_VALUE, INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE,
 };
-use crate::{SqlResult, SqlType, SqlValue};
+use crate::value::{SqlType, SqlValue};
 
 /// Reads the hex format, in which white space can separate bytes, or the escape format.
 pub(super) fn parse_bytes(text: &str) -> SqlResult<SqlValue> {

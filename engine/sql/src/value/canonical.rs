@@ -1,9 +1,9 @@
 //! Fast parsers for the forms in which tables store UUIDs, dates and times. Scans call them
 //! for every row. Other input, including all invalid input, is left to the general parser.
 
-use super::calendar::{count_days, count_month_days};
-use super::time::DAY;
-use crate::{SqlType, SqlValue};
+use super::datetime::calendar::{count_days, count_month_days};
+use super::datetime::time::DAY;
+use crate::value::{SqlType, SqlValue};
 
 /// Where the two digits of each byte of a UUID start.
 const UUID_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];

@@ -1,14 +1,12 @@
 //! Casts of values at run time. `SqlType::casts_to` decides which casts a statement may use, and
 //! this module performs them and charges the meter for their work and memory.
 
+use super::datetime::time::{DAY, join_timestamp, out_of_range, round_timestamp};
 use super::structured::{NetworkAddress, read_bits};
 use super::text::build_vector;
-use super::time::{DAY, join_timestamp, out_of_range, round_timestamp};
-use crate::limits::BYTES_PER_STEP;
-use crate::{
-    ExactDecimal, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval,
-    sqlstate,
-};
+use crate::base::limits::BYTES_PER_STEP;
+use crate::base::{SqlMeter, SqlResult, sqlstate};
+use crate::value::{ExactDecimal, JsonValue, SqlType, SqlValue, StructuredType, TimeInterval};
 
 /// Returns `number` if it fits the integer type `target`. `None` means that its computation
 /// overflowed, which is the same error.
@@ -174,7 +172,7 @@ impl SqlValue {
             (Numeric(number), _) if target.is_integer() => {
                 if !number.is_finite() {
                     bail!(
-                        crate::sqlstate::FEATURE_NOT_SUPPORTED,
+                        crate::base::sqlstate::FEATURE_NOT_SUPPORTED,
                         "cannot convert {number} to {target}"
                     );
                 }

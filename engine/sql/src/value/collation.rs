@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use icu_collator::{Collator, CollatorBorrowed};
 use unicode_normalization::char::is_combining_mark;
 
-use crate::{DeclaredType, SqlType, SqlValue, TextOrder};
+use crate::value::{DeclaredType, SqlType, SqlValue, TextOrder};
 
 /// The leading bytes of a string that an index from before feature level 10 collates.
 const PREFIX_KEY_BYTES: usize = 128;

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use crate::{JsonOrder, RowType, SqlType, SqlValue};
+use crate::value::{JsonOrder, RowType, SqlType, SqlValue};
 
 /// The length of the type `name`.
 const NAME_BYTES_MAX: usize = 63;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::canonical::parse_canonical;
 use super::dimensions::ArrayForm;
 use super::{SharedList, measure_list};
-use crate::{ExactDecimal, SqlType, SqlValue, StructuredType};
+use crate::value::{ExactDecimal, SqlType, SqlValue, StructuredType};
 
 /// The maximum length of a string that is kept for reuse. For a longer one, allocating costs little
 /// compared with copying.

@@ -6,7 +6,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::SharedList;
-use crate::{SqlResult, SqlValue, sqlstate};
+use crate::base::{SqlResult, sqlstate};
+use crate::value::SqlValue;
 
 /// The maximum number of dimensions of an array, as in PostgreSQL.
 const DIMENSIONS_MAX: usize = 6;
@@ -45,7 +46,7 @@ pub(crate) fn count_elements(bounds: &[RangeInclusive<i64>]) -> SqlResult<usize>
                 sqlstate::PROGRAM_LIMIT_EXCEEDED,
                 "an array can have at most {ELEMENTS_MAX} elements"
             );
-            return Err(error.with_kind(crate::ErrorKind::Limit));
+            return Err(error.with_kind(crate::base::ErrorKind::Limit));
         }
     }
     Ok(count)
@@ -207,7 +208,7 @@ impl SqlValue {
 
 #[cfg(test)]
 mod tests {
-    use crate::{JsonValue, SqlType, SqlValue};
+    use crate::value::{JsonValue, SqlType, SqlValue};
 
     #[test]
     fn nested_arrays_are_read_from_text_and_json() {

@@ -1,6 +1,7 @@
 //! Reads an untyped parameter that is compared with, or assigned to, a schemaless field.
 
-use crate::{ConversionCharge, ErrorKind, JsonValue, SqlResult, SqlType, SqlValue};
+use crate::base::{ConversionCharge, ErrorKind, SqlResult};
+use crate::value::{JsonValue, SqlType, SqlValue};
 
 impl SqlType {
     /// Whether this is the type of a schemaless field, or an array of it.

@@ -4,7 +4,7 @@
 use std::hash::{Hash, Hasher};
 use std::mem::discriminant;
 
-use crate::{JsonValue, SqlValue};
+use crate::value::{JsonValue, SqlValue};
 
 fn hash_float(number: f64, state: &mut impl Hasher) {
     // Adding zero turns -0 into 0.
@@ -68,7 +68,7 @@ impl Hash for JsonValue {
 mod tests {
     use std::hash::BuildHasher;
 
-    use crate::{SqlType, SqlValue, StructuredType};
+    use crate::value::{SqlType, SqlValue, StructuredType};
 
     #[test]
     fn equal_values_hash_alike() {

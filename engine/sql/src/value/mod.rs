@@ -1,46 +1,49 @@
 //! SQL values, their order and their size.
 
 pub(crate) mod bytes;
-pub(crate) mod calendar;
 pub(crate) mod canonical;
 pub(crate) mod cast;
 pub(crate) mod collation;
-mod date_input;
-pub(crate) mod decimal;
-pub(crate) mod decimal_powers;
+pub(crate) mod datetime;
 pub(crate) mod declared;
 pub(crate) mod decoder;
 pub(crate) mod dimensions;
 mod dynamic_parameters;
 mod hashing;
-pub(crate) mod interval;
-pub(crate) mod interval_input;
 pub(crate) mod json;
-mod json_access;
-pub(crate) mod json_path;
-pub(crate) mod json_text;
-pub(crate) mod number_input;
+pub(crate) mod number;
 pub(crate) mod object_ids;
+pub(crate) mod parameter_spool;
 pub(crate) mod parts;
 pub(crate) mod range;
-pub(crate) mod relative_times;
+pub(crate) mod regex;
+pub(crate) mod spooled_list;
 pub(crate) mod stored;
 pub(crate) mod structured;
 pub(crate) mod text;
 pub(crate) mod text_query;
-pub(crate) mod time;
-mod time_tokens;
-pub(crate) mod time_units;
 pub(crate) mod types;
-pub(crate) mod zone;
-pub(crate) mod zone_names;
+pub mod wire;
 
 use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
+pub use self::collation::{JsonOrder, build_prefix_sort_key, build_sort_key, collate_text};
+pub use self::datetime::interval::TimeInterval;
+pub use self::datetime::zone::SessionZone;
+pub use self::declared::{DeclaredType, StringType, TextOrder};
+pub use self::decoder::ValueDecoder;
 use self::dimensions::ArrayForm;
-use crate::{EnumType, ExactDecimal, JsonText, JsonValue, RowType, StructuredValue, TimeInterval};
+pub use self::json::JsonValue;
+pub use self::json::text::JsonText;
+pub use self::number::decimal::ExactDecimal;
+pub use self::object_ids::ObjectClass;
+pub use self::parameter_spool::{ParameterSpool, SpoolDisk, SpoolFile};
+pub use self::regex::{TranslatedRegex, translate_regex};
+pub use self::spooled_list::{ItemDecoder, ItemEncoder, SpoolTarget, SpooledItem, SpooledList};
+pub use self::structured::{StructuredType, StructuredValue};
+pub use self::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
 
 /// The overhead that a list, and each of its items, counts for in the memory budget.
 const ITEM_BYTES: usize = 16;

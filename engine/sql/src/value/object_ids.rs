@@ -2,7 +2,7 @@
 //! zero-based vectors of the system catalog.
 
 use super::dimensions::ArrayForm;
-use crate::{SqlType, SqlValue, StructuredType};
+use crate::value::{SqlType, SqlValue, StructuredType};
 
 /// The kind of object that a type such as `regclass` names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,8 +4,9 @@
 use std::ops::RangeInclusive;
 
 use super::dimensions::{check_dimension_count, count_elements};
-use crate::limits::check_value_depth;
-use crate::{JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, sqlstate};
+use crate::base::limits::check_value_depth;
+use crate::base::{SqlMeter, SqlResult, sqlstate};
+use crate::value::{JsonValue, SqlType, SqlValue};
 
 /// One step on the path from a value to its part: `items[2].price` has an index and a field. `T`
 /// represents a subscript, as an expression before evaluation and as a value afterwards.
@@ -74,7 +75,7 @@ impl SqlType {
             (_, Self::Array(_)) if has_slice(subscripts) => self.find_part(rest),
             (_, Self::Array(element)) => element.find_part(rest),
             (_, Self::Jsonb | Self::Dynamic) if !has_slice(subscripts) => self.find_part(rest),
-            (_, Self::Structured(crate::StructuredType::Point)) => {
+            (_, Self::Structured(crate::value::StructuredType::Point)) => {
                 refuse!("assigning to a coordinate of a point", "Assign point(x, y).")
             }
             _ => bail!(

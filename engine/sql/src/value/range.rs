@@ -1,9 +1,10 @@
 //! Ranges: their canonical form, their text form, and the comparison of their bounds.
 
 use super::cast::check_integer;
+use super::datetime::time::check_date;
 use super::structured::StructuredType;
-use super::time::check_date;
-use crate::{SqlResult, SqlType, SqlValue, sqlstate};
+use crate::base::{SqlResult, sqlstate};
+use crate::value::{SqlType, SqlValue};
 
 /// A lower or upper bound. The derived order compares bounds of either kind by their position.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

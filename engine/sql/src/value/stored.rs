@@ -2,10 +2,10 @@
 
 use aerodb_search::text::is_source_text;
 
-use super::time::format_timestamp;
-use crate::{
-    ConversionCharge, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue,
-    StructuredType, UNDECLARED_FIELDS, limit_conversion, sqlstate,
+use super::datetime::time::format_timestamp;
+use crate::base::{ConversionCharge, SqlResult, limit_conversion, sqlstate};
+use crate::value::{
+    ExactDecimal, JsonValue, RowType, SqlType, SqlValue, StructuredType, UNDECLARED_FIELDS,
 };
 
 /// Significant digits that survive storage as a 64-bit float.

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use aerodb_search::text::TextVector;
 
-use super::date_input::DateTimeInput;
+use super::datetime::date_input::DateTimeInput;
+use super::datetime::time::format_time;
+use super::datetime::zone::format_offset;
 use super::range::ValueRange;
 use super::text::{decode_hex, encode_hex};
 use super::text_query::TextQueryValue;
-use super::time::format_time;
-use super::zone::format_offset;
-use crate::{ObjectClass, SqlResult, SqlType, SqlValue, sqlstate};
+use crate::base::{SqlResult, sqlstate};
+use crate::value::{ObjectClass, SqlType, SqlValue};
 
 /// The maximum `n` of `char(n)`. It is small because padding is allocated before the memory budget
 /// is checked.
@@ -135,7 +136,10 @@ impl StructuredType {
                 });
             }
             Self::TimeTz => {
-                return DateTimeInput::parse_zoned_time(text, &crate::SessionZone::default());
+                return DateTimeInput::parse_zoned_time(
+                    text,
+                    &crate::value::SessionZone::default(),
+                );
             }
             Self::Inet | Self::Cidr => NetworkAddress::parse(text)
                 .filter(|it| self == Self::Inet || it.mask(it.prefix_bits) == it.bits)
@@ -147,7 +151,7 @@ impl StructuredType {
             Self::ObjectName(_) => {
                 refuse!(format!("this conversion to {}", self.name()), "Use an explicit cast.")
             }
-            Self::JsonPath => return super::json_path::JsonPath::parse_value(text),
+            Self::JsonPath => return super::json::path::JsonPath::parse_value(text),
             Self::ObjectId => return parse_object_id(text),
             range => return ValueRange::parse(trimmed, range)?.into_value(range),
         };

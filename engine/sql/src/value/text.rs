@@ -5,14 +5,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::cast::check_integer;
-use super::date_input::DateTimeInput;
+use super::datetime::date_input::DateTimeInput;
+use super::datetime::time;
 use super::dimensions::{ArrayForm, check_dimension_count, count_elements};
-use super::number_input::{parse_integer, parse_numeric};
-use super::time;
-use crate::{
-    ConversionCharge, ErrorKind, JsonText, JsonValue, RowType, SqlResult, SqlType, SqlValue,
-    TimeInterval, limit_conversion, sqlstate,
-};
+use super::number::input::{parse_integer, parse_numeric};
+use crate::base::{ConversionCharge, ErrorKind, SqlResult, limit_conversion, sqlstate};
+use crate::value::{JsonText, JsonValue, RowType, SqlType, SqlValue, TimeInterval};
 
 /// The maximum number of dimensions of a vector, as in pgvector.
 const VECTOR_DIMENSIONS_MAX: usize = 16_000;
@@ -169,7 +167,7 @@ fn parse_array(text: &str, element: &SqlType, charge: ConversionCharge<'_>) -> S
     let (bounds, elements) = split_bounds(text).ok_or_else(malformed)?;
     if bounds.iter().any(RangeInclusive::is_empty) {
         bail!(
-            crate::sqlstate::ARRAY_SUBSCRIPT_ERROR,
+            crate::base::sqlstate::ARRAY_SUBSCRIPT_ERROR,
             "upper bound cannot be less than lower bound"
         );
     }
@@ -411,7 +409,7 @@ impl SqlValue {
             }
             SqlType::Structured(kind) => {
                 if *target == SqlType::JSON_PATH {
-                    charge(text.len() * super::json_path::PATH_EXPANSION)?;
+                    charge(text.len() * super::json::path::PATH_EXPANSION)?;
                 }
                 if *target == SqlType::TEXT_VECTOR || *target == SqlType::TEXT_QUERY {
                     charge(text.len() * super::structured::LEXEME_EXPANSION)?;

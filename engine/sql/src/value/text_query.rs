@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use aerodb_search::text::{SearchError, TextLanguage, TextQuery};
 
-use crate::{SqlError, SqlResult, SqlState, SqlValue, StructuredType, StructuredValue};
+use crate::base::{SqlError, SqlResult, SqlState};
+use crate::value::{SqlValue, StructuredType, StructuredValue};
 
 /// PostgreSQL's `default_text_search_config` in a Supabase project.
 pub(crate) const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;

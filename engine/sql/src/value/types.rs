@@ -3,8 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::limits::{COLUMNS_MAX, ROW_TYPE_WEIGHT_MAX, too_complex};
-use crate::{DeclaredType, ObjectClass, SqlResult, SqlValue, StructuredType};
+use crate::base::SqlResult;
+use crate::base::limits::{COLUMNS_MAX, ROW_TYPE_WEIGHT_MAX, too_complex};
+use crate::value::{DeclaredType, ObjectClass, SqlValue, StructuredType};
 
 /// The name of the `jsonb` column that holds the undeclared fields of a schemaless collection.
 pub const UNDECLARED_FIELDS: &str = "*";

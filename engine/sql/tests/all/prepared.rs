@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::testing::MemoryDatabase;
-use aerodb_sql::{SqlResult, SqlType, SqlValue, sqlstate};
+use aerodb_sql::{SqlResult, SqlType, SqlValue};
 
 fn create_database() -> MemoryDatabase {
     let mut database = MemoryDatabase::default();

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::testing::{FullDisk, MemoryDisk};
-use aerodb_sql::{ExternalSorter, PrefixDecoder, PrefixEncoder, SortSpace, sqlstate};
+use aerodb_sql::{ExternalSorter, PrefixDecoder, PrefixEncoder, SortSpace};
 
 #[test]
 fn the_result_does_not_depend_on_the_memory() {

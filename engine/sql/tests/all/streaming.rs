@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_sql::testing::{FullDisk, MemoryDatabase, MemoryDisk};
-use aerodb_sql::wire::{pack_values, unpack_values};
+use aerodb_sql::value::wire::{pack_values, unpack_values};
 use aerodb_sql::{JsonValue, SpoolTarget, SpooledList, SqlLimits, SqlValue};
 
 use crate::{check, set_up};

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_proto::{Collection, Policy, PolicyOperation, SqlOwnerGrant, SqlOwnerRole};
-use aerodb_sql::{SqlCaller, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlCaller, SqlError, SqlResult};
 use bytes::Bytes;
 use parking_lot::Mutex;
 

@@ -11,7 +11,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use aerodb_sql::{ConnectionSettings, ErrorKind, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ConnectionSettings, ErrorKind, SqlError, SqlResult};
 
 /// The maximum number of names recorded of each kind. A full set is assumed to contain every name.
 const NAMES_MAX: usize = 256;

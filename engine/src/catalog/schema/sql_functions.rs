@@ -9,7 +9,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_sql::{CompiledJsonSchema, SqlError, SqlMeter, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{CompiledJsonSchema, SqlError, SqlMeter, SqlResult};
 use jsonschema::Draft;
 use parking_lot::Mutex;
 use serde_json::{Value, json};

@@ -1,7 +1,8 @@
 //! Converts between SQL errors and refusals, which are the engine's error responses to commands.
 
 use aerodb_proto::{Refusal, SqlFailure};
-use aerodb_sql::{ErrorCause, ErrorKind, SourcePosition, SqlError, SqlState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorCause, ErrorKind, SourcePosition, SqlError, SqlState};
 
 /// The code of a refusal that SQL raised.
 pub const SQL_ERROR: &str = "sql_error";

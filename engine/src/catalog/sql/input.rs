@@ -1,7 +1,8 @@
 //! Converts and checks values that clients send to SQL columns: relative times such as `now`,
 //! `tsvector` literals, and numbers that could lose digits.
 
-use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue, StoredRow, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
 use super::tables::{ID_FIELD, MappedTable};
 use crate::document::json::Value;

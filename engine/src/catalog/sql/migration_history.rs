@@ -1,6 +1,7 @@
 //! `supabase_migrations.schema_migrations`, a view of the ledger of applied migrations.
 
-use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow};
 use serde::Deserialize;
 
 use crate::document::input::SystemCollection;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::{Collection, SqlColumnSource, SqlTableSchema};
-use aerodb_sql::lexer::{LexemeKind, take_lexeme};
+use aerodb_sql::base::lexer::{LexemeKind, take_lexeme};
 use serde::{Deserialize, Serialize};
 
 use super::tables::ID_FIELD;

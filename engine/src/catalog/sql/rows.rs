@@ -4,9 +4,10 @@
 //! JSON value, which holds all undeclared fields.
 
 use aerodb_proto::NewDocument;
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ConversionCharge, ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
-    TableField, sqlstate,
+    TableField,
 };
 
 use super::tables::{ID_FIELD, MappedTable, TableKind};

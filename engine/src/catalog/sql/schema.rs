@@ -13,9 +13,10 @@ use aerodb_proto::{
     Collection, RunSql, SqlCall, SqlDefinitions, SqlFunctionSource, SqlSequence, SqlSequenceBounds,
     SqlViewSource,
 };
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     DefinitionName, JsonValue, RowOperation, SqlCatalog, SqlError, SqlFunction, SqlResult,
-    SqlStatement, SqlTable, SqlType, TriggerState, ViewDefinition, sqlstate,
+    SqlStatement, SqlTable, SqlType, TriggerState, ViewDefinition,
 };
 
 use super::cache::is_same_input;

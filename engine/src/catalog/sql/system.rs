@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, SqlDefinitions, SqlOwnerRole};
 use aerodb_sql::SqlResult;
-use aerodb_sql::system::{SystemCatalog, SystemLibrary, install_library};
+use aerodb_sql::catalog::system::{SystemCatalog, SystemLibrary, install_library};
 
 use super::SqlSchema;
 use super::errors::unsupported;

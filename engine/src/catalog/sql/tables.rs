@@ -9,11 +9,12 @@ use aerodb_proto::{
     Collection, Index, IndexState, SqlCollation, SqlColumn, SqlColumnSource, SqlDeferral,
     SqlForeignKey, SqlIndexKey, SqlTableDeclaration, SqlTableSchema,
 };
-use aerodb_sql::names::quote_always;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::{
     ColumnDefinition, ColumnSource, DomainColumn, ErrorKind, ExpressionKey, IndexDefinition,
     IndexKind, SqlCatalog, SqlError, SqlResult, SqlTable, SqlType, TableDefinition, TableField,
-    TextOrder, sqlstate,
+    TextOrder,
 };
 
 use super::errors::with_hint;

@@ -4,7 +4,8 @@
 //! `developer` or `owner`. SQL can never create, change or delete an operator, because a developer
 //! could otherwise promote themselves to owner.
 
-use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
 use super::errors::{unsupported, with_hint};
 use super::rows::{is_header, parse_document};

@@ -1,6 +1,7 @@
 //! The stored form of Vault's secrets, and their decryption.
 
-use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlValue, StoredRow, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlValue, StoredRow};
 
 use super::errors::with_hint;
 use crate::base::vault_key::VaultKey;

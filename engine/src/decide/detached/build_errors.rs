@@ -1,10 +1,11 @@
 //! The errors of an index build inside a transaction.
 
 use aerodb_proto::Collection;
-use aerodb_sql::{SqlError, SqlState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlState};
 
 use crate::catalog::sql::to_refusal;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
 use crate::document::index::{CompiledIndex, IndexingError};

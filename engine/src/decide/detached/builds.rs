@@ -14,18 +14,21 @@ use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Collection, Effect, IndexState, IndexStep, IndexedDocument};
-use aerodb_sql::{SqlError, sqlstate};
+use aerodb_sql::SqlError;
+use aerodb_sql::base::sqlstate;
 use bytes::Bytes;
 
 use super::build_errors::{check_cancelled, refuse_dangling, refuse_duplicate, refuse_unindexable};
 use super::hidden_builds;
 use crate::catalog::is_system;
 use crate::catalog::sql::to_refusal;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
+use crate::decide::base::stored::parse_members;
+use crate::decide::definitions::indexes;
 use crate::decide::overlay::{LOCKED_MEMORY_DIVISOR, Overlay};
-use crate::decide::stored::parse_members;
-use crate::decide::writer::OverlayWriter;
-use crate::decide::{indexes, references, refusal};
+use crate::decide::refusal;
+use crate::decide::write::references;
+use crate::decide::write::writer::OverlayWriter;
 use crate::document::index::{CompiledIndex, IndexEntries};
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{self, META, keys};

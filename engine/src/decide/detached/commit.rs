@@ -6,22 +6,23 @@
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Command, Effect, IsolationLevel, Outcome, SqlResults, outcome};
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 
 use super::open_run::OpenRun;
 use super::{RunResult, StagedRun, WriteHold};
 use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_COLLECTION;
-use crate::decide::error::{
+use crate::decide::admission::idempotency;
+use crate::decide::base::error::{
     DecideError, refuse_concurrent, refuse_lost_transaction, refuse_with_sqlstate,
 };
+use crate::decide::base::stored::parse_members;
 use crate::decide::hidden::list_marked_targets;
 use crate::decide::locks::{ScriptDraws, TransactionLocks};
-use crate::decide::numbers::SEQUENCES;
 use crate::decide::overlay::Overlay;
-use crate::decide::stored::parse_members;
-use crate::decide::{Decider, OperationDecision, idempotency};
+use crate::decide::write::numbers::SEQUENCES;
+use crate::decide::{Decider, OperationDecision};
 use crate::planted;
 
 /// A transaction that only needs its commit. It still holds its locks; dropping it is a rollback.

@@ -7,9 +7,9 @@ use aerodb_proto::{ChangeCatalog, Effect};
 
 use super::builds::{self, RowValidation};
 use crate::catalog::Catalog;
-use crate::decide::catalog_change;
-use crate::decide::error::DecideError;
-use crate::decide::writer::OverlayWriter;
+use crate::decide::base::error::DecideError;
+use crate::decide::definitions::catalog_change;
+use crate::decide::write::writer::OverlayWriter;
 
 /// The work that a transaction's DDL steps leave for its commit, besides the new catalog.
 #[derive(Clone, Default)]

@@ -8,7 +8,7 @@ use aerodb_proto::{Command, Refusal};
 
 use super::open_run::OpenRun;
 use crate::catalog::credential::Principal;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::engine::Engine;
 use crate::query::view::StateView;
 use crate::storage::error::Error;

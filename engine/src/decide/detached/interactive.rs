@@ -24,12 +24,12 @@ use aerodb_proto::{
     FEATURE_LEVEL_10, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults,
     SqlTransactionMode, SystemWrite, TransactionStep, outcome,
 };
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 
 use super::commit::PreparedCommit;
 use super::open_run::OpenRun;
 use super::savepoints::SavepointStack;
-use crate::decide::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
 use crate::decide::locks::{
     CommandLocks, LockConflict, LockTable, LockWait, ScriptDraws, StatementSnapshot,
     TransactionLocks,

@@ -19,7 +19,7 @@ use aerodb_proto::{
 use super::open_run::OpenRun;
 use super::staged_catalog::restamp_staged;
 use crate::catalog::policy::SettingScope;
-use crate::decide::error::{DecideError, refuse_concurrent};
+use crate::decide::base::error::{DecideError, refuse_concurrent};
 use crate::decide::overlay::Overlay;
 use crate::decide::sql;
 use crate::query::view::StateView;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::read_set::{KeySpace, PLANNED_ROLES, ReadSet, role_key};
 use crate::base::hash_maps::HashMap;
 use crate::base::work::WorkMeter;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
 use crate::storage::state::body::RecordBody;

@@ -15,11 +15,12 @@ use aerodb_proto::{ChangeCollection, Collection, DropCollectionEffect, Effect, I
 use super::definitions::DefinitionSteps;
 use crate::catalog::snapshots::hidden_name;
 use crate::catalog::{Catalog, is_system};
-use crate::decide::catalog_change::CatalogEffects;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
+use crate::decide::definitions::catalog_change::CatalogEffects;
+use crate::decide::definitions::schema;
+use crate::decide::maintenance::snapshots;
 use crate::decide::overlay::{Overlay, OwnSteps};
-use crate::decide::writer::{CommitStamp, OverlayWriter};
-use crate::decide::{schema, snapshots};
+use crate::decide::write::writer::{CommitStamp, OverlayWriter};
 use crate::storage::state::keys;
 
 /// The catalog changes of a run.

@@ -15,7 +15,8 @@
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Command, EarlierLocks, Effect, FEATURE_LEVEL_10, Refusal, outcome};
-use aerodb_sql::{LockMode, LockScope, SqlState, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{LockMode, LockScope, SqlState};
 
 use super::hidden_steps::RUN_OWNER;
 use super::queues::LockState;
@@ -26,10 +27,10 @@ use super::{
 };
 use crate::base::hash_maps::IndexMap;
 use crate::catalog::sql::{MIGRATIONS, SQL_COLLECTION};
+use crate::decide::base::error::refuse_with_sqlstate;
 use crate::decide::detached::can_detach;
-use crate::decide::error::refuse_with_sqlstate;
 use crate::decide::hidden::list_marked_targets;
-use crate::decide::numbers::SEQUENCES;
+use crate::decide::write::numbers::SEQUENCES;
 use crate::decide::{CommandDeferral, CommandVerdict, Decider, OperationDecision, refusal};
 
 /// Whether `command` is a connection's statement outside a transaction.

@@ -22,7 +22,7 @@ use super::{
     CommandLocks, FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget, TransactionLocks,
 };
 use crate::base::packed_keys::PackedKeys;
-use crate::decide::error::refuse_lost_transaction;
+use crate::decide::base::error::refuse_lost_transaction;
 use crate::decide::hidden::{PlannedStep, StepAction, StepPacing};
 
 /// Stands for the stored marks in the lock table, and owns the steps of earlier leaders.

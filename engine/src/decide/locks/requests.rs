@@ -12,13 +12,14 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use aerodb_proto::{EarlierLocks, Refusal};
-use aerodb_sql::{LockPolicy, LockScope, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{LockPolicy, LockScope};
 
 use super::queues::LockState;
 use super::sequences::SequenceDraws;
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTable, TransactionLocks};
 use crate::base::hash_maps::IndexMap;
-use crate::decide::error::refuse_with_sqlstate;
+use crate::decide::base::error::refuse_with_sqlstate;
 use crate::decide::refusal;
 use crate::decide::xmin::RunXmin;
 

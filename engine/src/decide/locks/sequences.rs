@@ -27,10 +27,10 @@ use super::{
 use crate::base::hash_maps::DocKey;
 use crate::catalog::Catalog;
 use crate::catalog::sql::SQL_COLLECTION;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::overlay::Overlay;
-use crate::decide::target::TargetCollection;
-use crate::decide::writer::OverlayWriter;
+use crate::decide::write::target::TargetCollection;
+use crate::decide::write::writer::OverlayWriter;
 use crate::query::sql::sequences::StoredSequence;
 pub(in crate::decide) use detached::{ClaimedSequences, RunSequence};
 pub(in crate::decide) use private::PrivateChanges;

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_proto::{EarlierLocks, IsolationLevel, LockDescription, Refusal};
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::hidden_steps::RUN_OWNER;
 use super::queues::{LockState, TransactionUsage};
 use super::{LockRequest, LockTarget, LockWait, is_command};
+use crate::decide::base::error::refuse_with_sqlstate;
 use crate::decide::detached::{WriteHold, WriteJournal};
-use crate::decide::error::refuse_with_sqlstate;
 
 /// The maximum memory that all open transactions can keep between their statements.
 pub(in crate::decide) const TRANSACTIONS_BYTES_MAX: usize = 512 << 20;

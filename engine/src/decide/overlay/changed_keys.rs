@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::Overlay;
 use crate::base::hash_maps::{DocRef, HashMap};
-use crate::decide::stored::parse_members;
+use crate::decide::base::stored::parse_members;
 use crate::document::index::{CompiledIndex, EntryRole};
 use crate::storage::error::Error;
 use crate::storage::state::keys;

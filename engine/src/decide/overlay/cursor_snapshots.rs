@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::Overlay;
 use super::write_log::LogPosition;

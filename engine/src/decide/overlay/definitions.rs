@@ -12,7 +12,7 @@ use super::spill::measure_body;
 use super::{Overlay, PendingDocument, WriteLog};
 use crate::catalog::Catalog;
 use crate::catalog::column_changes::upgrade_record;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::refusal;
 use crate::document::index::CompiledIndex;
 use crate::storage::error::Error;

@@ -7,7 +7,7 @@ use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::{DocKey, DocRef};
 use crate::base::packed_keys::PackedKeys;
 use crate::decide::locks::LockRole;
-use crate::decide::quota::StagedVersions;
+use crate::decide::overlay::quota::StagedVersions;
 use crate::planted;
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;

@@ -7,8 +7,10 @@ use proto::effect::Kind;
 use proto::{Effect, IndexChange};
 
 use super::Overlay;
-use crate::decide::error::DecideError;
-use crate::decide::{index_entries, references, refusal};
+use crate::decide::base::error::DecideError;
+use crate::decide::overlay::index_entries;
+use crate::decide::refusal;
+use crate::decide::write::references;
 use crate::storage::state::record::DocumentRecord;
 
 /// Changes to indexes by the command, by document.

@@ -12,9 +12,9 @@ use aerodb_sql::LockMode;
 
 use super::Overlay;
 use crate::catalog::sql::SQL_COLLECTION;
-use crate::decide::index_entries::read_unique_value;
+use crate::decide::base::stored::{has_same_cells, parse_members};
 use crate::decide::locks::{LockPurpose, LockTarget};
-use crate::decide::stored::{has_same_cells, parse_members};
+use crate::decide::overlay::index_entries::read_unique_value;
 use crate::document::index::CompiledIndex;
 use crate::storage::state::record::DocumentRecord;
 

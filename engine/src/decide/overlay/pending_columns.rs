@@ -5,7 +5,7 @@ use aerodb_proto::{Collection, ColumnChange};
 
 use super::Overlay;
 use crate::catalog::column_changes::{alters_rows, upgrade_body};
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::refusal;
 
 impl Overlay {

@@ -10,9 +10,9 @@ use super::Overlay;
 use super::effects::describe_write;
 use super::spill::{StepBuilder, measure_body};
 use super::transfer::needs_reindexing_at_commit;
-use crate::decide::audit;
 use crate::decide::hidden::ENTRY_BYTES_MAX;
 use crate::decide::locks::LockTarget;
+use crate::decide::write::audit;
 use crate::storage::error::Error;
 
 /// An upper bound of the size of an effect without its ID, body and index changes.

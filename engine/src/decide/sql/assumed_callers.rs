@@ -3,11 +3,12 @@
 
 use std::cell::OnceCell;
 
-use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult};
 
 use super::host::OverlayHost;
 use crate::catalog::credential::Principal;
-use crate::decide::guard::PolicyGuard;
+use crate::decide::access::guard::PolicyGuard;
 use crate::query::sql::assume_role;
 
 /// The maximum number of distinct combinations of role and claims in one transaction.

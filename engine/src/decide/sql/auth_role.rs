@@ -6,7 +6,8 @@
 
 use std::sync::LazyLock;
 
-use aerodb_sql::{SqlCaller, SqlError, SqlResult, SqlTable, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlCaller, SqlError, SqlResult, SqlTable};
 
 use super::host::OverlayHost;
 use crate::catalog::credential::AccessOperation;

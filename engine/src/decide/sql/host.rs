@@ -12,19 +12,19 @@ use std::collections::BTreeMap;
 use aerodb_proto::{NewDocument, Refusal, RunSql};
 use aerodb_sql::{CascadeAction, RowVisibility, SqlError, SqlMeter, SqlResult, TriggerMode};
 
-use super::constraints::ConstraintQueue;
-use super::deferred::ConstraintModes;
+use super::keys::constraints::ConstraintQueue;
+use super::keys::deferred::ConstraintModes;
 use super::native::{RequestedRow, ServiceRow};
 use super::source::AppliedState;
 use super::staging::ProposedRow;
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SqlSchema;
-use crate::decide::error::DecideError;
-use crate::decide::guard::PolicyGuard;
+use crate::decide::access::guard::PolicyGuard;
+use crate::decide::base::error::DecideError;
 use crate::decide::locks::UsedSequences;
 use crate::decide::overlay::OverlaySavepoint;
-use crate::decide::target::TargetCollection;
-use crate::decide::writer::OverlayWriter;
+use crate::decide::write::target::TargetCollection;
+use crate::decide::write::writer::OverlayWriter;
 use crate::document::body;
 use crate::prepare::{SystemCollection, SystemWrite};
 use crate::query::sql::NoticeLog;
@@ -161,8 +161,11 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             let write = SystemWrite::new().create(collection);
             let write = write.map_err(|error| Error::malformed("a system collection", error))?;
             for declaration in &write.message().collections {
-                let effect =
-                    crate::decide::system::ensure(overlay, declaration, self.writer.stamp)?;
+                let effect = crate::decide::commands::system::ensure(
+                    overlay,
+                    declaration,
+                    self.writer.stamp,
+                )?;
                 overlay.sql.catalog_effects.extend(effect);
             }
         }

@@ -13,60 +13,49 @@
 
 mod assumed_callers;
 mod auth_role;
-mod changes;
-mod constraints;
-mod cron;
-mod decimal_keys;
-mod deferred;
-mod delayed_jobs;
-mod foreign_keys;
 mod host;
-mod index_lookups;
+mod keys;
 mod locking;
 pub(super) mod native;
-mod notifications;
 mod nul_characters;
-mod outbox;
 mod rows;
-mod sealing;
 mod sequence_scope;
 mod sequences;
+mod services;
 mod shares;
 pub(super) mod source;
 mod staging;
 mod statistics;
 mod steps;
-mod unique_keys;
-mod users;
-mod vault;
 
 use std::cell::{Cell, LazyCell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto as proto;
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ErrorKind, SessionState, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, contain_panics,
-    sqlstate,
 };
 use proto::command::Op;
 use proto::effect::Kind;
 use proto::{Command, Effect, RunSql, outcome};
 
-use super::audit::DocumentReads;
-use super::error::DecideError;
-use super::writer::OverlayWriter;
-use super::{OperationDecision, system};
+use super::OperationDecision;
+use super::base::error::DecideError;
+use super::commands::system;
+use super::write::audit::DocumentReads;
+use super::write::writer::OverlayWriter;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::sql::SqlSchema;
 use crate::query::predicates::{PolicyMessages, PolicySession, read_zone};
 use crate::query::sql::{
-    NoticeLog, SqlOutput, SqlRandom, attach_lasting_changes, execute_with_state,
+    NoticeLog, SqlOutput, SqlRandom, SqlTrace, attach_lasting_changes, execute_with_state,
+    run_traced, trace_session,
 };
-use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
-pub(super) use deferred::{DeferredChecks, DeferredSavepoint};
 use host::OverlayHost;
-pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
+pub(super) use keys::deferred::{DeferredChecks, DeferredSavepoint};
+pub use services::outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::rate_limit_key;
 use shares::{CommandBudget, SqlShares};
 pub(super) use steps::{StatementSteps, run_last_step, run_step};
@@ -432,7 +421,7 @@ mod tests {
     use super::*;
     use crate::base::limits::Limits;
     use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
-    use crate::decide::writer::CommitStamp;
+    use crate::decide::write::writer::CommitStamp;
     use crate::testing::{TestLeader, insert};
 
     #[test]

@@ -15,18 +15,19 @@ mod statement;
 use std::sync::Arc;
 
 use aerodb_proto::OnConflict;
-use aerodb_sql::{RowOperation, SessionZone, SqlError, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{RowOperation, SessionZone, SqlError};
 
 pub(super) use requests::RequestedRow;
 pub(super) use services::ServiceRow;
 
 use crate::catalog::credential::{ADMIN, USERS};
 use crate::catalog::sql::{MappedTable, TableKind, to_refusal};
-use crate::decide::change::DocumentPatch;
-use crate::decide::error::DecideError;
-use crate::decide::file_names::OBJECTS;
-use crate::decide::target::TargetCollection;
-use crate::decide::writer::OverlayWriter;
+use crate::decide::access::file_names::OBJECTS;
+use crate::decide::base::change::DocumentPatch;
+use crate::decide::base::error::DecideError;
+use crate::decide::write::target::TargetCollection;
+use crate::decide::write::writer::OverlayWriter;
 use crate::document::json::{MemberNames, Value};
 use crate::document::order::list_sql_columns;
 use crate::storage::state::record::DocumentRecord;

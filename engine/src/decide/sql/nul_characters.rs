@@ -3,7 +3,8 @@
 //! Earlier AeroDB releases accepted NUL, so stored rows can contain it. A transaction that updates
 //! or deletes such a row is exempt from then on, because a trigger may copy the row's values.
 
-use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
 use super::host::OverlayHost;
 use crate::catalog::sql::{MappedTable, TableKind};

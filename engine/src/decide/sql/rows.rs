@@ -4,19 +4,19 @@
 use std::rc::Rc;
 
 use aerodb_proto::{AuditScope, Refusal};
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ConversionCharge, RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue, StoredRow,
-    sqlstate,
 };
 
 use super::host::{HostError, OverlayHost};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::{MappedTable, TableKind};
-use crate::decide::error::DecideError;
-use crate::decide::numbers::format_counter_id;
-use crate::decide::stored::parse_stored;
-use crate::decide::target::TargetCollection;
+use crate::decide::base::error::DecideError;
+use crate::decide::base::stored::parse_stored;
+use crate::decide::write::numbers::format_counter_id;
+use crate::decide::write::target::TargetCollection;
 use crate::query::sql::{self, ScanSource};
 use crate::storage::state::body::BodyView;
 

@@ -1,7 +1,8 @@
 //! Limits a scoped key to the sequences of its own tables, and those that are granted to it.
 
 use aerodb_proto::{SqlSequence, SqlSequenceDeclaration};
-use aerodb_sql::{CodeFacts, RowOperation, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{CodeFacts, RowOperation, SqlError, SqlResult};
 
 use super::host::OverlayHost;
 use crate::catalog::credential::{AccessOperation, Principal};

@@ -5,15 +5,16 @@
 //! `locks/sequences.rs`. Below feature level 10, a command writes the documents instead.
 
 use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10};
-use aerodb_sql::{SequenceRow, SqlError, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SequenceRow, SqlError};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::base::hash_maps::DocKey;
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::NUMBER_MAX;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::locks::DrawKind;
-use crate::decide::target::TargetCollection;
+use crate::decide::write::target::TargetCollection;
 use crate::query::sql::sequences::{SequenceLayout, StoredSequence, find_counter_owner};
 
 fn report_exhausted(name: &str) -> SqlError {

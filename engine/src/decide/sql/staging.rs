@@ -6,21 +6,22 @@
 //! `statement.requested` is set.
 
 use aerodb_proto::NewDocument;
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    ErrorKind, LockMode, RowOperation, SqlError, SqlHost, SqlMeter, SqlValue, StoredRow, sqlstate,
+    ErrorKind, LockMode, RowOperation, SqlError, SqlHost, SqlMeter, SqlValue, StoredRow,
 };
 use bytes::Bytes;
 
-use super::changes::DocumentVersion;
 use super::host::{HostError, OverlayHost};
+use super::keys::changes::DocumentVersion;
 use super::rows::check_operation;
 use crate::catalog::sql::{MappedTable, TableKind};
+use crate::decide::base::error::{DecideError, already_exists};
 use crate::decide::detached::BATCH_ADVICE;
-use crate::decide::error::{DecideError, already_exists};
 use crate::decide::locks::TRANSACTIONS_BYTES_MAX;
-use crate::decide::numbers::IdOrigin;
 use crate::decide::refusal;
-use crate::decide::target::TargetCollection;
+use crate::decide::write::numbers::IdOrigin;
+use crate::decide::write::target::TargetCollection;
 use crate::document::ids::format_integer_id;
 use crate::document::json::Value;
 use crate::document::{body, input};

@@ -11,10 +11,10 @@ use prost::Message;
 use super::{run_request, stage_system_write, with_host};
 use crate::catalog::Catalog;
 use crate::catalog::sql::to_refusal;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
-use crate::decide::writer::OverlayWriter;
+use crate::decide::write::writer::OverlayWriter;
 use crate::query::sql::{NoticeLog, SqlOrigin, read_result_part};
 
 /// The session state, notices and results that the steps of one transaction accumulate.

@@ -5,7 +5,7 @@
 
 use proto::sql_transaction_step::Action;
 
-use super::column_changes::alter;
+use super::definitions::column_changes::alter;
 use super::detached::race;
 use super::sql_host::{describe, script};
 use super::*;

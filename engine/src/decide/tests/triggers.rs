@@ -369,13 +369,14 @@ fn large_insert_with_ordinary_triggers_fits_its_budget() {
 #[test]
 fn only_known_modules_stage_documents_without_triggers() {
     let known = [
-        "backup_documents.rs",
+        "definitions/sql_definitions.rs",
+        "maintenance/backup_documents.rs",
         // It stages only the documents of sequences, which cannot have triggers.
         "locks/sequences/private.rs",
         "overlay",
-        "restore.rs",
-        "snapshots.rs",
-        "writer.rs",
+        "maintenance/restore.rs",
+        "maintenance/snapshots.rs",
+        "write/writer.rs",
     ];
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/decide");
     let mut paths = vec![root.clone()];

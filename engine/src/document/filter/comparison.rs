@@ -2,8 +2,9 @@
 //! tables, views and function results all use this SQL, so they have the same meaning.
 
 use aerodb_search::text::{SearchSyntax, TextAnalysis};
-use aerodb_sql::names::quote_string;
-use aerodb_sql::{SqlError, SqlResult, SqlType, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::quote_string;
+use aerodb_sql::{SqlError, SqlResult, SqlType};
 
 /// The operators whose right side is one literal.
 const BINARY_OPERATORS: [&str; 18] = [

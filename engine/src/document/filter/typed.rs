@@ -13,9 +13,10 @@
 
 use std::sync::Arc;
 
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     EnumType, ScalarExpression, ScanOperator, SqlError, SqlLimits, SqlResult, SqlType, SqlValue,
-    StructuredType, TranslatedRegex, limit_conversion, sqlstate, translate_regex,
+    StructuredType, TranslatedRegex, limit_conversion, translate_regex,
 };
 
 use super::typed_shortcut::TypedShortcut;

@@ -7,10 +7,11 @@
 use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
 
-use aerodb_sql::system::SystemCatalog;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
     ErrorKind, FieldUse, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost,
-    SqlMeter, SqlResult, sqlstate,
+    SqlMeter, SqlResult,
 };
 
 use super::session::PolicyNotification;

@@ -22,9 +22,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ErrorKind, RowCondition, ScanCondition, SessionZone, SqlCaller, SqlError, SqlLimits, SqlResult,
-    SqlSession, TableField, sqlstate,
+    SqlSession, TableField,
 };
 use parking_lot::Mutex;
 

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::RunSql;
-use aerodb_sql::{ErrorKind, SessionZone, SqlError, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, SessionZone, SqlError};
 
 use super::fail_policy;
 use crate::document::query_error::QueryError;

@@ -8,9 +8,9 @@
 use std::sync::{Arc, LazyLock};
 
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     BACKEND_ROLE, ErrorKind, JsonValue, RowOperation, SqlCaller, SqlError, SqlResult, SqlState,
-    sqlstate,
 };
 
 use crate::catalog::Catalog;

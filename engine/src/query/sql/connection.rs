@@ -11,13 +11,14 @@ use aerodb_proto::{
     Refusal, RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings,
     SqlConnectionState, SqlLateRead, SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
 };
-use aerodb_sql::wire::{
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::{
     pack_rows, pack_types, unpack_parameter_types, unpack_types, unpack_values,
 };
 use aerodb_sql::{
     CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, PortalFetch,
     PreparedStatement, ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError,
-    SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue, sqlstate,
+    SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue,
 };
 
 use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use aerodb_proto::{
     Refusal, RunSql, SqlCall, SqlNotice, SqlParameter, SqlResultColumn, SqlResultSet, SqlResults,
 };
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ErrorCause, ErrorKind, QueryResult, SessionState, SessionZone, SqlError, SqlFunction, SqlHost,
-    SqlLimits, SqlResult, SqlSession, SqlType, SqlValue, sqlstate,
+    SqlLimits, SqlResult, SqlSession, SqlType, SqlValue,
 };
 use prost::Message;
 

@@ -1,6 +1,7 @@
 //! Field-level permissions for SQL that runs with the caller's rights.
 
-use aerodb_sql::{FieldUse, RowOperation, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{FieldUse, RowOperation, SqlError, SqlResult};
 
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal};

@@ -32,7 +32,7 @@ pub(crate) use access::{assume_role, check_available, decide_access};
 pub use advisory_locks::{AdvisoryLockUse, HeldAdvisoryLocks};
 pub(crate) use advisory_locks::{LISTED_ADVISORY_LOCKS_MAX, LISTED_LOCKS_MAX};
 pub use aerodb_sql as interpreter;
-pub use aerodb_sql::names::{quote_always, quote_string};
+pub use aerodb_sql::catalog::names::{quote_always, quote_string};
 pub(crate) use connection::{ConnectionStatement, StatementMode, attach_lasting_changes};
 pub use connection::{
     PreparedRead, encode_connection_state, pack_columns, unpack_columns, update_connection_state,

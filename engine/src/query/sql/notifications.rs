@@ -1,8 +1,9 @@
 //! Collects the notifications of a read. As in PostgreSQL, `pg_notify` is allowed in a read-only
 //! transaction. A read has no other effects, so its node sends them once it has succeeded.
 
-use aerodb_sql::names::quote_string;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::quote_string;
+use aerodb_sql::{SqlError, SqlResult};
 
 /// The total size of one read's notifications.
 const NOTIFICATION_BYTES_MAX: usize = 256 << 10;

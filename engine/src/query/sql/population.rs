@@ -1,7 +1,8 @@
 //! Tracks whether each materialized view is populated, in a document of the system collection
 //! `_sql`.
 
-use aerodb_sql::{SqlError, sqlstate};
+use aerodb_sql::SqlError;
+use aerodb_sql::base::sqlstate;
 
 use super::{ScanError, ScanSource};
 use crate::catalog::sql::errors::with_hint;

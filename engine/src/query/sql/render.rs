@@ -1,8 +1,7 @@
 //! Renders results as JSON, as PostgREST does: the members of a row are in column order.
 
-use aerodb_sql::{
-    ErrorKind, JsonValue, SqlError, SqlResult, SqlValue, UNDECLARED_FIELDS, sqlstate,
-};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, JsonValue, SqlError, SqlResult, SqlValue, UNDECLARED_FIELDS};
 
 use crate::catalog::sql::errors::with_hint;
 use crate::document::json::write_string;

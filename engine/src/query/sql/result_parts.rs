@@ -4,10 +4,9 @@
 use std::sync::Arc;
 
 use aerodb_proto::{SqlConnectionResult, SqlResultPart, SqlResultSet, SqlResults};
-use aerodb_sql::wire::pack_rows;
-use aerodb_sql::{
-    ParameterSpool, ResultSink, RowType, SqlError, SqlMeter, SqlResult, SqlValue, sqlstate,
-};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::value::wire::pack_rows;
+use aerodb_sql::{ParameterSpool, ResultSink, RowType, SqlError, SqlMeter, SqlResult, SqlValue};
 
 /// The memory of the rows in one part, unless it has only one.
 const PART_BYTES_MAX: usize = 2 << 20;

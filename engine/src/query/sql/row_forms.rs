@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use aerodb_proto::NewDocument;
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ColumnDefinition, ColumnSource, JsonValue, SqlError, SqlResult, SqlType, SqlValue, TableField,
-    contain_panics, limit_conversion, sqlstate,
+    contain_panics, limit_conversion,
 };
 
 use super::render::ResultWriter;

@@ -1,6 +1,7 @@
 //! The stored form of sequences and ID counters, and the row that `SELECT` reads from it.
 
-use aerodb_sql::{SequenceRow, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SequenceRow, SqlError, SqlResult};
 
 use crate::catalog::Catalog;
 use crate::catalog::sql::{SQL_COLLECTION, SqlSchema};

@@ -3,7 +3,8 @@
 //! the native API, it acts as the owner.
 
 use aerodb_proto::SqlTableSchema;
-use aerodb_sql::{FieldUse, RowOperation, SqlError, SqlResult, TableField, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{FieldUse, RowOperation, SqlError, SqlResult, TableField};
 
 use crate::catalog::Catalog;
 use crate::catalog::credential::AccessOperation;

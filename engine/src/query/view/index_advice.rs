@@ -2,7 +2,7 @@
 //! and SQL scans share these rules. Both include the conditions of policies.
 
 use aerodb_proto::Collection;
-use aerodb_sql::names::{quote_key, quote_name};
+use aerodb_sql::catalog::names::{quote_key, quote_name};
 use aerodb_sql::{SqlType, TableField};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::{Collection, SqlLateRead};
-use aerodb_sql::wire::pack_values;
+use aerodb_sql::value::wire::pack_values;
 use aerodb_sql::{LateRead, TableField};
 
 use super::{EventImages, FeedCursor, FeedEvent, QueryError, StateView};

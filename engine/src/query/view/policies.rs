@@ -90,7 +90,7 @@ impl StateView {
              key; grant that, or select other columns of the current rows through /rest/v1"
         );
         let error =
-            aerodb_sql::SqlError::new(aerodb_sql::sqlstate::INSUFFICIENT_PRIVILEGE, message);
+            aerodb_sql::SqlError::new(aerodb_sql::base::sqlstate::INSUFFICIENT_PRIVILEGE, message);
         Err(QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))))
     }
 

@@ -7,10 +7,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
-use aerodb_sql::system::SystemCatalog;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
     ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
-    SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable, sqlstate,
+    SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable,
 };
 use parking_lot::Mutex;
 
@@ -26,9 +27,10 @@ use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
 use crate::query::index_usage::IndexUsage;
 use crate::query::predicates::{PolicyMessages, PolicySession, read_zone};
 use crate::query::sql::sequences::{SequenceLayout, SequenceSource, StoredSequence};
-use crate::query::sql::{self, NoticeLog, READ_RESULT_BYTES_MAX, ScanError, ScanSource, SqlRandom};
-use crate::query::sql::{AdvisoryLockUse, HeldAdvisoryLocks};
-use crate::query::sql::{ScanReport, SqlInspection, SqlOrigin, SqlTrace};
+use crate::query::sql::{
+    self, AdvisoryLockUse, HeldAdvisoryLocks, NoticeLog, READ_RESULT_BYTES_MAX, ScanError,
+    ScanReport, ScanSource, SqlInspection, SqlOrigin, SqlRandom, SqlTrace,
+};
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::body::{BodyView, RecordBody};
@@ -627,7 +629,7 @@ impl SqlHost for ReadingHost<'_> {
     }
 
     fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
-        let code = aerodb_sql::sqlstate::INSUFFICIENT_PRIVILEGE;
+        let code = aerodb_sql::base::sqlstate::INSUFFICIENT_PRIVILEGE;
         if caller.is_some() && !self.context.who.is_developer() {
             return Err(SqlError::new(code, "permission denied to set role"));
         }
@@ -640,7 +642,7 @@ impl SqlHost for ReadingHost<'_> {
     fn measure_table(&self, id: u32) -> SqlResult<u64> {
         let Some(collection) = self.view.catalog.by_id(id) else { return Ok(0) };
         let stats = self.view.stats(collection).map_err(|error| {
-            SqlError::new(aerodb_sql::sqlstate::INTERNAL_ERROR, error.to_string())
+            SqlError::new(aerodb_sql::base::sqlstate::INTERNAL_ERROR, error.to_string())
         })?;
         Ok(stats.bytes)
     }

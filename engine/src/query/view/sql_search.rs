@@ -1,7 +1,8 @@
 //! Serves SQL's text and vector searches from the search indexes.
 
 use aerodb_proto::Collection;
-use aerodb_sql::{ScanSearch, SearchKind, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ScanSearch, SearchKind, SqlError, SqlResult};
 
 use super::{ListQuery, StateView};
 use crate::document::filter::{Filter, find_interim_language};

@@ -1,6 +1,6 @@
 //! Dry runs of policies against the documents of a view.
 
-use aerodb_sql::sqlstate;
+use aerodb_sql::base::sqlstate;
 use std::cell::RefCell;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The jobs of `pg_cron`, which are the rows of `cron.job`.
 
 use aerodb_ddl::AdoptionPlan;
-use aerodb_sql::names::quote_string;
+use aerodb_sql::catalog::names::quote_string;
 
 use crate::postgres::table_reader::{NamedRow, TableReader};
 use crate::{NoteCause, NoteKind, NoteSubject, PlanNote, SourceError};

@@ -16,12 +16,12 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::{HostedConnection, RequestInterrupt, RequestResult};
+use crate::base::runtime::spawn::run_transaction_work;
+use crate::base::time::clock::Clock;
+use crate::base::time::sleep_until_deadline;
 use crate::connections::ConnectionHost;
 use crate::connections::limits::THREAD_SLOT_TIME_MAX;
 use crate::node::RaftNode;
-use crate::runtime::spawn::run_transaction_work;
-use crate::time::clock::Clock;
-use crate::time::sleep_until_deadline;
 
 /// A request that the engine runs in a transaction.
 pub(super) trait TransactionWork: Clone + Send + Sync + 'static {

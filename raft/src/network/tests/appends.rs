@@ -15,7 +15,7 @@ use openraft::network::NetStreamAppend;
 use openraft::raft::StreamAppendError;
 use tokio::time::Instant;
 
-use crate::types::Vote;
+use crate::base::types::Vote;
 use crate::{BoxedIo, Connector, PeerListener, TcpConnector, Traffic};
 
 use super::super::options::STREAMED_APPEND_BYTES_MAX;

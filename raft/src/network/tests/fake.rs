@@ -14,11 +14,11 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use crate::base::runtime::spawn::{TaskSpawner, ThreadSpawner};
+use crate::base::types::{LogId, MemberAddresses, Payload, Proposal, ReplicatedEntry, Vote};
 use crate::members::peers::Peers;
-use crate::runtime::spawn::{TaskSpawner, ThreadSpawner};
-use crate::snapshot::transfer::SnapshotReceiver;
-use crate::snapshot::{Snapshot, SnapshotDir, manifest};
-use crate::types::{LogId, MemberAddresses, Payload, Proposal, ReplicatedEntry, Vote};
+use crate::storage::snapshot::transfer::SnapshotReceiver;
+use crate::storage::snapshot::{Snapshot, SnapshotDir, manifest};
 
 use super::super::client::RaftPeerClient;
 use super::super::consensus::RaftStopped;
@@ -38,7 +38,7 @@ pub(super) fn leader() -> Vote {
 }
 
 pub(super) fn log_id(index: u64) -> LogId {
-    LogId::new(crate::types::CommittedLeaderId::new(TERM), index)
+    LogId::new(crate::base::types::CommittedLeaderId::new(TERM), index)
 }
 
 /// A request with one entry of `bytes` bytes at `index`.

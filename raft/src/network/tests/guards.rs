@@ -6,8 +6,8 @@ use openraft::errors::RPCError;
 use openraft::network::{NetStreamAppend, NetVote};
 use tonic::Code;
 
-use crate::convert;
-use crate::types::Vote;
+use crate::base::convert;
+use crate::base::types::Vote;
 
 use super::super::wire::{self, Ballot};
 use super::super::*;
@@ -84,7 +84,7 @@ async fn peer_calls_all_check_their_target() {
     let server = TestPeerServer::start(FakeRaft::default()).await;
     let channels = PeerConnections::new(
         std::sync::Arc::new(TcpConnector),
-        std::sync::Arc::new(crate::runtime::spawn::TaskSpawner),
+        std::sync::Arc::new(crate::base::runtime::spawn::TaskSpawner),
         options(),
     );
     let mut client = channels.client(NODE, &server.addr, Lane::Control);
@@ -138,7 +138,7 @@ async fn peer_calls_beside_those_of_raft_are_answered() {
     let server = TestPeerServer::start(FakeRaft::default()).await;
     let channels = PeerConnections::new(
         std::sync::Arc::new(TcpConnector),
-        std::sync::Arc::new(crate::runtime::spawn::TaskSpawner),
+        std::sync::Arc::new(crate::base::runtime::spawn::TaskSpawner),
         options(),
     );
     let mut client = channels.client(NODE, &server.addr, Lane::Forward);
@@ -203,7 +203,7 @@ async fn append_answers_before_a_refused_message_still_arrive() {
     let server = TestPeerServer::start(FakeRaft::default()).await;
     let channels = PeerConnections::new(
         std::sync::Arc::new(TcpConnector),
-        std::sync::Arc::new(crate::runtime::spawn::TaskSpawner),
+        std::sync::Arc::new(crate::base::runtime::spawn::TaskSpawner),
         options(),
     );
     let mut client = channels.client(NODE, &server.addr, Lane::Replication);

@@ -18,8 +18,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::snapshot::{Snapshot, SnapshotDir, manifest};
-use crate::types::{TypeConfig, Vote};
+use crate::base::types::{TypeConfig, Vote};
+use crate::storage::snapshot::{Snapshot, SnapshotDir, manifest};
 
 use super::super::client::RaftPeerClient;
 use super::super::*;
@@ -106,7 +106,7 @@ async fn snapshot_transfer_is_cancelled_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let sent = snapshot(dir.path());
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let peer = crate::types::MemberAddresses {
+    let peer = crate::base::types::MemberAddresses {
         generation: 0,
         http_addr: String::new(),
         peer_addr: silent.local_addr().unwrap().to_string(),

@@ -4,7 +4,7 @@ use openraft::errors::RPCError;
 use openraft::network::{NetBackoff, NetTransferLeader, NetVote};
 use openraft::raft::TransferLeaderError;
 
-use crate::types::Vote;
+use crate::base::types::Vote;
 
 use super::super::wire::{Ballot, LeaderTransfer};
 use super::fake::*;
@@ -34,7 +34,7 @@ async fn hazard_5_a_pre_vote_is_forwarded_and_not_granted_by_itself() {
     let mut gone = openraft::RaftNetworkFactory::new_client(
         &mut gone,
         NODE,
-        &crate::types::MemberAddresses {
+        &crate::base::types::MemberAddresses {
             generation: 0,
             http_addr: String::new(),
             peer_addr: granting.addr.clone(),
@@ -56,7 +56,7 @@ async fn a_vote_is_asked_for_and_given() {
 #[tokio::test]
 async fn vote_request_to_a_silent_node_times_out() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let peer = crate::types::MemberAddresses {
+    let peer = crate::base::types::MemberAddresses {
         generation: 0,
         http_addr: String::new(),
         peer_addr: silent.local_addr().unwrap().to_string(),

@@ -7,7 +7,7 @@ use openraft::impls::ProgressResponder;
 use prost::Message;
 
 use super::{CommitReceiver, Epoch, EpochEnd};
-use crate::types::{CommittedLeaderId, Proposal};
+use crate::base::types::{CommittedLeaderId, Proposal};
 
 /// A batch up to this size is never split, even if the limit of an entry is lower.
 const SPLIT_BYTES_MIN: usize = 1 << 10;

@@ -3,7 +3,7 @@
 use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::field_access::FieldAccess;
-use aerodb_engine::sql::interpreter::sqlstate::INVALID_OBJECT_DEFINITION;
+use aerodb_engine::sql::interpreter::base::sqlstate::INVALID_OBJECT_DEFINITION;
 use aerodb_engine::sql::{check_service_revocation, to_failure};
 use aerodb_raft::ReadConsistency;
 

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use aerodb_api_http::error::Problem;
 use aerodb_engine::sql::SequenceSource;
-use aerodb_engine::sql::interpreter::{SequenceRow, SqlError, SqlResult, SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::interpreter::{SequenceRow, SqlError, SqlResult, SqlState};
 use aerodb_proto::RunSql;
 use tokio::runtime::Handle;
 

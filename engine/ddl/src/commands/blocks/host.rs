@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use aerodb_sql::names::quote_string;
-use aerodb_sql::system::SystemCatalog;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::quote_string;
+use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
     BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, LockCall, QualifiedName, QueryResult,
     RowOperation, RowType, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost,
     SqlLimits, SqlMeter, SqlResult, SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow,
-    sqlstate,
 };
 use sha2::{Digest, Sha256};
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::names::quote_string;
+use aerodb_sql::catalog::names::quote_string;
 use aerodb_sql::{
     ScanCondition, ScanOperator, ScanRequest, ScanTest, SqlType, SqlValue, StatementOutline,
     TableField,

@@ -7,9 +7,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use aerodb_sql::lexer::{LexemeKind, take_lexeme};
-use aerodb_sql::names::{BoundNames, CatalogObject};
-use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlFunction, SqlResult, sqlstate};
+use aerodb_sql::base::lexer::{LexemeKind, take_lexeme};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{BoundNames, CatalogObject};
+use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlFunction, SqlResult};
 
 use super::definitions::{Definition, DefinitionKind};
 use crate::commands::reader::DefinitionReader;

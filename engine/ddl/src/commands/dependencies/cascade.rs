@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::SqlResult;
-use aerodb_sql::names::CatalogObject;
+use aerodb_sql::catalog::names::CatalogObject;
 
 use super::definitions::{Definition, DefinitionKind};
 use crate::commands::reader::DefinitionReader;

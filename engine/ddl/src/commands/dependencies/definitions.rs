@@ -2,7 +2,7 @@
 //! view queries and so on. Renames and drops use it to find, rewrite and remove such SQL.
 
 use aerodb_sql::CodeFacts;
-use aerodb_sql::names::{CatalogObject, ObjectRename};
+use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
 
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{

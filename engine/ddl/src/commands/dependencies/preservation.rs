@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::names::{BoundNames, CatalogObject, ObjectRename};
+use aerodb_sql::catalog::names::{BoundNames, CatalogObject, ObjectRename};
 use aerodb_sql::{ErrorKind, SqlResult};
 
 use super::binding::BoundDefinition;

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use crate::commands::reader::DefinitionReader;
 use crate::model::ModelTable;

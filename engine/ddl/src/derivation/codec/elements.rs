@@ -7,7 +7,8 @@ use aerodb_proto::{
     SqlCheckDeclaration, SqlGrant, SqlName, SqlPolicyDeclaration, SqlSequenceDeclaration,
     SqlTypeName,
 };
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{ColumnType, ElementType, ModelCheck, ModelSequence};

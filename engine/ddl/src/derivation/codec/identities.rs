@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aerodb_proto::{SqlAnnotation, SqlObjectIdentity, SqlObjectKind, SqlPartIdentity, SqlTypeName};
 use aerodb_sql::SqlResult;
-use aerodb_sql::names::InputType;
+use aerodb_sql::catalog::names::InputType;
 
 use super::elements::{decode_name, encode_name, report_invalid};
 use crate::model::{

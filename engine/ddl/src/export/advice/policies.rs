@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::SqlResult;
-use aerodb_sql::sqlstate::INVALID_OBJECT_DEFINITION;
+use aerodb_sql::base::sqlstate::INVALID_OBJECT_DEFINITION;
 
 use super::usage::{FollowedCalls, PolicyCondition};
 use super::{CLIENT_ROLES, SchemaAdvisor, SchemaFinding};

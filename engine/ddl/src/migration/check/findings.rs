@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::{SqlSchema, check_write_support};
-use aerodb_sql::{PlanFacts, SqlError, SqlResult, SqlStatement, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{PlanFacts, SqlError, SqlResult, SqlStatement};
 use serde::{Deserialize, Serialize};
 
 /// The schemas whose functions AeroDB supplies.

@@ -5,7 +5,8 @@
 mod findings;
 mod outline;
 
-use aerodb_sql::{SqlError, SqlState, SqlStatement, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlState, SqlStatement};
 use serde::Serialize;
 
 use crate::commands::blocks::is_defining;

@@ -14,7 +14,8 @@ mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::{CodeFacts, SqlError, SqlResult, SqlState, contain_panics, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{CodeFacts, SqlError, SqlResult, SqlState, contain_panics};
 
 pub use subject::find_defined_object;
 pub(crate) use subject::{ObjectKind, StatementAction, StatementSubject, list_column_names};

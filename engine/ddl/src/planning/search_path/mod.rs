@@ -6,8 +6,9 @@
 
 mod statements;
 
-use aerodb_sql::names::{SourceEdit, apply_edits, quote_key, quote_name, quote_string};
-use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlResult, SqlType, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::{SourceEdit, apply_edits, quote_key, quote_name, quote_string};
+use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlResult, SqlType};
 
 use super::stored_state::StoredState;
 use super::{StoredCatalog, run_guarded};

@@ -1,8 +1,8 @@
 //! Implements the catalog functions that return an object's SQL definition or comment, such as
 //! `pg_get_indexdef` and `obj_description`. They return null for an unknown OID.
 
-use aerodb_sql::deparse::TextStyle;
-use aerodb_sql::system::PRINT_FUNCTION;
+use aerodb_sql::catalog::system::PRINT_FUNCTION;
+use aerodb_sql::print::TextStyle;
 use aerodb_sql::{ObjectClass, SqlResult, SqlValue};
 
 use super::{FunctionBody, FunctionCall, FunctionTable};

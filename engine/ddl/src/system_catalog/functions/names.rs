@@ -1,7 +1,8 @@
 //! Converts between names and OIDs: casts to types such as `regclass`, and `to_regclass`.
 
-use aerodb_sql::system::{LISTED_TEMPORARY_SCHEMA, RELATION_OID_FUNCTION};
-use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlType, SqlValue, StructuredType, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, RELATION_OID_FUNCTION};
+use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlType, SqlValue, StructuredType};
 
 use super::{FunctionCall, FunctionTable};
 use crate::syntax::cursor::{StatementCursor, refuse};

@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlValue, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlValue};
 
 use super::names::report_missing;
 use super::{FunctionCall, FunctionTable};

@@ -1,6 +1,6 @@
 //! The functions that describe the server and the session, and helpers for the catalog's arrays.
 
-use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
+use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use aerodb_sql::{SqlResult, SqlValue};
 
 use super::{FunctionBody, FunctionCall, FunctionTable};

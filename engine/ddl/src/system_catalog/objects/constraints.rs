@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::names::list_row_references;
+use aerodb_sql::catalog::names::list_row_references;
 
 use super::relations::RelationEntry;
 use crate::model::partitions::BOUNDS_CHECK;

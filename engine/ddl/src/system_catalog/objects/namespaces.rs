@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::MATERIALIZED_SCHEMA;
-use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
+use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 
 use super::derive_oid;
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};

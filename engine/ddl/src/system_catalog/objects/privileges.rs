@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
+use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 
 use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
 use super::relations::{RelationEntry, RelationKind};

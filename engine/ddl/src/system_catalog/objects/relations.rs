@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use aerodb_proto::SqlViewSource;
 use aerodb_sql::MATERIALIZED_SCHEMA;
-use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
+use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 
 use super::columns::ColumnEntry;
 use super::namespaces::{CLOSED_SCHEMAS, SearchPath, print_name};

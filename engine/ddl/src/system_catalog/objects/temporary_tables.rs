@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aerodb_sql::system::{
+use aerodb_sql::catalog::system::{
     LISTED_TEMPORARY_SCHEMA, SerialKind, SystemCatalog, SystemContext, TemporaryRelation,
 };
 use aerodb_sql::{ColumnSource, IndexKind, SqlResult};

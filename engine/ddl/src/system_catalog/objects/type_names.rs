@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::deparse::STANDARD_TYPE_NAMES;
+use aerodb_sql::print::STANDARD_TYPE_NAMES;
 use aerodb_sql::{SqlType, StructuredType};
 
 use super::namespaces::{SearchPath, print_name};

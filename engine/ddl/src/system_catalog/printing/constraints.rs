@@ -1,6 +1,6 @@
 //! Prints the definitions of constraints.
 
-use aerodb_sql::deparse::RowContext;
+use aerodb_sql::print::RowContext;
 
 use super::CatalogPrinter;
 use crate::model::AnnotationKind;

@@ -1,6 +1,6 @@
 //! Prints views, rules, partitions and the defaults of columns.
 
-use aerodb_sql::deparse::{PrintedKey, RowContext};
+use aerodb_sql::print::{PrintedKey, RowContext};
 
 use super::{CatalogPrinter, EMPTY_PATH};
 use crate::model::ValueSource;

@@ -1,8 +1,8 @@
 //! Implements [`DefinitionSchema`] for a catalog snapshot. The expression printer in
-//! `aerodb_sql::deparse` uses it to look up relations, types and functions, and to decide which
+//! `aerodb_sql::print` uses it to look up relations, types and functions, and to decide which
 //! names need a schema prefix.
 
-use aerodb_sql::deparse::{
+use aerodb_sql::print::{
     DeclaredField, DefinitionSchema, FunctionSignature, RelationShape, UserTypeShape,
 };
 use aerodb_sql::{ObjectClass, QualifiedName};

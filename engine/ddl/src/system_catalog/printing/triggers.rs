@@ -1,6 +1,6 @@
 //! Prints the definitions of triggers.
 
-use aerodb_sql::deparse::RowContext;
+use aerodb_sql::print::RowContext;
 
 use super::CatalogPrinter;
 use super::schema::is_on_path;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::names::{BoundNames, CatalogObject};
+use aerodb_sql::catalog::names::{BoundNames, CatalogObject};
 use aerodb_sql::{ExpressionContext, SqlResult};
 
 use super::sequences::describe_sequence;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use aerodb_sql::SqlFunction;
-use aerodb_sql::logical::{LogicalSource, TypeRules};
+use aerodb_sql::plan::logical::{LogicalSource, TypeRules};
 
 use super::facts::{DatabaseFacts, UnknownFunction};
 use crate::translation::layout::TableLayout;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use aerodb_sql::logical::LogicalSource;
+use aerodb_sql::plan::logical::LogicalSource;
 use sqlparser::ast::Expr;
 
 use super::facts::FilterObstacle;

@@ -5,7 +5,7 @@
 //! A filter cannot convert a claim as `->>` and casts do, so it reads only claims that have a fixed
 //! type in AeroDB's tokens. The engine checks them for other callers before it uses a filter.
 
-use aerodb_sql::logical::LogicalExpr;
+use aerodb_sql::plan::logical::LogicalExpr;
 use aerodb_sql::{SqlType, SqlValue};
 
 use super::facts::{CallerClass, FilterObstacle};

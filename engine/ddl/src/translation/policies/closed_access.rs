@@ -6,7 +6,8 @@
 
 use aerodb_engine::policy::UNEXPOSED_POLICY;
 use aerodb_proto::{Policy, SqlClosedAccess};
-use aerodb_sql::{SqlState, sqlstate};
+use aerodb_sql::SqlState;
+use aerodb_sql::base::sqlstate;
 
 use super::facts::DatabaseFacts;
 use super::formula::Formula;

@@ -6,7 +6,7 @@
 //! `NOT` asks its operand for the opposite result.
 
 use aerodb_sql::SqlValue;
-use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery, SubqueryUse};
+use aerodb_sql::plan::logical::{LogicalComparison, LogicalExpr, LogicalQuery, SubqueryUse};
 use serde_json::json;
 
 use super::facts::FilterObstacle;

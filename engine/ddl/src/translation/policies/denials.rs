@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::logical::{LogicalExpr, LogicalSource};
+use aerodb_sql::plan::logical::{LogicalExpr, LogicalSource};
 use aerodb_sql::{SqlState, SqlValue};
 
 use super::closed_access::{DENIED, RECURSIVE};

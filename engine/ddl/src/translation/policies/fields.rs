@@ -6,7 +6,7 @@
 
 use aerodb_engine::ids::format_integer_id;
 use aerodb_engine::json::EXACT;
-use aerodb_sql::logical::TypeCast;
+use aerodb_sql::plan::logical::TypeCast;
 use aerodb_sql::{SqlType, SqlValue, StructuredType};
 use serde_json::{Number, Value, json};
 

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use aerodb_sql::logical::{LogicalExpr, LogicalQuery, SubqueryUse};
+use aerodb_sql::plan::logical::{LogicalExpr, LogicalQuery, SubqueryUse};
 
 /// What an expression in a query reads.
 #[derive(Default)]

@@ -16,7 +16,7 @@
 //!
 //! An *exact* translation must admit the same rows as SQL. Other translations may admit fewer.
 
-use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery};
+use aerodb_sql::plan::logical::{LogicalComparison, LogicalExpr, LogicalQuery};
 use serde_json::json;
 
 use super::facts::FilterObstacle;

@@ -12,7 +12,7 @@
 //! match the same rows as SQL; on an error, the SQL interpreter evaluates the condition instead.
 
 use aerodb_sql::SqlValue;
-use aerodb_sql::logical::LogicalComparison;
+use aerodb_sql::plan::logical::LogicalComparison;
 use serde_json::{Value, json};
 
 use super::SERVICE_ROLES;

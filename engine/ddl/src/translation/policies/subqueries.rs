@@ -4,7 +4,7 @@
 //! `my_teams`. The module `lookup` then translates it.
 
 use aerodb_sql::SqlType;
-use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery, SubqueryUse};
+use aerodb_sql::plan::logical::{LogicalComparison, LogicalExpr, LogicalQuery, SubqueryUse};
 
 use super::facts::FilterObstacle;
 use super::formula::Formula;

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use aerodb_sql::SqlFunction;
-use aerodb_sql::logical::{LogicalExpr, LogicalSource, OWN_TABLE, OpaqueQuery, SubqueryUse};
+use aerodb_sql::plan::logical::{LogicalExpr, LogicalSource, OWN_TABLE, OpaqueQuery, SubqueryUse};
 
 use super::USE_DUMP;
 use super::facts::{CallerClass, DatabaseFacts, FilterObstacle};

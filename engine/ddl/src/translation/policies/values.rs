@@ -2,7 +2,7 @@
 //! variables. In `owner = auth.uid()`, the left operand is a field and the right one a variable. A
 //! computed operand such as `length(title)` has no equivalent.
 
-use aerodb_sql::logical::{LogicalExpr, SubqueryUse, TypeCast};
+use aerodb_sql::plan::logical::{LogicalExpr, SubqueryUse, TypeCast};
 use aerodb_sql::{SqlType, SqlValue};
 
 use super::facts::FilterObstacle;

@@ -4,8 +4,10 @@
 use std::sync::Arc;
 
 use super::ProgramRun;
+use crate::base::{SqlResult, sqlstate};
+use crate::run::SqlSession;
 use crate::syntax::program::*;
-use crate::{RowType, SqlResult, SqlSession, SqlType, SqlValue, UNDECLARED_FIELDS, sqlstate};
+use crate::value::{RowType, SqlType, SqlValue, UNDECLARED_FIELDS};
 
 impl SqlSession<'_> {
     pub(super) fn assign_query(
@@ -136,7 +138,7 @@ impl SqlSession<'_> {
             );
         }
         let (bytes, depth) = value.measure();
-        crate::limits::check_value_depth(depth)?;
+        crate::base::limits::check_value_depth(depth)?;
         self.meter.function_bytes =
             self.meter.function_bytes + bytes - run.values[slot].measure().0;
         run.values[slot] = value;

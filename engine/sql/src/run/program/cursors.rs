@@ -6,11 +6,13 @@
 use std::sync::Arc;
 
 use super::ProgramRun;
+use crate::base::{SqlError, SqlResult};
 use crate::catalog::SearchPath;
-use crate::host::EarlyAccesses;
+use crate::plan::host::EarlyAccesses;
+use crate::run::SqlSession;
 use crate::run::cursor::SuspendedQuery;
 use crate::syntax::program::{LoopSource, RowCommand};
-use crate::{RowType, SqlError, SqlResult, SqlSession, SqlValue};
+use crate::value::{RowType, SqlValue};
 
 /// The rows that PostgreSQL fetches for a `FOR` loop over a query: at first, and then each time.
 const FIRST_PREFETCH_ROWS: usize = 10;

@@ -2,8 +2,10 @@
 
 use super::ProgramRun;
 use super::cursors::OpenCursor;
+use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::run::SqlSession;
 use crate::syntax::program::*;
-use crate::{SqlError, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
+use crate::value::{SqlType, SqlValue};
 
 pub(super) fn report_closed_cursor() -> SqlError {
     error!(sqlstate::INVALID_CURSOR_NAME, "the cursor is not open")

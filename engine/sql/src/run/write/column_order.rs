@@ -2,9 +2,12 @@
 //! `currval` in a later column returns the row's own ID.
 
 use super::FieldValues;
+use crate::base::SqlResult;
+use crate::catalog::{ColumnSource, IndexKind, SqlTable};
 use crate::plan::FieldAssignments;
-use crate::run::QueryFrame;
-use crate::{ColumnSource, IndexKind, SqlResult, SqlSession, SqlTable, SqlValue, TableField};
+use crate::plan::host::TableField;
+use crate::run::{QueryFrame, SqlSession};
+use crate::value::SqlValue;
 
 fn is_primary_key(table: &SqlTable, field: &TableField) -> bool {
     let mut indexes = table.definition.indexes.iter();

@@ -3,11 +3,14 @@
 //! Most unique constraints are checked in their index. A constraint without an index has a *key
 //! search* instead: a generated query that finds the row with the same key.
 
-use crate::expression_keys::KeySearch;
+use crate::base::SqlResult;
+use crate::catalog::SqlTable;
+use crate::catalog::expression_keys::KeySearch;
 use crate::plan::ConflictPlan;
-use crate::run::{QueryContext, QueryFrame};
+use crate::plan::host::StoredRow;
+use crate::run::{QueryContext, QueryFrame, SqlSession};
 use crate::syntax::program::ProgramSyntax;
-use crate::{SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow};
+use crate::value::{SqlType, SqlValue};
 
 impl SqlSession<'_> {
     /// Returns the first stored row that conflicts with `proposed` under the constraints of

@@ -4,12 +4,12 @@
 //! the table has a BEFORE UPDATE row trigger. Other columns keep their stored values. Recomputing
 //! them could give another result, because a function in the expression may have been replaced.
 
-use crate::run::QueryContext;
+use crate::base::SqlResult;
+use crate::catalog::{ColumnSource, SqlTable, SqlTrigger};
+use crate::plan::host::{RowOperation, StoredRow, TableField};
+use crate::run::{QueryContext, SqlSession};
 use crate::syntax::program::ProgramSyntax;
-use crate::{
-    ColumnSource, RowOperation, SessionZone, SqlResult, SqlSession, SqlTable, SqlTrigger, SqlValue,
-    StoredRow, TableField,
-};
+use crate::value::{SessionZone, SqlValue};
 
 /// The position and the expression of each generated column.
 fn list_generated(table: &SqlTable) -> impl Iterator<Item = (usize, &ProgramSyntax)> {
@@ -40,7 +40,7 @@ impl SqlSession<'_> {
         assigned: &mut Vec<&'t TableField>,
     ) -> SqlResult<()> {
         for (at, program) in list_generated(table) {
-            if (self.host.trigger_mode() != crate::TriggerMode::Off
+            if (self.host.trigger_mode() != crate::catalog::TriggerMode::Off
                 && self.catalog.triggers(table).iter().any(can_change_updated_row))
                 || self.reads_any_field(table, program, assigned)?
             {

@@ -9,10 +9,12 @@
 
 use super::row_set::RowSet;
 use super::{FieldValues, PendingWrite, WriteCause, count_field_bytes};
-use crate::limits::{SLICE_BYTES_MAX, SLICE_ROWS_MAX};
+use crate::base::limits::{SLICE_BYTES_MAX, SLICE_ROWS_MAX};
+use crate::base::{SqlMeter, SqlResult, sqlstate};
+use crate::plan::host::{RowOperation, StoredRow};
 use crate::plan::{ModifyPlan, PlanNode};
-use crate::run::{QueryFrame, RowSink, count_row_bytes};
-use crate::{RowOperation, SqlMeter, SqlResult, SqlSession, SqlValue, StoredRow, sqlstate};
+use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
+use crate::value::SqlValue;
 
 /// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated, and of any other live row. Clients
 /// test it to tell whether an upsert has inserted.

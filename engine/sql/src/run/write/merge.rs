@@ -1,10 +1,12 @@
 //! Runs `MERGE`: chooses an action for each row of the join, and queues it like any other write.
 
 use super::inputs::WriteQueue;
+use crate::base::{SqlResult, sqlstate};
+use crate::plan::host::RowOperation;
 use crate::plan::{MergeClausePlan, MergePlan, ModifyPlan, PlanNode};
-use crate::run::function::name_operation;
-use crate::run::{QueryFrame, RowSink};
-use crate::{RowOperation, SqlResult, SqlSession, SqlValue, sqlstate};
+use crate::run::program::function::name_operation;
+use crate::run::{QueryFrame, RowSink, SqlSession};
+use crate::value::SqlValue;
 
 /// The order of BEFORE statement triggers. AFTER triggers fire in reverse.
 const OPERATIONS: [RowOperation; 3] =

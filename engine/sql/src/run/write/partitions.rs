@@ -2,7 +2,10 @@
 //! that moves a row to another partition fires them as a delete and an insert.
 
 use super::PendingWrite;
-use crate::{SqlResult, SqlSession, SqlTable, SqlType, SqlValue, TablePartition};
+use crate::base::SqlResult;
+use crate::catalog::{SqlTable, TablePartition};
+use crate::run::SqlSession;
+use crate::value::{SqlType, SqlValue};
 
 impl PendingWrite<'_> {
     /// The delete and the insert that make up an update.

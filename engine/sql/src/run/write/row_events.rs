@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use super::RowChange;
-use crate::{
-    ItemDecoder, ItemEncoder, RowOperation, RowType, SpooledItem, SpooledList, SqlResult,
-    SqlSession, SqlTable, SqlType, SqlValue,
+use crate::base::SqlResult;
+use crate::catalog::SqlTable;
+use crate::plan::host::RowOperation;
+use crate::run::SqlSession;
+use crate::value::{
+    ItemDecoder, ItemEncoder, RowType, SpooledItem, SpooledList, SqlType, SqlValue,
 };
 
 /// An AFTER row trigger that waits to fire.
@@ -158,7 +161,7 @@ impl SqlSession<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{pack_values, unpack_values};
+    use crate::value::wire::{pack_values, unpack_values};
 
     #[test]
     fn unpacked_composites_regain_their_type() {

@@ -5,7 +5,8 @@ use std::hash::{Hash, Hasher};
 
 use sha2::{Digest, Sha256};
 
-use crate::{SqlMeter, SqlResult, SqlValue};
+use crate::base::{SqlMeter, SqlResult};
+use crate::value::SqlValue;
 
 /// The size of the rows that a streaming statement copies before it switches to digests.
 const COPIED_BYTES_MAX: usize = 64 << 10;
@@ -73,7 +74,7 @@ fn compute_digest(row: &[SqlValue]) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SqlLimits;
+    use crate::base::SqlLimits;
 
     #[test]
     fn copies_and_digests_form_one_set() {

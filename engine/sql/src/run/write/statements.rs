@@ -12,10 +12,11 @@ use std::sync::Arc;
 use super::row_events::{PendingTrigger, RowEvent, TransitionTable};
 use super::row_set::RowSet;
 use super::{PendingWrite, RowChange, WriteCause, matches_trigger_event};
-use crate::{
-    CascadeAction, RowOperation, RowType, SpooledList, SqlError, SqlResult, SqlSession, SqlTable,
-    SqlTrigger, SqlType, SqlValue, TableField, sqlstate,
-};
+use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::catalog::{SqlTable, SqlTrigger};
+use crate::plan::host::{CascadeAction, RowOperation, TableField};
+use crate::run::SqlSession;
+use crate::value::{RowType, SpooledList, SqlType, SqlValue};
 
 /// PostgreSQL enforces foreign keys by triggers with this prefix, and fires triggers in name order.
 const KEY_TRIGGER_PREFIX: &str = "RI_ConstraintTrigger";

@@ -1,8 +1,10 @@
 //! Truncates the new values of columns, variables and results of the types `name` and `"char"`.
 
-use crate::catalog::SearchPath;
+use crate::catalog::{SearchPath, SqlFunction, SqlTable};
+use crate::plan::host::StoredRow;
+use crate::run::SqlSession;
 use crate::syntax::tree::TypeSyntax;
-use crate::{SqlFunction, SqlSession, SqlTable, SqlValue, StoredRow};
+use crate::value::SqlValue;
 
 impl SqlSession<'_> {
     /// Truncates the new value of a variable or parameter, if its declared type requires that.

@@ -9,13 +9,14 @@ use std::mem::{swap, take};
 use std::sync::Arc;
 
 use super::{PendingTrigger, PendingWrite, StatementEvents, WriteCause};
+use crate::base::SqlResult;
+use crate::catalog::{IndexKind, SqlTable};
+use crate::plan::host::{RowOperation, StoredRow, TableField};
 use crate::plan::{BoundExpr, ConflictPlan};
-use crate::regex::ActiveRegex;
-use crate::run::QueryFrame;
-use crate::{
-    IndexKind, RowOperation, SessionState, SpooledList, SqlResult, SqlSession, SqlTable, SqlValue,
-    StoredRow, TableField,
-};
+use crate::run::session_state::SessionState;
+use crate::run::{QueryFrame, SqlSession};
+use crate::value::regex::ActiveRegex;
+use crate::value::{SpooledList, SqlValue};
 
 /// The position in the host's list of writes from which a statement looks for foreign key actions.
 const FIRST_WRITE: usize = 0;

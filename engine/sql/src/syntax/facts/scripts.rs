@@ -7,12 +7,13 @@ use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use super::{CodeFacts, CodeFeature};
-use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
+use crate::base::SqlResult;
+use crate::run::contain_panics;
+use crate::syntax::commands::definitions::{FunctionSyntax, SqlStatement, TopLevelSyntax};
 use crate::syntax::plpgsql::outline::StatementOutline;
-use crate::syntax::tokens::{TokenCursor, parse_query, starts_query, tokenize};
+use crate::syntax::tokens::{TokenCursor, parse_query, split_script, starts_query, tokenize};
 use crate::syntax::tree::{SyntaxSummary, TypeSyntax};
-use crate::{ObjectClass, SqlResult, SqlStatement, SqlType, StructuredType};
-use crate::{contain_panics, split_script};
+use crate::value::{ObjectClass, SqlType, StructuredType};
 
 /// The first words of definitions.
 const DEFINITION_VERBS: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment on"];

@@ -6,7 +6,7 @@
 use sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::visitor::convert_name;
-use crate::limits::with_stack;
+use crate::base::limits::with_stack;
 
 /// Stands for a part of a string that is computed at run time.
 pub(super) const COMPUTED_NAME: &str = "aerodb_computed";

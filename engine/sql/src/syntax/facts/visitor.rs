@@ -16,10 +16,10 @@ use sqlparser::ast::{
 
 use super::templates::{COMPUTED_NAME, build_first_argument, build_template};
 use super::{CodeFacts, CodeFeature};
-use crate::syntax::lower_parts::find_part;
+use crate::syntax::lower::parts::find_part;
 use crate::syntax::tokens::locate;
 use crate::syntax::tree::QualifiedName;
-use crate::value::relative_times::has_relative_word;
+use crate::value::datetime::relative_times::has_relative_word;
 
 struct FactCollector<'f> {
     facts: &'f mut CodeFacts,

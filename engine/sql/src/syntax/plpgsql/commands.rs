@@ -2,10 +2,10 @@
 //! `SET LOCAL`.
 
 use super::{ADMINISTRATIVE_VERBS, ProgramParser};
-use crate::SqlResult;
+use crate::base::SqlResult;
+use crate::syntax::commands::settings::SettingSyntax;
 use crate::syntax::program::*;
 use crate::syntax::rewrite::write_tokens;
-use crate::syntax::settings::SettingSyntax;
 use crate::syntax::tokens::{TokenCursor, is_token, tokenize};
 
 /// The SQL of the statement at `start`, if it is a query or a write.
@@ -94,7 +94,7 @@ impl ProgramParser<'_> {
             self.program.summary.refused_verbs.extend(statement.eat_any(&ADMINISTRATIVE_VERBS));
         }
         self.program.summary.is_dynamic = true;
-        self.record_feature(crate::CodeFeature::DynamicSql);
+        self.record_feature(crate::syntax::facts::CodeFeature::DynamicSql);
         self.program.summary.has_writes |= !self.is_stable;
         self.read_expression(&[stops, &["using"]].concat())
     }
@@ -129,9 +129,11 @@ impl ProgramParser<'_> {
         let mut ahead = self.cursor.clone();
         let is_no_op = match ahead.eat_any(&["lock", "notify pgrst", "analyze", "set local", "set"])
         {
-            Some("set local" | "set") => ahead
-                .read_list(".", TokenCursor::read_name)
-                .is_ok_and(|name| crate::is_tuning_setting(&name.join("."))),
+            Some("set local" | "set") => {
+                ahead.read_list(".", TokenCursor::read_name).is_ok_and(|name| {
+                    crate::syntax::commands::definitions::is_tuning_setting(&name.join("."))
+                })
+            }
             // In an outline, it must make a block neither a definition nor dependent on rows.
             Some("lock") => self.outline.is_some(),
             other => other.is_some(),

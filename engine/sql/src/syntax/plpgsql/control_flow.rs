@@ -4,9 +4,10 @@
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::ProgramParser;
+use crate::base::{SqlResult, sqlstate};
 use crate::syntax::program::*;
 use crate::syntax::tokens::TokenCursor;
-use crate::{SqlResult, SqlType, sqlstate};
+use crate::value::SqlType;
 
 impl ProgramParser<'_> {
     pub(super) fn read_if(&mut self) -> SqlResult<StatementKind> {

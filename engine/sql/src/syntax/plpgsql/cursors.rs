@@ -6,8 +6,9 @@
 use std::ops::Range;
 
 use super::ProgramParser;
+use crate::base::{SqlResult, sqlstate};
 use crate::syntax::program::*;
-use crate::{SqlResult, SqlType, sqlstate};
+use crate::value::SqlType;
 
 /// A cursor that was declared with its query.
 #[derive(Clone)]

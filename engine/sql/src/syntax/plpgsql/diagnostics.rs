@@ -2,8 +2,8 @@
 //! keyword.
 
 use super::{ProgramParser, read_condition};
+use crate::base::{SqlResult, sqlstate};
 use crate::syntax::program::*;
-use crate::{SqlResult, sqlstate};
 
 impl ProgramParser<'_> {
     pub(super) fn read_raise(&mut self) -> SqlResult<RaiseSyntax> {

@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::{ProgramParser, ReturnRules, separate_ranges};
-use crate::names::source_tokens::SourceTokens;
+use crate::base::SqlResult;
+use crate::run::contain_panics;
 use crate::syntax::facts::{CodeFacts, CodeFeature};
 use crate::syntax::program::{RowCommand, StatementKind};
+use crate::syntax::source_tokens::SourceTokens;
 use crate::syntax::tokens::{tokenize, with_parser_stack};
-use crate::{SqlResult, contain_panics};
 
 /// The role of a statement in its block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

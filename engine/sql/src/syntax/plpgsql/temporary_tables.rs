@@ -1,9 +1,9 @@
 //! Adds the statements about whole tables to a function, and records what they imply for it.
 
 use super::ProgramParser;
-use crate::CodeFeature;
+use crate::syntax::commands::table_commands::TableCommand;
+use crate::syntax::facts::CodeFeature;
 use crate::syntax::program::StatementKind;
-use crate::syntax::table_commands::TableCommand;
 
 impl ProgramParser<'_> {
     /// Reads such a statement, if one is next. Outside functions, the host runs it instead.

@@ -9,7 +9,7 @@ use aerodb_sql::LockMode;
 
 use super::{DrawKind, DrawnValue, SetvalState, UsedSequences, to_lock_target};
 use crate::base::hash_maps::DocKey;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::locks::{CommandLocks, LockPurpose, LockTable};
 use crate::decide::overlay::Overlay;
 use crate::query::sql::sequences::StoredSequence;

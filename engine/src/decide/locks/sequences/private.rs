@@ -12,10 +12,10 @@ use aerodb_sql::LockMode;
 use super::{UsedSequences, has_sequence, to_lock_target};
 use crate::base::hash_maps::DocKey;
 use crate::catalog::Catalog;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::locks::{CommandLocks, LockPurpose};
 use crate::decide::overlay::{Overlay, OverlaySavepoint};
-use crate::decide::writer::OverlayWriter;
+use crate::decide::write::writer::OverlayWriter;
 use crate::query::sql::sequences::StoredSequence;
 
 #[derive(Clone, Copy, Default)]

@@ -3,10 +3,11 @@
 //! Its node runs it again after a conflict, and in steps after a lock timeout. The discarded
 //! attempt must leave no gap, because seed files rely on the IDs that their rows get.
 
-use aerodb_sql::{SqlState, sqlstate};
+use aerodb_sql::SqlState;
+use aerodb_sql::base::sqlstate;
 
 use super::DrawnValue;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::locks::admission::may_be_retried;
 use crate::decide::locks::{CommandLocks, LockTable};
 

@@ -5,25 +5,26 @@
 
 use std::sync::LazyLock;
 
-use aerodb_sql::system::SystemCatalog;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
     AccessCounts, AccessedObject, CascadeAction, ErrorKind, HttpRequest, LockCall, LockMode,
     LockPolicy, RetainedSnapshot, RowOperation, RowVisibility, ScanPage, ScanRequest, SqlCaller,
     SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow, TriggerMode,
-    WriteRevision, sqlstate,
+    WriteRevision,
 };
 
 use super::{OverlayHost, RunningStatement, stage_system_document};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::PolicySide;
 use crate::catalog::sql::{SQL_COLLECTION, TableKind};
-use crate::decide::guard::PolicyGuard;
+use crate::decide::access::guard::PolicyGuard;
 use crate::decide::overlay::CursorSnapshot;
 use crate::decide::refusal;
 use crate::decide::sql::auth_role::AUTH_CALLER;
 use crate::decide::sql::is_script;
 use crate::decide::sql::shares::ACCESS_STEPS_MAX;
-use crate::decide::target::TargetCollection;
+use crate::decide::write::target::TargetCollection;
 use crate::query::sql::{self, population};
 
 /// The identity under which triggers run for internal writes, such as sign-ups and document expiry.

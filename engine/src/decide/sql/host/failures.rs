@@ -1,10 +1,11 @@
 //! Converts the failures of the host to SQL errors, and those of a run to refusals.
 
 use aerodb_proto::Refusal;
-use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, SqlError, SqlResult};
 
 use super::OverlayHost;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::query::sql::{self, ScanError};
 use crate::storage::error::Error;
 

@@ -3,7 +3,7 @@
 use aerodb_sql::SqlMeter;
 
 use super::{HostError, OverlayHost};
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 
 impl OverlayHost<'_, '_> {
     /// Whether the transaction has outgrown memory, and rows can leave it now.

@@ -3,7 +3,8 @@
 //! Hidden steps clear a large table (`overlay/truncation.rs`). Otherwise, the deletion of each row
 //! is staged, within the caller's limits.
 
-use aerodb_sql::{AccessedObject, LockMode, RowOperation, SqlError, SqlHost, SqlMeter, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{AccessedObject, LockMode, RowOperation, SqlError, SqlHost, SqlMeter};
 
 use super::{HostError, OverlayHost};
 use crate::catalog::credential::AccessOperation;

@@ -5,9 +5,9 @@
 use aerodb_proto::Operation;
 use aerodb_proto::operation::Action;
 
-use crate::decide::error::DecideError;
-use crate::decide::file_names::OBJECTS;
-use crate::decide::writer::OverlayWriter;
+use crate::decide::access::file_names::OBJECTS;
+use crate::decide::base::error::DecideError;
+use crate::decide::write::writer::OverlayWriter;
 use crate::document::json::{MemberNames, Value};
 use crate::storage::state::record::DocumentRecord;
 

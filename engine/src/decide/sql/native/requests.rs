@@ -9,12 +9,12 @@ use aerodb_sql::{RowConflict, RowWrite};
 
 use super::WriteOrigin;
 use crate::catalog::credential::AccessOperation;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::refusal;
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::sql::staging::ProposedRow;
-use crate::decide::target::TargetCollection;
-use crate::decide::writer::{OverlayWriter, WrittenDocument};
+use crate::decide::write::target::TargetCollection;
+use crate::decide::write::writer::{OverlayWriter, WrittenDocument};
 use crate::document::body::BodyHeader;
 use crate::storage::state::record::DocumentRecord;
 

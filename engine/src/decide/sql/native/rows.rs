@@ -3,19 +3,20 @@
 use std::cell::LazyCell;
 
 use aerodb_proto::{FEATURE_LEVEL_10, NewDocument};
-use aerodb_sql::names::quote_always;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::{
     ColumnSource, ConversionCharge, ExpressionKey, IndexDefinition, IndexKind, RowConflict,
     RowWrite, SqlError, SqlResult, SqlType, SqlValue, StoredRow, StructuredType, TableField,
-    contain_panics, limit_conversion, sqlstate,
+    contain_panics, limit_conversion,
 };
 
 use super::{InsertOptions, RequestedRow, WriteOrigin, refuse_sql};
 use crate::catalog::sql::{MappedTable, TableKind};
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::refusal;
-use crate::decide::target::TargetCollection;
-use crate::decide::writer::{OverlayWriter, WrittenDocument};
+use crate::decide::write::target::TargetCollection;
+use crate::decide::write::writer::{OverlayWriter, WrittenDocument};
 use crate::document::body::estimate_parse_steps;
 use crate::document::ids::parse_integer_id;
 use crate::document::input::report_oversized_row;

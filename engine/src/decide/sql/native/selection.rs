@@ -3,10 +3,10 @@
 use aerodb_sql::{SqlResult, SqlSession, SqlStatement};
 
 use crate::catalog::credential::AccessOperation;
-use crate::decide::error::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::sql::with_host;
-use crate::decide::target::TargetCollection;
-use crate::decide::writer::OverlayWriter;
+use crate::decide::write::target::TargetCollection;
+use crate::decide::write::writer::OverlayWriter;
 use crate::query::sql::{PARSE_STEPS_PER_BYTE, trace_session};
 
 impl OverlayWriter<'_> {

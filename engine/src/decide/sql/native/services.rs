@@ -9,7 +9,8 @@
 //! `auth.mfa_factors`, called its *parts*, whose writes are found by comparing two versions.
 
 use aerodb_proto::NewDocument;
-use aerodb_sql::{RowWrite, SqlError, SqlValue, StoredRow, TableField, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{RowWrite, SqlError, SqlValue, StoredRow, TableField};
 
 use super::requests::has_same_content;
 use super::rows::{list_changes, parse_fields};
@@ -17,11 +18,11 @@ use super::{WriteOrigin, refuse_sql};
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::sql::user_rows::read_user_rows;
 use crate::catalog::sql::{MappedTable, TableKind};
-use crate::decide::error::{DecideError, already_exists};
-use crate::decide::sql::changes::DocumentVersion;
-use crate::decide::stored::parse_stored;
-use crate::decide::target::TargetCollection;
-use crate::decide::writer::{OverlayWriter, WrittenDocument};
+use crate::decide::base::error::{DecideError, already_exists};
+use crate::decide::base::stored::parse_stored;
+use crate::decide::sql::keys::changes::DocumentVersion;
+use crate::decide::write::target::TargetCollection;
+use crate::decide::write::writer::{OverlayWriter, WrittenDocument};
 use crate::document::body;
 use crate::document::json::Value;
 use crate::storage::state::record::DocumentRecord;

@@ -8,15 +8,15 @@ use aerodb_proto::Refusal;
 use aerodb_sql::{OpenStatement, RowOperation, SqlMeter, SqlResult, SqlSession};
 
 use crate::catalog::sql::SQL_ERROR;
-use crate::decide::change::DocumentPatch;
-use crate::decide::error::DecideError;
-use crate::decide::references::refuse_too_many;
-use crate::decide::sql::changes::DocumentVersion;
-use crate::decide::sql::constraints::ConstraintScope;
+use crate::decide::base::change::DocumentPatch;
+use crate::decide::base::error::DecideError;
 use crate::decide::sql::host::{HostError, OverlayHost, RunningStatement};
+use crate::decide::sql::keys::changes::DocumentVersion;
+use crate::decide::sql::keys::constraints::ConstraintScope;
 use crate::decide::sql::{WORK_STEPS_PER_SQL_STEP, with_host};
-use crate::decide::target::TargetCollection;
-use crate::decide::writer::OverlayWriter;
+use crate::decide::write::references::refuse_too_many;
+use crate::decide::write::target::TargetCollection;
+use crate::decide::write::writer::OverlayWriter;
 use crate::query::sql::trace_session;
 use crate::storage::state::record::DocumentRecord;
 

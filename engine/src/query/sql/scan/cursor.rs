@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{
-    ErrorKind, MemoryLease, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow, sqlstate,
-};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{ErrorKind, MemoryLease, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow};
 
 use super::ScanError;
 use super::column_tests::ColumnTest;

@@ -23,8 +23,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    ErrorKind, ScanCursor, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter, SqlResult, sqlstate,
+    ErrorKind, ScanCursor, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter, SqlResult,
 };
 
 pub(crate) use self::columns::decode_row;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Read};
 
-use aerodb_sql::wire::copy::CopyFormat;
+use aerodb_sql::value::wire::copy::CopyFormat;
 use memchr::memchr;
 
 use crate::SourceError;

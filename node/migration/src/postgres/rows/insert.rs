@@ -2,7 +2,7 @@
 
 use std::io::BufRead;
 
-use aerodb_sql::wire::copy::unescape;
+use aerodb_sql::value::wire::copy::unescape;
 use memchr::{memchr, memchr2};
 
 use crate::SourceError;

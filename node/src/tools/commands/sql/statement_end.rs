@@ -1,6 +1,6 @@
 //! Decides whether interactive input is ready to be sent. The server parses the statements.
 
-use aerodb_engine::sql::interpreter::lexer::take_lexeme;
+use aerodb_engine::sql::interpreter::base::lexer::take_lexeme;
 
 /// How far the input has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_ddl::{CheckReport, FileOutline, POSTGRES_RULES_ON, ReportedError};
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::base::sqlstate;
 use serde_json::json;
 
 use super::files::{MigrationFile, parse_version};

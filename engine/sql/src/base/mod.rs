@@ -1,0 +1,22 @@
+//! What every stage uses: errors, SQLSTATEs, limits, the lexer and temporary files.
+
+#[macro_use]
+pub(crate) mod error;
+
+pub mod lexer;
+pub(crate) mod limits;
+pub(crate) mod memory_pool;
+pub(crate) mod prefix_block;
+pub(crate) mod profile;
+pub(crate) mod quoting;
+pub mod redaction;
+pub(crate) mod sorter;
+pub mod sqlstate;
+
+pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
+pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
+pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, with_memory_pool};
+pub use prefix_block::{PrefixDecoder, PrefixEncoder};
+pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
+pub use sorter::{ExternalSorter, SortSpace, SortedRecords};
+pub use sqlstate::SqlState;

@@ -1,0 +1,117 @@
+//! Records where the work of a call goes, for `EXPLAIN` and for the error of an exceeded limit.
+
+use std::sync::Arc;
+
+use crate::base::{ErrorCause, SqlError};
+use crate::catalog::SqlTable;
+use crate::plan::host::ScanPath;
+
+/// A scan that read fewer rows is not reported as the cause of an exceeded limit.
+const BLAMED_ROWS_MIN: u64 = 100;
+
+/// The work of one operator, summed over its runs.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OperatorWork {
+    /// How often it ran.
+    pub runs: u64,
+    /// The rows that it examined or received.
+    pub rows_read: u64,
+    /// The rows that it passed on.
+    pub rows_returned: u64,
+    /// The steps of a scan.
+    pub steps: u64,
+}
+
+impl std::ops::AddAssign for OperatorWork {
+    fn add_assign(&mut self, other: Self) {
+        self.runs += other.runs;
+        self.rows_read += other.rows_read;
+        self.rows_returned += other.rows_returned;
+        self.steps += other.steps;
+    }
+}
+
+/// The total work of one scan, join or sort method on one table.
+#[derive(Debug)]
+pub struct ProfileEntry {
+    /// The table that is scanned, or that a join adds.
+    pub table: Option<Arc<SqlTable>>,
+    /// The method.
+    pub path: ScanPath,
+    /// The work.
+    pub work: OperatorWork,
+    /// The statement that creates a missing index that would narrow the scan.
+    missing_index: Option<String>,
+}
+
+/// The operators of a call, in the order of their first use.
+#[derive(Debug, Default)]
+pub struct QueryProfile {
+    /// The scans.
+    pub scans: Vec<ProfileEntry>,
+    /// The joins and sorts.
+    pub operators: Vec<ProfileEntry>,
+}
+
+fn add_work<'e>(
+    entries: &'e mut Vec<ProfileEntry>,
+    table: Option<&Arc<SqlTable>>,
+    path: ScanPath,
+    work: OperatorWork,
+) -> &'e mut ProfileEntry {
+    let is_same = |it: &ProfileEntry| {
+        it.table.as_ref().map(Arc::as_ptr) == table.map(Arc::as_ptr) && it.path == path
+    };
+    let at = entries.iter().position(is_same).unwrap_or(entries.len());
+    if at == entries.len() {
+        entries.push(ProfileEntry { table: table.cloned(), path, work, missing_index: None });
+    } else {
+        entries[at].work += work;
+    }
+    &mut entries[at]
+}
+
+impl QueryProfile {
+    pub(crate) fn record_page(
+        &mut self,
+        table: &Arc<SqlTable>,
+        missing_index: Option<String>,
+        path: ScanPath,
+        work: OperatorWork,
+    ) {
+        let entry = add_work(&mut self.scans, Some(table), path, work);
+        if entry.missing_index.is_none() {
+            entry.missing_index = missing_index;
+        }
+    }
+
+    pub(crate) fn record_operator(
+        &mut self,
+        table: Option<&Arc<SqlTable>>,
+        access: &'static str,
+        work: OperatorWork,
+    ) {
+        add_work(&mut self.operators, table, ScanPath { access, index: None }, work);
+    }
+
+    /// If `error` is an exceeded limit, adds the most expensive scan to it, provided that the scan
+    /// took at least a quarter of the call's `steps`. Row counts are omitted, because they include
+    /// rows that policies hide.
+    pub(crate) fn explain_limit(&self, error: &mut SqlError, steps: u64) {
+        let is_about_reads = matches!(
+            error.cause,
+            ErrorCause::Limit("steps_max" | "read_rows_max" | "memory_bytes_max")
+        );
+        let Some(scan) = self.scans.iter().max_by_key(|it| it.work.steps) else { return };
+        let is_large = scan.work.rows_read >= BLAMED_ROWS_MIN && scan.work.steps >= steps / 4;
+        let Some(table) = scan.table.as_ref().filter(|_| is_about_reads && is_large) else {
+            return;
+        };
+        let (table, access) = (table.qualified_name(), scan.path.access);
+        let index = scan.path.index.as_ref().map(|it| format!(" on {it}")).unwrap_or_default();
+        error.detail = Some(format!("The largest scan read {table} ({access}{index})."));
+        if let Some(statement) = &scan.missing_index {
+            error.hint = Some(format!("This index may help: {statement}"));
+        }
+    }
+}

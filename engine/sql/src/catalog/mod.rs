@@ -1,0 +1,545 @@
+//! [`SqlCatalog`]: the tables, types, functions, triggers and grants that SQL can name, and the
+//! cache of plans that are bound to them.
+//!
+//! The host builds a catalog with the `add_` methods and [`SqlCatalog::define`]. Sessions then
+//! share it without changing its definitions.
+
+pub(crate) mod absent;
+mod call_analysis;
+mod condition_inputs;
+mod define;
+pub(crate) mod expression_keys;
+mod function;
+mod identity;
+pub(crate) mod long_names;
+mod lookup;
+pub mod names;
+mod own_writes;
+mod reachable_code;
+pub mod system;
+pub(crate) mod table;
+pub(crate) mod temporary_definitions;
+pub(crate) mod trigger_modes;
+mod type_variant;
+mod vector_trigger;
+pub(crate) mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+
+pub use self::absent::is_absent_type;
+pub use self::expression_keys::ExpressionKey;
+pub use self::table::{
+    ColumnDefinition, ColumnSource, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, IndexKind,
+    SqlTable, TableDefinition, TablePartition,
+};
+pub use self::trigger_modes::{TriggerMode, TriggerState};
+pub use self::view::{MATERIALIZED_SCHEMA, SqlView, ViewDefinition};
+pub use condition_inputs::ConditionInputs;
+pub use function::SqlFunction;
+
+use self::names::{BoundNames, CatalogObject};
+pub(crate) use self::type_variant::TypeVariant;
+pub(crate) use self::vector_trigger::VectorTrigger;
+use crate::base::{SqlResult, sqlstate};
+use crate::plan::BoundQuery;
+use crate::run::builtins::RegexCache;
+use crate::syntax::commands::definitions::TriggerSyntax;
+use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tree::{QualifiedName, TypeSyntax};
+use crate::value::{DeclaredType, EnumType, RowType, SqlType, TextOrder};
+
+/// The maximum number of cached plans for one query, whose `record` variables can change type.
+const PLAN_VARIANTS_MAX: usize = 4;
+/// Starts the name of a generated trigger that enforces an exclusion or unique constraint.
+const CONSTRAINT_TRIGGER_PREFIX: char = '!';
+/// The schema of the functions of those triggers. No statement can create an object in it.
+const CONSTRAINT_FUNCTION_SCHEMA: &str = "pg_constraints";
+/// The roles that can execute a new function, as in a Supabase project.
+const DEFAULT_GRANTEES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
+/// The grantee that stands for `PUBLIC` without the API's clients. Revoking `EXECUTE` from
+/// `PUBLIC` also revokes it from this role.
+pub const BACKEND_ROLE: &str = "aerodb_backend";
+/// The setting that opens the objects that connections create to the API's clients.
+pub const EXPOSE_CONNECTION_OBJECTS: &str = "aerodb.expose_connection_objects";
+
+/// The schemas in which unqualified names are looked up. `None` is the default, `public`.
+pub(crate) type SearchPath<'a> = Option<&'a [String]>;
+
+/// A schema and a name.
+pub(crate) type ObjectKey = (String, String);
+
+/// Tables, types, functions and triggers. Clones are cheap and can be shared between threads. A
+/// change starts with an empty plan cache.
+#[derive(Clone, Debug, Default)]
+pub struct SqlCatalog {
+    tables: BTreeMap<ObjectKey, Arc<SqlTable>>,
+    pub(crate) views: BTreeMap<ObjectKey, Arc<SqlView>>,
+    types: BTreeMap<ObjectKey, SqlType>,
+    /// The domains that have constraints, each as a one-column table with those constraints.
+    pub(crate) domains: BTreeMap<ObjectKey, Arc<SqlTable>>,
+    /// All domains, with or without constraints.
+    pub(crate) declared_domains: BTreeMap<ObjectKey, DeclaredType>,
+    sequences: BTreeSet<ObjectKey>,
+    functions: BTreeMap<ObjectKey, Vec<Arc<SqlFunction>>>,
+    /// By table ID. Each list is sorted by name, which is the firing order.
+    triggers: BTreeMap<u32, Vec<SqlTrigger>>,
+    /// The plan cache.
+    programs: Arc<RwLock<BTreeMap<ProgramKey, Arc<ProgramCache>>>>,
+    /// The search paths of connections. `programs` identifies a path by its address.
+    pub(crate) connection_paths: Arc<RwLock<BTreeSet<Arc<[String]>>>>,
+    pub(crate) statements: Arc<crate::run::prepared::StatementCache>,
+    pub(crate) regexes: Arc<RegexCache>,
+    /// Replaces [`DEFAULT_GRANTEES`].
+    default_grantees: Option<Vec<String>>,
+    /// The custom role that owns new functions.
+    default_owner: Option<String>,
+    /// The roles that `CREATE ROLE` has defined.
+    pub created_roles: BTreeSet<String>,
+    /// The roles with `USAGE`, by schema. A schema without an entry is open to every role.
+    pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
+    /// The lowercase names of the settings whose database-wide values are unknown.
+    pub(crate) database_settings: BTreeSet<String>,
+    /// The setting `aerodb.postgres_rules`.
+    pub(crate) has_postgres_rules: bool,
+    /// Whether a connection has ever run `LISTEN`. Until then, notifications are discarded.
+    pub has_listeners: bool,
+    /// The extensions that the app has created. Known only under PostgreSQL's rules.
+    extensions: Vec<String>,
+    /// Maps each role to the roles whose grants apply to it.
+    pub(crate) role_grantees: BTreeMap<String, BTreeSet<String>>,
+    /// The roles that can call a function such as `nextval`, by sequence and function name. A pair
+    /// without an entry is open to every role.
+    pub(crate) sequence_grantees: BTreeMap<(String, String), BTreeSet<String>>,
+    /// The pairs of a sequence and a function name that `service_role` cannot use.
+    pub(crate) service_sequence_denials: BTreeSet<(String, String)>,
+}
+
+/// What makes a function body need separate plans.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ProgramUse {
+    /// A trigger on the table with this ID.
+    Trigger(u32),
+    /// A call whose arguments have this collation.
+    Collated(TextOrder),
+}
+
+/// The memory address of a program, its use, and the memory address of the search path. The catalog
+/// keeps both objects alive, so their addresses are unique.
+type ProgramKey = (usize, Option<ProgramUse>, usize);
+
+/// A trigger.
+#[derive(Clone, Debug)]
+pub struct SqlTrigger {
+    pub(crate) syntax: Arc<TriggerSyntax>,
+    pub(crate) action: TriggerAction,
+    pub(crate) state: TriggerState,
+}
+
+/// What a trigger runs: a user-defined function, or a built-in one.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum TriggerAction {
+    Function(ObjectKey),
+    /// `moddatetime`, which sets the column at this position to the current time.
+    SetTimestamp(usize),
+    /// `tsvector_update_trigger` or `tsvector_update_trigger_column`.
+    SetTextVector(VectorTrigger),
+    /// `supabase_functions.http_request`.
+    Webhook,
+    /// `aerodb_guards.do_nothing`, the stored form of a `DO INSTEAD NOTHING` rule.
+    DoNothing,
+    /// `aerodb_guards.refuse_write`, which blocks writes to a migrated table because a rule that
+    /// protected it in the source database could not be migrated.
+    RefuseWrite,
+    /// `aerodb_guards.materialized_view`, which lets only `REFRESH` write.
+    Materialized,
+}
+
+/// The resolved types and plans of one program: a function body, `DO` block or single statement.
+#[derive(Debug, Default)]
+pub(crate) struct ProgramCache {
+    pub(crate) variable_types: Vec<SqlType>,
+    /// What `anyelement` stands for, in one call of a polymorphic function.
+    pub(crate) declared_element: DeclaredType,
+    /// The collation that the string variables of a function take from its arguments.
+    pub(crate) collation: Option<TextOrder>,
+    /// For each query, its plan variants. Each is bound on first use.
+    pub(crate) plans: Vec<[OnceLock<Box<BoundQuery>>; PLAN_VARIANTS_MAX]>,
+}
+
+impl ProgramCache {
+    /// Adapts a cache that has no plans yet to `usage`.
+    pub(crate) fn with_use(mut self, usage: Option<ProgramUse>) -> Self {
+        if let Some(ProgramUse::Collated(collation)) = usage {
+            self.collation = Some(collation);
+        }
+        self
+    }
+}
+
+impl SqlTrigger {
+    /// The name.
+    pub fn name(&self) -> &str {
+        &self.syntax.name
+    }
+
+    /// The statement that defined it.
+    pub fn source(&self) -> &str {
+        &self.syntax.source
+    }
+
+    /// The modes in which it fires if its condition is true.
+    pub fn state(&self) -> TriggerState {
+        self.state
+    }
+
+    /// The name of the exclusion or unique constraint that it was generated to enforce.
+    pub(crate) fn enforced_constraint(&self) -> Option<&str> {
+        let TriggerAction::Function((schema, _)) = &self.action else { return None };
+        let name = self.name().strip_prefix(CONSTRAINT_TRIGGER_PREFIX)?;
+        (schema == CONSTRAINT_FUNCTION_SCHEMA).then_some(name)
+    }
+
+    /// Whether it is a constraint trigger that `SET CONSTRAINTS` affects.
+    pub fn is_deferrable(&self) -> bool {
+        self.syntax.firing.is_deferrable
+    }
+
+    /// Whether it fires for each row, instead of once for each statement.
+    pub fn is_per_row(&self) -> bool {
+        self.syntax.firing.is_per_row
+    }
+
+    /// Whether this kind of write can fire it.
+    pub fn fires_on(&self, operation: crate::plan::host::RowOperation) -> bool {
+        self.syntax.operations.contains(&operation)
+    }
+}
+
+/// The schema-qualified names that `name` can refer to, in search order.
+pub(crate) fn expand_search_path<'a>(
+    name: &'a QualifiedName,
+    path: SearchPath<'a>,
+) -> impl Iterator<Item = ObjectKey> + 'a {
+    let schemas = match (&name.schema, path) {
+        (Some(schema), _) => vec![schema.clone()],
+        // Only functions can be in `pg_temp`, and PostgreSQL never searches it for them.
+        (None, Some(path)) => path.iter().filter(|it| *it != "pg_temp").cloned().collect(),
+        (None, None) => vec!["public".to_owned()],
+    };
+    schemas.into_iter().map(|schema| (schema, name.name.clone()))
+}
+
+fn parse_type_syntax(source: &str) -> SqlResult<TypeSyntax> {
+    let tokens = tokenize(source)?;
+    let mut cursor = TokenCursor::new(&tokens);
+    let syntax = cursor.read_type()?;
+    cursor.expect_end().map(|()| syntax)
+}
+
+impl SqlCatalog {
+    fn clear_plans(&mut self) {
+        self.programs = Arc::default();
+        self.statements = Arc::default();
+    }
+
+    /// Adds a table. To change one, build a new catalog: functions keep the row types they saw.
+    pub fn add_table(&mut self, definition: TableDefinition) -> SqlResult<Arc<SqlTable>> {
+        self.share_table(Arc::new(crate::run::session::contain_panics(|| {
+            SqlTable::new(definition)
+        })?))
+    }
+
+    /// Adds a table of another catalog without parsing its expressions again.
+    pub fn share_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
+        let key = (table.definition.schema.clone(), table.definition.name.clone());
+        self.add_type(&key.0, &key.1, SqlType::Row(table.row_type.clone()))?;
+        self.tables.insert(key, table.clone());
+        Ok(table)
+    }
+
+    /// Puts `table` in the place of the table with the same name.
+    pub fn replace_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
+        self.types.remove(&(table.definition.schema.clone(), table.definition.name.clone()));
+        self.share_table(table)
+    }
+
+    /// Whether `names`, which `other` has resolved, certainly mean the same here. That is not known
+    /// for a user-defined function, whose body can name anything.
+    pub(crate) fn resolves_like(&self, other: &Self, names: &BoundNames) -> bool {
+        let is_same = |object: &CatalogObject| {
+            let key = object.key();
+            !matches!(object, CatalogObject::Function { .. })
+                && self.tables.get(key).map(Arc::as_ptr) == other.tables.get(key).map(Arc::as_ptr)
+                && self.views.get(key).map(Arc::as_ptr) == other.views.get(key).map(Arc::as_ptr)
+                && self.domains.get(key).map(Arc::as_ptr) == other.domains.get(key).map(Arc::as_ptr)
+                && self.types.get(key) == other.types.get(key)
+                && self.sequences.contains(key) == other.sequences.contains(key)
+        };
+        let is_overloaded = |(schema, name): &ObjectKey| {
+            self.has_function(schema, name) || self.has_function("public", name)
+        };
+        self.has_postgres_rules == other.has_postgres_rules
+            && self.extensions == other.extensions
+            && !names.needs_system_catalog
+            && names.uses.iter().filter_map(|used| used.object.as_ref()).all(is_same)
+            && !names.other_calls.iter().any(is_overloaded)
+    }
+
+    /// Resolves a type as SQL writes it, such as `numeric(10,2)` or `public.mood[]`.
+    pub fn parse_type(&self, source: &str) -> SqlResult<SqlType> {
+        self.resolve_type(&parse_type_syntax(source)?, None)
+    }
+
+    /// Completes the result of [`Self::parse_type`].
+    pub fn parse_declared_type(&self, source: &str) -> SqlResult<DeclaredType> {
+        Ok(self.resolve_declared(&parse_type_syntax(source)?, None))
+    }
+
+    /// Sets who can execute the functions that are created from now on.
+    pub fn set_default_grantees(&mut self, roles: Vec<String>) {
+        self.default_grantees = Some(roles);
+    }
+
+    /// Sets the custom role that owns the functions that are created from now on.
+    pub fn set_default_owner(&mut self, role: Option<String>) {
+        self.default_owner = role;
+    }
+
+    /// Lets only `roles` name the functions of `schema`.
+    pub fn restrict_schema(&mut self, schema: &str, roles: &[String]) {
+        self.schema_grantees.insert(schema.to_owned(), roles.iter().cloned().collect());
+    }
+
+    /// Lets only `roles` call `function`, such as `nextval`, on the sequence `schema.name`.
+    pub fn restrict_sequence(&mut self, sequence: &str, function: &str, roles: &[String]) {
+        let key = (sequence.to_owned(), function.to_owned());
+        self.sequence_grantees.insert(key, roles.iter().cloned().collect());
+    }
+
+    /// Forbids `service_role` to call `function` on the sequence `schema.name`.
+    pub fn deny_sequence_to_service(&mut self, sequence: &str, function: &str) {
+        self.service_sequence_denials.insert((sequence.to_owned(), function.to_owned()));
+    }
+
+    /// Gives `role` exactly the privileges of `grantees`.
+    pub fn add_role(&mut self, role: &str, grantees: &[String]) {
+        self.role_grantees.insert(role.to_owned(), grantees.iter().cloned().collect());
+    }
+
+    /// Sets `aerodb.postgres_rules`. While it is on, a user's role has no privileges unless
+    /// [`Self::add_role`] has defined it.
+    pub fn set_postgres_rules(&mut self, is_on: bool) {
+        self.has_postgres_rules = is_on;
+    }
+
+    /// Sets the extensions that the app has created.
+    pub fn set_extensions(&mut self, names: &[String]) {
+        self.extensions = names.to_vec();
+    }
+
+    /// Makes `current_setting` fail for a setting whose database-wide value is not stored.
+    pub fn add_database_setting(&mut self, name: &str) {
+        self.database_settings.insert(name.to_ascii_lowercase());
+    }
+
+    /// Restores the default owner and grants of a Supabase project for new functions.
+    pub fn reset_default_grantees(&mut self) {
+        self.default_grantees = None;
+        self.default_owner = None;
+    }
+
+    /// Adds an enum with these labels.
+    pub fn add_enum(&mut self, schema: &str, name: &str, labels: Vec<String>) -> SqlResult<()> {
+        self.add_type(
+            schema,
+            name,
+            SqlType::Enum(Arc::new(EnumType {
+                schema: schema.to_owned(),
+                name: name.to_owned(),
+                labels,
+            })),
+        )
+    }
+
+    /// Adds a name for a type, such as a composite type.
+    pub fn add_type(&mut self, schema: &str, name: &str, named: SqlType) -> SqlResult<()> {
+        let key = (schema.to_owned(), name.to_owned());
+        if self.types.contains_key(&key) {
+            bail!(sqlstate::DUPLICATE_OBJECT, "a table or type \"{name}\" already exists");
+        }
+        self.types.insert(key, named);
+        self.clear_plans();
+        Ok(())
+    }
+
+    /// Adds a sequence, whose state the host keeps.
+    pub fn add_sequence(&mut self, schema: &str, name: &str) {
+        self.sequences.insert((schema.to_owned(), name.to_owned()));
+    }
+
+    /// The table with this name.
+    pub fn table(&self, schema: &str, name: &str) -> Option<&Arc<SqlTable>> {
+        self.tables.get(&(schema.to_owned(), name.to_owned()))
+    }
+
+    /// The generated columns of the table that `name` means on `path`, if it is one.
+    pub fn list_generated_columns(
+        &self,
+        name: &crate::syntax::tree::QualifiedName,
+        path: Option<&[String]>,
+    ) -> Vec<String> {
+        let Ok(table) = self.find_table(name, path) else { return Vec::new() };
+        let columns = table.definition.columns.iter();
+        let generated = columns.filter(|it| matches!(it.source, ColumnSource::Generated(_)));
+        generated.map(|column| column.name.clone()).collect()
+    }
+
+    /// All functions.
+    pub fn functions(&self) -> impl Iterator<Item = &Arc<SqlFunction>> {
+        self.functions.values().flatten()
+    }
+
+    /// Whether a function has this name.
+    pub fn has_function(&self, schema: &str, name: &str) -> bool {
+        !self.list_overloads(schema, name).is_empty()
+    }
+
+    /// Whether an enabled `DO INSTEAD NOTHING` rule replaces this operation on a table.
+    pub fn has_rule(&self, table: &SqlTable, operation: crate::plan::host::RowOperation) -> bool {
+        self.has_rule_in(table, operation, TriggerMode::Origin)
+    }
+
+    /// Like [`Self::has_rule`], for a session in `mode`.
+    pub(crate) fn has_rule_in(
+        &self,
+        table: &SqlTable,
+        operation: crate::plan::host::RowOperation,
+        mode: TriggerMode,
+    ) -> bool {
+        self.triggers(table).iter().any(|trigger| {
+            trigger.action == TriggerAction::DoNothing
+                && trigger.syntax.condition.is_none()
+                && trigger.state.fires_in(mode.for_rules())
+                && trigger.fires_on(operation)
+        })
+    }
+
+    /// The triggers of all tables and views.
+    pub fn all_triggers(&self) -> impl Iterator<Item = &SqlTrigger> {
+        self.triggers.values().flatten()
+    }
+
+    /// Whether a built-in function, or a function in any schema, has this name.
+    pub fn is_function_name(&self, name: &str) -> bool {
+        !crate::run::builtins::find_overloads(name).is_empty()
+            || self.functions().any(|function| function.name().1 == name)
+    }
+
+    pub(crate) fn all_tables(&self) -> impl Iterator<Item = &Arc<SqlTable>> {
+        self.tables.values()
+    }
+
+    /// The triggers of a table.
+    pub fn triggers(&self, table: &SqlTable) -> &[SqlTrigger] {
+        self.triggers.get(&table.definition.id).map_or(&[], Vec::as_slice)
+    }
+
+    /// The functions with this name.
+    pub fn list_overloads(&self, schema: &str, name: &str) -> &[Arc<SqlFunction>] {
+        self.functions.get(&(schema.to_owned(), name.to_owned())).map_or(&[], Vec::as_slice)
+    }
+
+    /// The triggers that call `function`, each with the row type of its table or view.
+    pub(crate) fn list_calling_triggers(
+        &self,
+        function: &SqlFunction,
+    ) -> Vec<(&SqlTrigger, Arc<RowType>)> {
+        let (schema, name) = function.name();
+        let action = TriggerAction::Function((schema.to_owned(), name.to_owned()));
+        let all = self.triggers.values().flatten();
+        let calling = all.filter(|trigger| function.is_trigger() && trigger.action == action);
+        let typed = calling.filter_map(|trigger| {
+            let row_type = match self.find_view(&trigger.syntax.table, None) {
+                Some(view) => &view.row_type,
+                None => &self.find_table(&trigger.syntax.table, None).ok()?.row_type,
+            };
+            Some((trigger, row_type.clone()))
+        });
+        typed.collect()
+    }
+
+    pub(crate) fn find_trigger_function(&self, key: &ObjectKey) -> Option<&Arc<SqlFunction>> {
+        self.functions.get(key)?.iter().find(|function| function.inputs.is_empty())
+    }
+
+    /// Creates an empty plan cache for `program` and resolves the types of its variables.
+    /// `parameters` are the types of the leading variables.
+    pub(crate) fn prepare_program(
+        &self,
+        program: &ProgramSyntax,
+        parameters: &[SqlType],
+        path: SearchPath<'_>,
+    ) -> SqlResult<ProgramCache> {
+        let mut types: Vec<SqlType> = Vec::with_capacity(program.variables.len());
+        for (slot, variable) in program.variables.iter().enumerate() {
+            types.push(match &variable.declared {
+                None => parameters.get(slot).cloned().unwrap_or(SqlType::Unknown),
+                Some(TypeSyntax::TypeOf(name, _))
+                    if let Some((other, [])) = program.resolve_path(variable.previous, name) =>
+                {
+                    types[other].clone()
+                }
+                Some(declared) if let Some(domain) = self.find_domain(declared, path) => {
+                    match declared {
+                        TypeSyntax::Array(_) => domain.field_types[0].to_array(),
+                        _ => domain.field_types[0].clone(),
+                    }
+                }
+                Some(declared) => self.resolve_type(declared, path)?,
+            });
+        }
+        Ok(ProgramCache {
+            variable_types: types,
+            declared_element: DeclaredType::default(),
+            collation: None,
+            plans: program.queries.iter().map(|_| Default::default()).collect(),
+        })
+    }
+
+    /// Returns the plan cache of `program`, and creates it on first use. This catalog must own
+    /// `program`, because the cache is keyed by its memory address.
+    pub(crate) fn load_program(
+        &self,
+        program: &ProgramSyntax,
+        usage: Option<ProgramUse>,
+        parameters: &[SqlType],
+        path: SearchPath<'_>,
+    ) -> SqlResult<Arc<ProgramCache>> {
+        if program.is_transient {
+            return Ok(Arc::default());
+        }
+        let key =
+            (std::ptr::from_ref(program).addr(), usage, path.map_or(0, |it| it.as_ptr().addr()));
+        if let Some(cache) = self.programs.read().unwrap_or_else(PoisonError::into_inner).get(&key)
+        {
+            return Ok(cache.clone());
+        }
+        let cache = Arc::new(self.prepare_program(program, parameters, path)?.with_use(usage));
+        Ok(self
+            .programs
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(key)
+            .or_insert(cache)
+            .clone())
+    }
+
+    /// Whether `function` is this catalog's own, and not one of another version.
+    pub(crate) fn owns_function(&self, function: &Arc<SqlFunction>) -> bool {
+        let (schema, name) = function.name();
+        let overloads = self.functions.get(&(schema.to_owned(), name.to_owned()));
+        overloads.is_some_and(|all| all.iter().any(|own| Arc::ptr_eq(own, function)))
+    }
+}

@@ -1,0 +1,119 @@
+//! The locks that SQL requests from its host. The host decides how long they last and how to wait.
+
+use crate::catalog::SqlTable;
+
+/// PostgreSQL's lock modes, from the weakest to the strongest. Row locks use four of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum LockMode {
+    /// On a row, `FOR KEY SHARE`.
+    AccessShare,
+    /// On a row, `FOR SHARE`.
+    RowShare,
+    /// What a write takes on its table.
+    RowExclusive,
+    /// Conflicts with itself, but not with writes.
+    ShareUpdateExclusive,
+    /// Conflicts with writes, but not with itself.
+    Share,
+    /// Conflicts with writes and with itself.
+    ShareRowExclusive,
+    /// On a row, `FOR NO KEY UPDATE`.
+    Exclusive,
+    /// On a row, `FOR UPDATE`.
+    AccessExclusive,
+}
+
+impl LockMode {
+    /// Every mode, at the position of its discriminant.
+    pub const ALL: [Self; 8] = [
+        Self::AccessShare,
+        Self::RowShare,
+        Self::RowExclusive,
+        Self::ShareUpdateExclusive,
+        Self::Share,
+        Self::ShareRowExclusive,
+        Self::Exclusive,
+        Self::AccessExclusive,
+    ];
+
+    /// Whether two transactions cannot hold these modes on one object.
+    pub fn conflicts_with(self, other: Self) -> bool {
+        let stronger = self.max(other);
+        match self.min(other) {
+            Self::AccessShare => stronger == Self::AccessExclusive,
+            Self::RowShare => stronger >= Self::Exclusive,
+            Self::RowExclusive => stronger >= Self::Share,
+            Self::Share => stronger > Self::Share,
+            _ => true,
+        }
+    }
+}
+
+/// What to do if another transaction holds a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockPolicy {
+    /// Wait until it is released.
+    Wait,
+    /// Do not take it, as for `NOWAIT` and `pg_try_advisory_lock`.
+    NoWait,
+    /// Leave the row out.
+    SkipLocked,
+}
+
+impl LockPolicy {
+    pub(crate) const ALL: [Self; 3] = [Self::Wait, Self::NoWait, Self::SkipLocked];
+}
+
+/// How long a lock lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockScope {
+    /// Until the transaction ends, or returns to an earlier savepoint.
+    Transaction,
+    /// Until it is unlocked as often as it was locked, or the connection ends.
+    Session,
+}
+
+/// The key of an advisory lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct AdvisoryKey {
+    /// The number. The first of two integers is its upper half.
+    pub value: i64,
+    /// Whether it was given as two integers. The two forms never name the same lock.
+    pub is_pair: bool,
+}
+
+/// The argument of [`crate::SqlHost::lock`].
+#[derive(Clone, Copy, Debug)]
+pub enum LockCall<'a> {
+    /// Tells whether the row with this key could be locked now.
+    ProbeRow(&'a SqlTable, &'a str, LockMode),
+    /// Locks the row with this key. Under `SKIP LOCKED`, a probe has found it free.
+    Row(&'a SqlTable, &'a str, LockMode, LockPolicy),
+    /// `LOCK TABLE`.
+    Table(&'a SqlTable, LockMode, LockPolicy),
+    /// Takes an advisory lock.
+    Advisory(AdvisoryKey, LockMode, LockScope, LockPolicy),
+    /// Releases one of the session's advisory locks, and tells whether it was held.
+    Unlock(AdvisoryKey, LockMode),
+    /// Releases all advisory locks of the session.
+    UnlockAll,
+}
+
+/// Tells whether a row has changed between being read and being locked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowVersion {
+    /// Another transaction has written it.
+    Committed {
+        /// The revision that identifies that transaction. It can precede the commit.
+        revision: u64,
+        /// Distinguishes the row from a later one with the same key.
+        created_ms: u64,
+    },
+    /// This transaction has written or deleted it.
+    Uncommitted {
+        /// How often it has done so since the row last left memory.
+        write_count: usize,
+        /// The revision at which that happened, if it has.
+        spill_revision: Option<u64>,
+    },
+}

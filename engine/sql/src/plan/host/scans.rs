@@ -1,0 +1,224 @@
+//! The request and response of [`crate::SqlHost::scan`], which reads a table one page at a time.
+//!
+//! The interpreter describes the rows that it wants, and the host chooses the index.
+
+use std::sync::Arc;
+
+use aerodb_search::text::TextSearch;
+
+use crate::catalog::SqlTable;
+use crate::plan::host::{RowOperation, StoredRow, TableField};
+use crate::syntax::tree::SortDirection;
+use crate::value::SqlValue;
+
+/// The operator of a [`ScanTest`], with its SQL meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanOperator {
+    /// `=`. A boolean column alone, or under `NOT`, is compared with `true` or `false`.
+    Equal,
+    /// `<>`.
+    NotEqual,
+    /// `<`.
+    Less,
+    /// `<=`.
+    LessOrEqual,
+    /// `>`.
+    Greater,
+    /// `>=`.
+    GreaterOrEqual,
+    /// Equal to an element of an array.
+    In,
+    /// `IS NULL`.
+    IsNull,
+    /// `IS NOT NULL`.
+    IsNotNull,
+    /// `@>` between arrays. The value can be empty or have `NULL` elements.
+    Contains,
+    /// `&&` between arrays.
+    Overlaps,
+    /// `LIKE`, with the backslash as the escape character.
+    Like,
+    /// `ILIKE`, or `LIKE` on `citext`.
+    ILike,
+}
+
+/// A function of a text column that an index can have as its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanFunction {
+    /// `lower`.
+    Lower,
+    /// `upper`.
+    Upper,
+    /// `btrim` with one argument.
+    Trim,
+}
+
+impl ScanFunction {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Lower => "lower",
+            Self::Upper => "upper",
+            Self::Trim => "trim",
+        }
+    }
+}
+
+/// A test of one field.
+#[derive(Clone, Debug)]
+pub struct ScanTest<'a> {
+    /// The left operand.
+    pub field: &'a TableField,
+    /// The functions that are applied to the field, innermost first.
+    pub functions: &'a [ScanFunction],
+    /// The operator.
+    pub operator: ScanOperator,
+    /// The right operand, which is `NULL` only for `IS [NOT] NULL`. It has the left operand's
+    /// representation, or is a `bytea` that the bytes of a text column are compared with. Patterns
+    /// and the results of `functions` are `text`, also for a `citext` column.
+    pub value: SqlValue,
+}
+
+/// A condition that every wanted row meets.
+#[derive(Clone, Debug)]
+pub enum ScanCondition<'a> {
+    /// The test is true.
+    Test(ScanTest<'a>),
+    /// `OR`: all conditions of some branch hold. It has at least two branches, and none is empty.
+    AnyOf(Vec<Vec<ScanCondition<'a>>>),
+}
+
+impl<'a> ScanCondition<'a> {
+    /// `field = value`.
+    pub fn equal(field: &'a TableField, value: SqlValue) -> Self {
+        Self::Test(ScanTest { field, functions: &[], operator: ScanOperator::Equal, value })
+    }
+
+    /// The size of its values.
+    pub fn count_bytes(&self) -> usize {
+        match self {
+            Self::Test(test) => SqlValue::count_bytes(std::slice::from_ref(&test.value)),
+            Self::AnyOf(branches) => branches.iter().flatten().map(Self::count_bytes).sum(),
+        }
+    }
+}
+
+/// An order that would save a sort, or a part of it.
+#[derive(Clone, Debug)]
+pub struct ScanOrder {
+    /// The text columns among `keys` that sort by their bytes instead of linguistically.
+    pub encoded_columns: Vec<usize>,
+    /// The columns to order by.
+    pub keys: Vec<(usize, SortDirection)>,
+}
+
+/// How a scan finds its rows, for `EXPLAIN` and for the error of an exceeded limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScanPath {
+    /// The kind of access, such as `index scan` or `full scan`.
+    pub access: &'static str,
+    /// The names of the indexes that it reads.
+    pub index: Option<String>,
+}
+
+/// A search in one field, which a text or vector index may serve.
+#[derive(Debug)]
+pub struct ScanSearch<'a> {
+    /// The field.
+    pub field: &'a TableField,
+    /// What is searched for.
+    pub kind: SearchKind,
+}
+
+/// What a [`ScanSearch`] asks for.
+#[derive(Debug)]
+pub enum SearchKind {
+    /// At least the rows that match.
+    Text(TextSearch),
+    /// The rows that have a vector, nearest first. The order can be approximate.
+    Nearest {
+        /// `cosine`, `euclidean` or `product`.
+        distance: &'static str,
+        /// The vector to compare with.
+        vector: Arc<[f32]>,
+    },
+}
+
+/// The host's opaque state of an unfinished scan, including its access path. It can be used once.
+pub type ScanCursor = std::rc::Rc<dyn std::any::Any>;
+
+/// A request for one page of a table's rows.
+#[derive(Debug)]
+pub struct ScanRequest<'a> {
+    /// The table.
+    pub table: &'a SqlTable,
+    /// The write that the rows are read for, whose policies apply too. `FOR UPDATE` is an update.
+    pub purpose: Option<RowOperation>,
+    /// The write reads none of the table's columns, so it needs no permission to select the rows.
+    pub is_blind_write: bool,
+    /// Conditions to narrow the scan with. The host can ignore any; the interpreter checks them.
+    pub conditions: &'a [ScanCondition<'a>],
+    /// The preferred order. The host reports in [`ScanPage::ordered_keys`] how many of its keys the
+    /// scan satisfies.
+    pub order: Option<&'a ScanOrder>,
+    /// The required search. It is set only if [`crate::SqlHost::can_search`] accepted it.
+    pub search: Option<&'a ScanSearch<'a>>,
+    /// For each field of the row type, whether it is read. The others can have any value.
+    /// `None` asks for whole rows.
+    pub columns: Option<&'a [bool]>,
+    /// The number of rows after which the scan is likely to stop, provided that it has `order`.
+    pub limit: Option<usize>,
+    /// How many rows to put into this page. The page can have more or fewer.
+    pub rows_wanted: usize,
+    /// [`ScanPage::next`] of the previous page.
+    pub cursor: Option<ScanCursor>,
+    /// Used rows of the previous page, whose memory the host can take for this one. Their values
+    /// are arbitrary.
+    pub spare_rows: std::cell::RefCell<Vec<StoredRow>>,
+}
+
+impl<'a> ScanRequest<'a> {
+    /// A request for the first page of whole rows, in any order.
+    pub fn new(table: &'a SqlTable, conditions: &'a [ScanCondition<'a>]) -> Self {
+        Self {
+            table,
+            purpose: None,
+            is_blind_write: false,
+            conditions,
+            order: None,
+            search: None,
+            columns: None,
+            limit: None,
+            rows_wanted: crate::base::limits::PAGE_ROWS_MAX,
+            cursor: None,
+            spare_rows: Default::default(),
+        }
+    }
+}
+
+/// Rows of a scan.
+#[derive(Debug, Default)]
+pub struct ScanPage {
+    /// The rows.
+    pub rows: Vec<StoredRow>,
+    /// Where the scan continues, unless it is complete.
+    pub next: Option<ScanCursor>,
+    /// How many leading keys of the requested order the whole scan is sorted by, with SQL's
+    /// comparison of values and nulls. Only the first page's value counts.
+    pub ordered_keys: usize,
+}
+
+/// The size of a table, and rows from all over it.
+#[derive(Debug, Default)]
+pub struct TableSample {
+    /// About how many rows the table has.
+    pub table_rows: usize,
+    /// How many rows were drawn, including those that policies hide.
+    pub drawn_rows: usize,
+    /// The drawn rows that the caller can read.
+    pub rows: Vec<Vec<SqlValue>>,
+}
+
+impl TableSample {
+    /// How many adjacent rows a host can draw together.
+    pub const RUN_ROWS: usize = 4;
+}

@@ -1,0 +1,111 @@
+//! The state of a PostgreSQL connection, such as its settings and role. Each statement runs in a
+//! new [`SqlSession`], possibly on another node, so the connection passes its state in and out.
+
+mod late_reads;
+pub(crate) mod listed_settings;
+mod parameters;
+mod settings;
+
+use std::collections::BTreeMap;
+
+use crate::base::SqlResult;
+use crate::run::builtins::{SeededGenerator, SequenceValues};
+use crate::run::temporary_tables::saved::SavedTables;
+use crate::run::temporary_tables::serials::SerialCounters;
+use crate::run::{PathOwner, SqlSession, contain_panics};
+use crate::value::{SqlType, SqlValue};
+pub use late_reads::LateRead;
+pub(crate) use late_reads::LateReadLog;
+pub use settings::{ConnectionSettings, SettingLifetime};
+
+/// The state that outlasts a statement.
+#[derive(Clone, Debug, Default)]
+pub struct ConnectionState {
+    /// The configuration parameters, including the role.
+    pub settings: ConnectionSettings,
+    /// The values of `currval`, by `schema.name`.
+    pub sequence_values: BTreeMap<String, i64>,
+    /// The sequence of `lastval`.
+    pub latest_sequence: Option<String>,
+    /// The state of `random()` after `setseed`.
+    pub random_state: Option<[u64; 2]>,
+    /// The temporary tables that functions have created.
+    pub temporary_tables: SavedTables,
+    /// The last values of those tables' counters, by ID.
+    pub serial_values: BTreeMap<i64, i64>,
+}
+
+/// The connection of the running statement.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ConnectionContext {
+    /// The value of `pg_backend_pid()`.
+    pub process_id: i32,
+    /// The time between the start of the transaction and that of the statement.
+    pub elapsed_micros: i64,
+    /// The total of the statement's `pg_sleep` calls, for which the connection waits afterwards.
+    pub sleep_micros: i64,
+    /// The most rows that the client can fetch, after which a query stops.
+    pub rows_max: Option<usize>,
+    /// The last row, counted from 1, for which a function in the query has written something, or 0.
+    /// The end of the result counts as one more row.
+    pub last_writing_row: usize,
+    /// Whether a later fetch can compute further rows of the query.
+    pub is_suspended: bool,
+}
+
+impl SqlSession<'_> {
+    /// Makes the next statement run with the settings and the role of a connection.
+    pub fn resume_connection(
+        &mut self,
+        state: ConnectionState,
+        context: ConnectionContext,
+    ) -> SqlResult<()> {
+        self.connection = Some(context);
+        self.set_zone(state.settings.zone());
+        self.path_owner = state.settings.search_path().map(|path| self.catalog.intern_path(path));
+        self.seeded_generator = state.random_state.map(SeededGenerator);
+        self.sequence_values =
+            SequenceValues { values: state.sequence_values, latest: state.latest_sequence };
+        self.temporary.counters = SerialCounters::inherit(state.serial_values);
+        self.restore_temporary(&state.temporary_tables)?;
+        self.replace_settings(state.settings.0)
+    }
+
+    /// Looks up the names in parameters of types such as `regclass`, which arrive as strings.
+    pub fn resolve_parameters(
+        &mut self,
+        values: &mut [SqlValue],
+        types: &[SqlType],
+    ) -> SqlResult<()> {
+        let path_owner = self.path_owner.clone();
+        let path = path_owner.as_ref().and_then(PathOwner::path);
+        for (value, target) in values.iter_mut().zip(types) {
+            if target.has_object_names() {
+                let name = std::mem::take(value);
+                *value = contain_panics(|| self.cast_value(name, &SqlType::Unknown, target, path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The part of the state that a failed statement changes too. It has no settings and no tables.
+    pub fn save_lasting_state(&self) -> ConnectionState {
+        ConnectionState {
+            sequence_values: self.sequence_values.values.clone(),
+            latest_sequence: self.sequence_values.latest.clone(),
+            random_state: self.seeded_generator.map(|generator| generator.0),
+            serial_values: self.temporary.save_counters(),
+            ..ConnectionState::default()
+        }
+    }
+
+    /// The state after a statement.
+    pub fn suspend_connection(&self) -> SqlResult<(ConnectionState, ConnectionContext)> {
+        let state = ConnectionState {
+            settings: ConnectionSettings(self.settings.clone()),
+            temporary_tables: self.temporary.save()?,
+            ..self.save_lasting_state()
+        };
+        Ok((state, self.connection.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,372 @@
+//! Runs `GROUP BY` and aggregate functions.
+//!
+//! Each group has one [`AggregateState`] for each aggregate call. Rows are normally accumulated as
+//! they arrive. A call with `ORDER BY` or `DISTINCT` buffers them instead, and accumulates them in
+//! sorted order when its result is needed.
+//!
+//! A call's input for one row is a flat list: `[sort keys.., passes FILTER, arguments..]`.
+
+mod consumer;
+
+use std::iter::repeat_n;
+
+use self::consumer::GroupConsumer;
+use super::row_table::{KeyTable, PackedRows};
+use super::rows::compare_rows;
+use crate::base::limits::BYTES_PER_STEP;
+use crate::base::{SqlMeter, SqlResult};
+use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
+use crate::run::builtins::{AggregateKind, CallContext, FunctionBody, WindowKind, add_values};
+use crate::run::eval::collation::count_collation_steps;
+use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
+use crate::syntax::tree::SortDirection;
+use crate::value::{JsonOrder, SqlValue};
+
+/// The fields of [`PlanNode::Aggregate`] that form its groups.
+#[derive(Clone, Copy)]
+pub(in crate::run) struct RowGrouping<'p> {
+    pub(in crate::run) keys: &'p [BoundExpr],
+    pub(in crate::run) sets: &'p [GroupingSet],
+    pub(in crate::run) carried: &'p [usize],
+}
+
+impl RowGrouping<'_> {
+    /// Identifies a group of the set with this `number`: the keys of the set, then the number.
+    fn identify_group<'k>(
+        &self,
+        number: usize,
+        keys: &'k [SqlValue],
+        buffer: &'k mut Vec<SqlValue>,
+    ) -> &'k [SqlValue] {
+        let Some(set) = self.sets.get(number) else { return keys };
+        buffer.clear();
+        for (key, is_member) in keys.iter().zip(&set.members) {
+            buffer.push(if *is_member { key.clone() } else { SqlValue::Null });
+        }
+        buffer.push(SqlValue::Int(number as i64));
+        buffer
+    }
+
+    fn is_empty_set(&self, number: usize) -> bool {
+        self.sets.get(number).map_or(self.keys.is_empty(), |set| !set.members.contains(&true))
+    }
+}
+
+/// The running state of one aggregate call in one group or window frame.
+#[derive(Clone, Default)]
+pub(in crate::run) struct AggregateState {
+    /// The number of accumulated rows.
+    count: i64,
+    /// The sum, minimum or maximum so far.
+    value: SqlValue,
+    /// Boxed, because most aggregates need none and a query can have many groups.
+    buffers: Option<Box<AggregateBuffers>>,
+}
+
+#[derive(Clone, Default)]
+struct AggregateBuffers {
+    /// The arguments of all rows, for aggregates that build one value from them.
+    collected: Vec<SqlValue>,
+    /// Inputs that must be sorted before they are accumulated, one after the other.
+    deferred: Vec<SqlValue>,
+}
+
+impl AggregateState {
+    /// Accumulates the arguments of one row, unless the function skips them as nulls. Returns the
+    /// steps that the caller must charge.
+    #[inline]
+    fn add_arguments(
+        &mut self,
+        call: &AggregateCall,
+        arguments: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> SqlResult<usize> {
+        let FunctionBody::Aggregate(kind) = call.function.body else { return Ok(1) };
+        let value = match arguments {
+            [SqlValue::Null, ..] if call.function.is_strict => return Ok(1),
+            [first, ..] => first,
+            [] => &SqlValue::Null,
+        };
+        // `regr_count` has a second argument.
+        if matches!((kind, arguments), (AggregateKind::Count, [_, SqlValue::Null])) {
+            return Ok(1);
+        }
+        self.count += 1;
+        let mut steps = 1 + value.measure().0 / BYTES_PER_STEP;
+        match kind {
+            AggregateKind::Count => {}
+            AggregateKind::Collect(_) => {
+                meter.retain(SqlValue::count_bytes(arguments))?;
+                self.open_buffers(meter)?.collected.extend_from_slice(arguments);
+            }
+            AggregateKind::Sum | AggregateKind::Average => match (&mut self.value, value) {
+                (SqlValue::Numeric(sum), SqlValue::Numeric(number)) => *sum = sum.add(number)?,
+                (SqlValue::Numeric(sum), SqlValue::Int(number)) => {
+                    *sum = sum.add(&(*number).into())?
+                }
+                (sum @ SqlValue::Int(_), SqlValue::Int(_)) => *sum = add_values(sum, value)?,
+                (sum, _) => {
+                    let source = &call.arguments[0].result;
+                    let value = value.clone().cast(source, &call.result, meter)?;
+                    *sum = if self.count == 1 { value } else { add_values(sum, &value)? };
+                }
+            },
+            AggregateKind::Extreme(winning_order) => {
+                // `min` or `max`. On a tie, the later value wins.
+                let json_order = JsonOrder::of(&call.result);
+                steps += count_collation_steps(value, &self.value, json_order);
+                if self.count == 1
+                    || value.collate_with(&self.value, json_order) != winning_order.reverse()
+                {
+                    meter.retain(value.measure().0.saturating_sub(self.value.measure().0))?;
+                    self.value = value.clone();
+                }
+            }
+        }
+        Ok(steps)
+    }
+
+    fn open_buffers(&mut self, meter: &mut SqlMeter) -> SqlResult<&mut AggregateBuffers> {
+        if self.buffers.is_none() {
+            meter.retain(size_of::<AggregateBuffers>())?;
+        }
+        Ok(&mut **self.buffers.get_or_insert_default())
+    }
+}
+
+/// The groups of one run of an aggregation, by their numbers.
+#[derive(Default)]
+struct GroupTable {
+    keys: KeyTable,
+    carried: PackedRows,
+    /// One state for each call of each group.
+    states: PackedRows<AggregateState>,
+    /// For each call with `DISTINCT`, the arguments so far, followed by their group's number.
+    seen: Vec<KeyTable>,
+    /// The memory that is retained besides that of `keys`.
+    bytes: usize,
+}
+
+impl GroupTable {
+    /// Completes the group whose key has just been added.
+    fn open_group(
+        &mut self,
+        carried: impl ExactSizeIterator<Item = SqlValue>,
+        call_count: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let group = self.carried.push(carried);
+        let bytes = SqlValue::count_held_bytes(self.carried.get(group))
+            + call_count * size_of::<AggregateState>();
+        meter.retain(bytes)?;
+        self.bytes += bytes;
+        self.states.push(repeat_n(AggregateState::default(), call_count));
+        Ok(())
+    }
+}
+
+/// The result of a ranking function for a row with the call's arguments as its sort keys, if it
+/// were added to the sorted `inputs`.
+fn rank_hypothetical_row(
+    kind: WindowKind,
+    call: &AggregateCall,
+    inputs: &[&[SqlValue]],
+) -> SqlValue {
+    let key_count = call.order.len();
+    let compare =
+        |input: &[SqlValue]| compare_rows(&call.directions, input, &inputs[0][key_count + 1..]);
+    let before = &inputs[..inputs.partition_point(|input| compare(input).is_lt())];
+    match kind {
+        WindowKind::DenseRank => {
+            let groups = before.chunk_by(|a, b| a[..key_count] == b[..key_count]);
+            SqlValue::Int(groups.count() as i64 + 1)
+        }
+        WindowKind::PercentRank => {
+            SqlValue::Float(before.len() as f64 / inputs.len().max(1) as f64)
+        }
+        WindowKind::CumulativeShare => {
+            let with_peers = inputs.partition_point(|input| compare(input).is_le());
+            SqlValue::Float((with_peers + 1) as f64 / (inputs.len() + 1) as f64)
+        }
+        _ => SqlValue::Int(before.len() as i64 + 1),
+    }
+}
+
+impl<'a> SqlSession<'a> {
+    /// Evaluates the input of `call` for the current row. If `FILTER` rejects the row, `input` is
+    /// left empty, except that a window call still gets its sort keys and the flag.
+    pub(in crate::run) fn read_input(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        call: &AggregateCall,
+        input: &mut Vec<SqlValue>,
+    ) -> SqlResult<()> {
+        input.clear();
+        let is_included = self.test_all(frame, call.filter.as_slice())?;
+        if !is_included && call.window.is_none() {
+            return Ok(());
+        }
+        self.eval_into(frame, &call.order, input)?;
+        input.push(SqlValue::Bool(is_included));
+        if is_included {
+            self.eval_into(frame, &call.arguments, input)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the arguments in `input` are new to `group`, for `DISTINCT`.
+    fn insert_distinct(
+        &mut self,
+        call: &AggregateCall,
+        seen: &mut KeyTable,
+        group: usize,
+        input: &mut Vec<SqlValue>,
+    ) -> SqlResult<bool> {
+        input.push(SqlValue::Int(group as i64));
+        let is_new = self.insert_if_new(seen, &input[call.order.len() + 1..]);
+        input.pop();
+        is_new
+    }
+
+    /// Accumulates one row of a group, or buffers it until the rows can be sorted.
+    fn add_input(
+        &mut self,
+        call: &AggregateCall,
+        state: &mut AggregateState,
+        input: &[SqlValue],
+    ) -> SqlResult<()> {
+        let is_count = matches!(call.function.body, FunctionBody::Aggregate(AggregateKind::Count));
+        if is_count || !call.is_distinct && call.order.is_empty() {
+            return self.accumulate(call, state, input);
+        }
+        self.meter.retain(count_row_bytes(input))?;
+        state.open_buffers(&mut self.meter)?.deferred.extend_from_slice(input);
+        Ok(())
+    }
+
+    /// Updates `state` with one input, unless it is filtered out or is a null that the function
+    /// skips.
+    pub(in crate::run) fn accumulate(
+        &mut self,
+        call: &AggregateCall,
+        state: &mut AggregateState,
+        input: &[SqlValue],
+    ) -> SqlResult<()> {
+        let steps = match input.get(call.order.len()..) {
+            Some([SqlValue::Bool(true), arguments @ ..]) => {
+                state.add_arguments(call, arguments, &mut self.meter)?
+            }
+            _ => 1,
+        };
+        self.meter.spend(steps)
+    }
+
+    /// Accumulates the buffered inputs, and returns the result. `state` can take more rows
+    /// afterwards.
+    pub(in crate::run) fn finish_aggregate(
+        &mut self,
+        call: &AggregateCall,
+        state: &mut AggregateState,
+    ) -> SqlResult<SqlValue> {
+        let deferred =
+            state.buffers.as_mut().map(|it| std::mem::take(&mut it.deferred)).unwrap_or_default();
+        let input_width = call.order.len() + 1 + call.arguments.len();
+        let mut inputs: Vec<&[SqlValue]> = deferred.chunks(input_width).collect();
+        self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
+        if call.is_distinct {
+            // PostgreSQL removes duplicates by sorting, so the inputs are ordered by their
+            // arguments. The stable sort below then applies `ORDER BY`.
+            let directions = call.arguments.iter().map(|it| SortDirection::default().for_key(it));
+            let keys: Vec<_> = (call.order.len() + 1..).zip(directions).collect();
+            let collator = self.prepare_collator(&keys, &inputs)?;
+            self.sort_collated(&collator, &mut inputs, &|a, b| collator.compare(a, b))?;
+        }
+        let collator = self.prepare_collator(&call.directions, &inputs)?;
+        self.sort_collated(&collator, &mut inputs, &|a, b| collator.compare(a, b))?;
+        if let FunctionBody::Window(kind) = call.function.body {
+            return Ok(rank_hypothetical_row(kind, call, &inputs));
+        }
+        inputs.iter().try_for_each(|input| self.accumulate(call, state, input))?;
+        let value = match (call.function.body, &state.value) {
+            (FunctionBody::Aggregate(AggregateKind::Count), _) => SqlValue::Int(state.count),
+            _ if state.count == 0 => SqlValue::Null,
+            (FunctionBody::Aggregate(AggregateKind::Collect(build)), _) => {
+                let collected = state.buffers.as_ref().map_or(&[][..], |it| &it.collected[..]);
+                self.meter.reserve(SqlValue::count_bytes(collected))?;
+                build(
+                    &mut CallContext {
+                        session: self,
+                        result: &call.result,
+                        path: None,
+                        has_ascii_rules: false,
+                    },
+                    collected,
+                )?
+            }
+            (FunctionBody::Aggregate(AggregateKind::Average), sum) => match sum {
+                SqlValue::Numeric(sum) => SqlValue::Numeric(sum.divide(&state.count.into())?),
+                SqlValue::Interval(sum) => {
+                    SqlValue::Interval(sum.scale(|part| part / state.count as f64)?)
+                }
+                sum => SqlValue::Float(sum.float() / state.count as f64),
+            },
+            (_, value) => value.clone(),
+        };
+        self.meter.charge_value(value)
+    }
+
+    /// Groups the rows of `input` by `keys`, and sends one row for each group to `sink`, in key
+    /// order. The `carried` slots get their values from the group's first row.
+    pub(in crate::run) fn run_aggregate(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        grouping: RowGrouping<'_>,
+        calls: &[AggregateCall],
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let RowGrouping { keys, sets, carried } = grouping;
+        let mut consumer = GroupConsumer::new(grouping, calls);
+        frame.rows_wanted = None;
+        self.feed_consumer(frame, input, &mut consumer)?;
+        let mut table = consumer.table;
+        // A set without keys has one group even if the input is empty.
+        if table.keys.count() == 0 {
+            let nulls = vec![SqlValue::Null; keys.len()];
+            self.meter.spend(sets.len() * (1 + keys.len()))?;
+            for number in (0..sets.len().max(1)).filter(|number| grouping.is_empty_set(*number)) {
+                table.keys.insert(grouping.identify_group(number, &nulls, &mut Vec::new()));
+                table.open_group(
+                    repeat_n(SqlValue::Null, carried.len()),
+                    calls.len(),
+                    &mut self.meter,
+                )?;
+            }
+        }
+        let mut groups: Vec<usize> = (0..table.keys.count()).collect();
+        self.sort_interruptibly(&mut groups, &|a, b| table.keys.get(*a).cmp(table.keys.get(*b)))?;
+        let mut wants_more = true;
+        let mut row = Vec::new();
+        for group in groups {
+            row.extend_from_slice(table.carried.get(group));
+            let key = table.keys.get(group);
+            let mut key_slots: &[usize] = &[];
+            if let Some(number) = key.get(keys.len()) {
+                let set = &sets[number.int() as usize];
+                set.masks.iter().for_each(|(slot, mask)| frame.slots[*slot] = SqlValue::Int(*mask));
+                key_slots = &set.key_slots;
+                row.extend_from_slice(key);
+            }
+            for (call, state) in calls.iter().zip(table.states.get_mut(group)) {
+                frame.slots[call.slot] = self.finish_aggregate(call, &mut std::mem::take(state))?;
+            }
+            let slots = carried.iter().chain(key_slots).copied();
+            wants_more = self.emit_rows(frame, [row.drain(..)], slots, sink)?;
+            if !wants_more {
+                break;
+            }
+        }
+        self.meter.release(table.keys.bytes + table.bytes);
+        Ok(wants_more)
+    }
+}

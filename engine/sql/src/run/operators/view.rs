@@ -1,0 +1,105 @@
+//! The run-time checks of views: privileges, and the security barrier around a definer view, which
+//! reads with its owner's rights.
+
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::{SqlTable, TriggerAction};
+use crate::plan::host::RowOperation;
+use crate::plan::{BarrierPlan, ViewUse};
+use crate::run::{QueryFrame, RowSink, SqlSession};
+
+impl<'a> SqlSession<'a> {
+    /// Checks that the current role has the privileges that the statement needs on each view.
+    pub(in crate::run) fn authorize_views(&self, views: &[ViewUse]) -> SqlResult<()> {
+        for ViewUse { view, is_nested, as_owner, write, writes_as_owner } in views {
+            let definition = &view.definition;
+            if !is_nested && !self.is_in_stored_expression {
+                self.authorize_schema(&definition.schema)?;
+            }
+            let grantees =
+                write.map_or(&definition.grantees, |it| &definition.writers[it as usize]);
+            let is_granted = if self.host.is_service_request() {
+                grantees.contains("service_role") || grantees.contains("public")
+            } else {
+                self.is_granted(grantees)
+            };
+            if !as_owner && !is_granted {
+                bail!(
+                    sqlstate::INSUFFICIENT_PRIVILEGE,
+                    "permission denied for view {}",
+                    definition.name
+                );
+            }
+            // A write with the view owner's rights would bypass the table's policies. Refuse it
+            // unless the SQL already runs with those rights, or the caller acts as the database
+            // owner.
+            if *writes_as_owner && !self.has_owner_rights() {
+                refuse!(
+                    format!("writing with the owner's rights through view {}", definition.name),
+                    "Set security_invoker, or give the view an INSTEAD OF trigger."
+                );
+            }
+            if !definition.is_invoker && !self.is_in_definer() {
+                self.host.authorize_definer().map_err(|mut error| {
+                    error.message = format!("permission denied for view {}", definition.name);
+                    error.detail = Some("The view reads with its owner's rights.".to_owned());
+                    error.hint = Some("Read it as a user, or set security_invoker.".to_owned());
+                    error
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// No table is checked before an `INSTEAD OF` trigger runs, so a caller with limited rights
+    /// needs the permission to call its function if that is `SECURITY DEFINER`.
+    pub(in crate::run) fn authorize_instead_triggers(
+        &self,
+        view: &SqlTable,
+        operation: RowOperation,
+    ) -> SqlResult<()> {
+        for trigger in self.catalog.triggers(view).iter().filter(|it| it.fires_on(operation)) {
+            if let TriggerAction::Function(key) = &trigger.action
+                && self
+                    .catalog
+                    .find_trigger_function(key)
+                    .is_some_and(|it| it.syntax.options.is_definer)
+                && !self.is_in_definer()
+            {
+                self.host.authorize_definer()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the query of a definer view, and redacts errors that could reveal hidden rows. Returns
+    /// whether `sink` wants more rows.
+    pub(in crate::run) fn run_barrier(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        barrier: &BarrierPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        // Preserve the limit hint for the view's query: a subquery in an operand can overwrite it.
+        let rows_wanted = frame.rows_wanted;
+        self.fill_slots(frame, &barrier.operands, barrier.slots.end)?;
+        frame.rows_wanted = rows_wanted;
+        let mut is_from_sink = false;
+        let result = self.run_plan(frame, &barrier.input, &mut |session, frame| {
+            sink(session, frame).inspect_err(|_| is_from_sink = true)
+        });
+        match result {
+            // A data exception quotes its value, which can belong to a row that the view hides.
+            Err(error)
+                if error.code.class() == sqlstate::DATA_EXCEPTION
+                    && !is_from_sink
+                    && !self.host.caller().is_owner =>
+            {
+                let mut concealed =
+                    error!(error.code, "view \"{}\" failed on an invalid value", barrier.name);
+                concealed.hint = Some("Query it as a developer to see the value.".to_owned());
+                Err(concealed.with_kind(error.kind))
+            }
+            other => other,
+        }
+    }
+}

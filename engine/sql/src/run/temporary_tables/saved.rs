@@ -1,0 +1,294 @@
+//! The temporary tables of a connection between its statements. Like its settings, they stay on the
+//! client's node and travel with each statement, so they survive a failover.
+//!
+//! That limits their size. Of a table that does not fit, only the definition and the number of rows
+//! are kept. Such *lost* rows can be deleted, but a statement that needs their values fails.
+
+use std::sync::Arc;
+
+use super::packing::{pack_definition, unpack_definition};
+use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_STEP};
+use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
+use crate::catalog::names::quote_string;
+use crate::catalog::temporary_definitions::is_temporary_schema;
+use crate::catalog::{SqlCatalog, SqlTable};
+use crate::run::SqlSession;
+use crate::run::session_state::convert_value;
+use crate::syntax::commands::table_commands::TableCommand;
+use crate::syntax::facts::CodeFacts;
+use crate::syntax::rewrite::write_tokens;
+use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tree::QualifiedName;
+use crate::value::SqlValue;
+use crate::value::wire::{pack_rows, unpack_rows};
+
+/// The total size of the rows that a connection keeps, and separately that of the definitions.
+const TEMPORARY_BYTES_MAX: usize = 256 << 10;
+/// Rows that take more memory than this are assumed not to fit, without being packed first.
+const UNPACKED_BYTES_MAX: usize = 16 * TEMPORARY_BYTES_MAX;
+/// The starts of the definitions that can contain a query.
+const QUERY_DEFINITIONS: [&str; 5] = [
+    "create table",
+    "create unlogged table",
+    "create view",
+    "create or replace view",
+    "create materialized view",
+];
+/// The starts of the definitions that name their table after `ON`.
+const TABLE_ATTACHMENTS: [&str; 12] = [
+    "create index",
+    "create unique index",
+    "create policy",
+    "alter policy",
+    "drop policy",
+    "create trigger",
+    "create or replace trigger",
+    "create constraint trigger",
+    "drop trigger",
+    "comment",
+    "grant",
+    "revoke",
+];
+
+/// The `ON COMMIT` clause of a temporary table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CommitAction {
+    /// `PRESERVE ROWS`.
+    #[default]
+    PreserveRows,
+    /// `DELETE ROWS`.
+    DeleteRows,
+    /// `DROP`.
+    Drop,
+}
+
+/// A temporary table between two statements.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedTable {
+    /// Its name.
+    pub name: String,
+    /// What a commit does to it.
+    pub on_commit: CommitAction,
+    /// Its packed owner, columns, constraints and counter IDs.
+    pub definition: Arc<[u8]>,
+    /// Its packed rows, and then one with the number of the next version. After a gap in the
+    /// numbers, a row has its own number as an extra value.
+    pub rows: Arc<[u8]>,
+    /// The number of its rows, if they were too large to keep.
+    pub lost_rows: usize,
+}
+
+/// All temporary tables of a connection. A clone shares their contents.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SavedTables(pub Vec<SavedTable>);
+
+impl SavedTable {
+    /// Compiles the table against `catalog`, without its rows.
+    pub(crate) fn compile(&self, catalog: &SqlCatalog) -> SqlResult<Arc<SqlTable>> {
+        self.restore(catalog).map(|rows| rows.table)
+    }
+
+    fn restore(&self, catalog: &SqlCatalog) -> SqlResult<TableRows> {
+        let (mut definition, properties) = unpack_definition(self)?;
+        for column in &mut definition.columns {
+            column.column_type = catalog.refresh_enum(&column.column_type);
+        }
+        let mut rows = TableRows::new(Arc::new(SqlTable::new_temporary(definition)?), properties);
+        rows.unloaded = Some(self.clone());
+        Ok(rows)
+    }
+}
+
+impl SavedTables {
+    /// Applies the `ON COMMIT` clauses.
+    pub fn commit(&mut self) {
+        self.0.retain(|table| table.on_commit != CommitAction::Drop);
+        for table in self.0.iter_mut().filter(|it| it.on_commit == CommitAction::DeleteRows) {
+            table.rows = Arc::default();
+            table.lost_rows = 0;
+        }
+    }
+
+    /// The size of the definitions and rows.
+    pub fn count_bytes(&self) -> usize {
+        self.0.iter().map(|table| table.definition.len() + table.rows.len()).sum()
+    }
+
+    fn contains(&self, name: &QualifiedName) -> bool {
+        name.schema.as_deref().is_none_or(is_temporary_schema)
+            && self.0.iter().any(|table| table.name == name.name)
+    }
+
+    /// If the DDL `source` drops, truncates, extends or indexes one of the tables, returns a block
+    /// that runs it in the interpreter.
+    ///
+    /// # Errors
+    /// If it uses one in another way, because the DDL planner would look for a permanent table.
+    pub fn redirect_definition(&self, source: &str) -> SqlResult<Option<String>> {
+        if self.0.is_empty() {
+            return Ok(None);
+        }
+        let Ok(tokens) = tokenize(source) else { return Ok(None) };
+        let mut cursor = TokenCursor::new(&tokens);
+        if let Some(command) = TableCommand::read(&mut cursor, &mut |_| Ok(0)) {
+            let targets = match &command {
+                TableCommand::Truncate(syntax) => &syntax.tables[..],
+                other => other.list_temporary_targets(),
+            };
+            let body = format!("begin execute {}; end", quote_string(source));
+            let is_temporary = targets.iter().any(|name| self.contains(name));
+            return Ok(is_temporary.then(|| format!("do {}", quote_string(&body))));
+        }
+        let mut names: Vec<QualifiedName> = Vec::new();
+        if cursor.eat("alter table") {
+            cursor.eat("if exists");
+            cursor.eat("only");
+            names.extend(cursor.read_qualified());
+        } else if cursor.is_at("do") {
+            let facts = CodeFacts::of_script(source);
+            names.extend(facts.reads.into_iter().chain(facts.writes));
+        } else if cursor.eat_any(&QUERY_DEFINITIONS).is_some() {
+            cursor.take_until(&["as"]);
+            if cursor.eat("as") {
+                let query = cursor.take_until(&["with no data", "with data", "with check option"]);
+                names.extend(CodeFacts::of_script(&write_tokens(query)).reads);
+            }
+        } else if cursor.eat_any(&TABLE_ATTACHMENTS).is_some() {
+            cursor.take_until(&["on"]);
+            while cursor.eat_any(&["on table", "on only", "on", ","]).is_some() {
+                names.extend(cursor.read_qualified());
+            }
+        }
+        if let Some(name) = names.iter().find(|name| self.contains(name)) {
+            refuse!(
+                format!("this statement on the temporary table \"{name}\""),
+                "Use a permanent table."
+            );
+        }
+        Ok(None)
+    }
+}
+
+impl TableRows {
+    /// Fails if the table has lost rows.
+    pub(super) fn require_values(&self) -> SqlResult<()> {
+        if self.lost_rows > 0 {
+            refuse!(
+                format!(
+                    "keeping the rows of \"{}\" beyond temporary_bytes_max ({TEMPORARY_BYTES_MAX}) \
+                     or a change of their types",
+                    self.table.definition.name
+                ),
+                "Fill and read the temporary table in one statement, or use a permanent table."
+            );
+        }
+        Ok(())
+    }
+
+    /// Adds the rows of `saved`, which are visible in every snapshot.
+    fn load(&mut self, saved: &SavedTable, meter: &mut SqlMeter) -> SqlResult<()> {
+        let (former, _) = unpack_definition(saved)?;
+        let mut rows = unpack_rows(&saved.rows)?;
+        let trailer = rows.pop().unwrap_or_default();
+        let convert_row = |row: &Vec<SqlValue>| -> Option<Vec<SqlValue>> {
+            let fields = row.iter().zip(&former.columns).zip(&self.table.field_types);
+            fields.map(|((value, from), to)| convert_value(value, &from.column_type, to)).collect()
+        };
+        // The conversion fails if a label of an enum has been renamed.
+        let converted: Option<Vec<_>> = rows.iter().map(convert_row).collect();
+        let lost_rows = if converted.is_some() { saved.lost_rows } else { rows.len() };
+        meter.spend(lost_rows / VERSIONS_PER_STEP)?;
+        meter.hold_for_session(lost_rows * size_of::<RowVersion>())?;
+        let build_lost =
+            |number| RowVersion { number, values: Vec::new(), lifetime: 0..STILL_CURRENT };
+        self.versions.extend((0..lost_rows).map(build_lost));
+        self.next_number = lost_rows;
+        self.lost_versions = lost_rows;
+        self.lost_rows = lost_rows;
+        for (values, packed) in converted.into_iter().flatten().zip(&rows) {
+            self.skip_to_number(packed.get(former.columns.len()));
+            self.append(values, 0, meter)?;
+        }
+        self.skip_to_number(trailer.first());
+        Ok(())
+    }
+
+    /// Gives the next version a saved number, if there is one.
+    fn skip_to_number(&mut self, saved: Option<&SqlValue>) {
+        if let Some(SqlValue::Int(number)) = saved {
+            self.next_number = *number as usize;
+        }
+    }
+
+    /// Packs the current rows, unless some are lost or they exceed `bytes_max`.
+    fn pack_current(&self, bytes_max: usize) -> Option<Arc<[u8]>> {
+        let bytes: usize = self.list_current().map(|row| SqlValue::count_bytes(&row.values)).sum();
+        if self.lost_rows > 0 || bytes > UNPACKED_BYTES_MAX {
+            return None;
+        }
+        let mut rows = Vec::new();
+        let mut implied_number = 0;
+        for row in self.list_current() {
+            let mut values = row.values.clone();
+            if row.number != implied_number {
+                values.push(SqlValue::Int(row.number as i64));
+            }
+            implied_number = row.number + 1;
+            rows.push(values);
+        }
+        rows.push(vec![SqlValue::Int(self.next_number as i64)]);
+        let mut packed = Vec::new();
+        pack_rows(&rows, &mut packed);
+        (packed.len() <= bytes_max).then(|| packed.into())
+    }
+
+    /// Saves the table, and deducts newly packed rows from `bytes_left`.
+    fn save(&self, bytes_left: &mut usize) -> SavedTable {
+        if let Some(saved) = &self.unloaded {
+            return saved.clone();
+        }
+        let packed = self.pack_current(*bytes_left);
+        let lost_rows = if packed.is_some() { 0 } else { self.list_current().count() };
+        let rows = packed.unwrap_or_default();
+        *bytes_left -= rows.len();
+        SavedTable {
+            name: self.table.definition.name.clone(),
+            on_commit: self.properties.on_commit,
+            definition: pack_definition(&self.table, &self.properties).into(),
+            rows,
+            lost_rows,
+        }
+    }
+}
+
+impl TemporaryTables {
+    /// Unpacks the rows that an earlier statement has left in `table`, unless that has happened.
+    pub(crate) fn load(&mut self, table: &SqlTable, meter: &mut SqlMeter) -> SqlResult<()> {
+        let position = self.locate(table)?;
+        let rows = &mut self.tables[position];
+        rows.unloaded.take().map_or(Ok(()), |saved| rows.load(&saved, meter))
+    }
+
+    pub(crate) fn save(&self) -> SqlResult<SavedTables> {
+        let unloaded = self.tables.iter().filter_map(|rows| rows.unloaded.as_ref());
+        let unloaded_bytes: usize = unloaded.map(|saved| saved.rows.len()).sum();
+        let mut bytes_left = TEMPORARY_BYTES_MAX.saturating_sub(unloaded_bytes);
+        let tables: Vec<_> = self.tables.iter().map(|rows| rows.save(&mut bytes_left)).collect();
+        if tables.iter().map(|it| it.definition.len()).sum::<usize>() > TEMPORARY_BYTES_MAX {
+            let code = sqlstate::PROGRAM_LIMIT_EXCEEDED;
+            return Err(SqlError::limit(code, "temporary_bytes_max", TEMPORARY_BYTES_MAX));
+        }
+        Ok(SavedTables(tables))
+    }
+}
+
+impl SqlSession<'_> {
+    /// Gives a new session the tables of its connection.
+    pub(crate) fn restore_temporary(&mut self, tables: &SavedTables) -> SqlResult<()> {
+        for saved in &tables.0 {
+            self.meter.spend(saved.definition.len())?;
+            self.temporary.tables.push(crate::run::contain_panics(|| saved.restore(self.catalog))?);
+        }
+        Ok(())
+    }
+}

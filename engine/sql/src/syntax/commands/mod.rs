@@ -1,0 +1,9 @@
+//! Parsers for the statements that are not queries or writes.
+
+pub(crate) mod definitions;
+pub(super) mod firing;
+pub(crate) mod jobs;
+pub mod protocol_commands;
+pub(crate) mod session_commands;
+pub(super) mod settings;
+pub(crate) mod table_commands;

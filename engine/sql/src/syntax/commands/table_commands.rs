@@ -1,0 +1,298 @@
+//! Parses the statements about whole tables that a function can run: `TRUNCATE`, and those that
+//! create, extend, index and drop temporary tables.
+
+use sqlparser::tokenizer::TokenWithSpan;
+
+use crate::base::SqlResult;
+use crate::catalog::system::{IndexOptions, SerialKind};
+use crate::catalog::{ColumnSource, IndexKind};
+use crate::run::temporary_tables::saved::CommitAction;
+use crate::syntax::program::QueryId;
+use crate::syntax::rewrite::write_tokens;
+use crate::syntax::tokens::TokenCursor;
+use crate::syntax::tree::{QualifiedName, TypeSyntax};
+use crate::value::SqlType;
+
+/// The words that end the expression of `DEFAULT`.
+const DEFAULT_ENDS: [&str; 8] =
+    [",", ")", "not null", "primary", "unique", "check", "constraint", "references"];
+
+#[derive(Debug)]
+pub(crate) enum TableCommand {
+    Create(TemporaryTableSyntax),
+    /// `ALTER TABLE ... ADD`, with the column or constraint of each `ADD`.
+    Extend {
+        table: QualifiedName,
+        added: Vec<TemporaryTableSyntax>,
+    },
+    Index {
+        table: QualifiedName,
+        key: KeySyntax,
+        options: IndexOptions,
+    },
+    Drop {
+        tables: Vec<QualifiedName>,
+        is_optional: bool,
+    },
+    Truncate(TruncateSyntax),
+}
+
+#[derive(Debug)]
+pub(crate) struct TruncateSyntax {
+    pub(crate) tables: Vec<QualifiedName>,
+    /// `RESTART IDENTITY`.
+    pub(crate) restarts: bool,
+    pub(crate) cascades: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct TemporaryTableSyntax {
+    pub(crate) name: String,
+    /// `IF NOT EXISTS`.
+    pub(crate) is_optional: bool,
+    pub(crate) on_commit: CommitAction,
+    pub(crate) elements: Vec<TableElement>,
+    pub(crate) keys: Vec<KeySyntax>,
+    /// The name and the source of each check.
+    pub(crate) checks: Vec<(String, String)>,
+    /// The query of `AS`, and the names that replace those of its first columns.
+    pub(crate) query: Option<QueryId>,
+    pub(crate) column_names: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(crate) enum TableElement {
+    Column(ColumnSyntax),
+    Like { model: QualifiedName, has_defaults: bool },
+}
+
+#[derive(Debug)]
+pub(crate) struct ColumnSyntax {
+    pub(crate) name: String,
+    pub(crate) declared: TypeSyntax,
+    pub(crate) is_not_null: bool,
+    /// Set if a counter fills it, as for `serial` and identity columns.
+    pub(crate) serial: Option<SerialKind>,
+    pub(crate) source: ColumnSource,
+}
+
+#[derive(Debug)]
+pub(crate) struct KeySyntax {
+    pub(crate) name: Option<String>,
+    pub(crate) columns: Vec<String>,
+    pub(crate) kind: IndexKind,
+}
+
+/// Parses the query of `CREATE TABLE AS`, and adds it to the program.
+type QueryReader<'r> = &'r mut dyn FnMut(Vec<TokenWithSpan>) -> SqlResult<QueryId>;
+
+impl TableCommand {
+    /// Reads such a statement. Consumes nothing if there is none, or if it has unsupported clauses.
+    pub(crate) fn read(cursor: &mut TokenCursor<'_>, add_query: QueryReader<'_>) -> Option<Self> {
+        let mut ahead = cursor.clone();
+        let command = match ahead.eat_any(&["create", "alter table", "drop table", "truncate"])? {
+            "create" if ahead.is_at("index") || ahead.is_at("unique") => read_index(&mut ahead),
+            "create" => read_creation(&mut ahead, add_query).map(Self::Create),
+            "alter table" => read_extension(&mut ahead),
+            "truncate" => read_truncation(&mut ahead).map(Self::Truncate),
+            _ => read_drop(&mut ahead),
+        };
+        let command = command.ok()?;
+        if !ahead.is_done() && !ahead.is_at(";") {
+            return None;
+        }
+        *cursor = ahead;
+        Some(command)
+    }
+
+    pub(crate) fn verb(&self) -> &'static str {
+        match self {
+            Self::Create(_) | Self::Index { .. } => "create",
+            Self::Extend { .. } => "alter",
+            Self::Drop { .. } => "drop",
+            Self::Truncate(_) => "truncate",
+        }
+    }
+
+    /// The tables that must be temporary for it to run.
+    pub(crate) fn list_temporary_targets(&self) -> &[QualifiedName] {
+        match self {
+            Self::Create(_) | Self::Truncate(_) => &[],
+            Self::Index { table, .. } | Self::Extend { table, .. } => std::slice::from_ref(table),
+            Self::Drop { tables, .. } => tables,
+        }
+    }
+}
+
+fn read_extension(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
+    let table = cursor.read_qualified()?;
+    let added = cursor.read_list(",", |cursor| {
+        let mut clause = TemporaryTableSyntax { name: table.name.clone(), ..Default::default() };
+        cursor.expect("add")?;
+        if cursor.eat("column") || !clause.read_constraint(cursor, None)? {
+            clause.is_optional = cursor.eat("if not exists");
+            let column = clause.read_column(cursor)?;
+            clause.elements.push(TableElement::Column(column));
+        }
+        Ok(clause)
+    })?;
+    Ok(TableCommand::Extend { table, added })
+}
+
+fn read_drop(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
+    let is_optional = cursor.eat("if exists");
+    let tables = cursor.read_list(",", TokenCursor::read_qualified)?;
+    cursor.eat_any(&["cascade", "restrict"]);
+    Ok(TableCommand::Drop { tables, is_optional })
+}
+
+fn read_truncation(cursor: &mut TokenCursor<'_>) -> SqlResult<TruncateSyntax> {
+    cursor.eat("table");
+    let tables = cursor.read_list(",", TokenCursor::read_qualified)?;
+    cursor.eat("continue identity");
+    let restarts = cursor.eat("restart identity");
+    let cascades = cursor.eat_any(&["cascade", "restrict"]) == Some("cascade");
+    Ok(TruncateSyntax { tables, restarts, cascades })
+}
+
+fn read_index(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
+    let kind = if cursor.eat("unique") { IndexKind::Unique } else { IndexKind::Plain };
+    cursor.expect("index")?;
+    cursor.eat("if not exists");
+    let name = if cursor.is_at("on") { None } else { Some(cursor.read_name()?) };
+    cursor.expect("on")?;
+    let table = cursor.read_qualified()?;
+    let is_hash = cursor.eat_any(&["using btree", "using hash"]) == Some("using hash");
+    let mut options = IndexOptions { is_hash, descending: Vec::new() };
+    let columns = cursor.read_group(|cursor| {
+        let column = cursor.read_name();
+        options.descending.push(cursor.eat_any(&["asc", "desc"]) == Some("desc"));
+        column
+    })?;
+    Ok(TableCommand::Index { table, key: KeySyntax { name, columns, kind }, options })
+}
+
+fn read_creation(
+    cursor: &mut TokenCursor<'_>,
+    add_query: QueryReader<'_>,
+) -> SqlResult<TemporaryTableSyntax> {
+    cursor.eat_any(&["local", "global"]);
+    let is_temporary = cursor.eat_any(&["temp", "temporary"]).is_some();
+    cursor.expect("table")?;
+    let is_optional = cursor.eat("if not exists");
+    if !cursor.eat("pg_temp .") && !is_temporary {
+        return Err(cursor.reject("TEMPORARY"));
+    }
+    let mut table =
+        TemporaryTableSyntax { name: cursor.read_name()?, is_optional, ..Default::default() };
+    // Names without types belong to `CREATE TABLE t (a, b) AS query`.
+    if cursor.clone().read_group(TokenCursor::read_name).is_ok() {
+        table.column_names = cursor.read_group(TokenCursor::read_name)?;
+    } else if cursor.is_at("(") {
+        cursor.read_group(|cursor| table.read_element(cursor))?;
+    }
+    if cursor.eat("on commit drop") {
+        table.on_commit = CommitAction::Drop;
+    } else if cursor.eat("on commit delete rows") {
+        table.on_commit = CommitAction::DeleteRows;
+    } else {
+        cursor.eat("on commit preserve rows");
+    }
+    if table.elements.is_empty() {
+        cursor.expect("as")?;
+        let mut query = cursor.take_until(&["with no data", "with data ;"]).to_vec();
+        if cursor.eat_any(&["with no data", "with data"]) == Some("with no data") {
+            query = [
+                crate::syntax::tokens::tokenize("(")?,
+                query,
+                crate::syntax::tokens::tokenize(") limit 0")?,
+            ]
+            .concat();
+        }
+        table.query = Some(add_query(query)?);
+    }
+    Ok(table)
+}
+
+fn read_parenthesized(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
+    cursor.expect("(")?;
+    let source = write_tokens(cursor.take_until(&[")"]));
+    cursor.expect(")").map(|()| source)
+}
+
+impl TemporaryTableSyntax {
+    fn read_element(&mut self, cursor: &mut TokenCursor<'_>) -> SqlResult<()> {
+        if cursor.eat("like") {
+            let model = cursor.read_qualified()?;
+            let has_defaults = cursor.eat("including defaults");
+            self.elements.push(TableElement::Like { model, has_defaults });
+        } else if !self.read_constraint(cursor, None)? {
+            let column = self.read_column(cursor)?;
+            self.elements.push(TableElement::Column(column));
+        }
+        Ok(())
+    }
+
+    fn read_column(&mut self, cursor: &mut TokenCursor<'_>) -> SqlResult<ColumnSyntax> {
+        let name = cursor.read_name()?;
+        let serial = cursor.eat_any(&["smallserial", "serial", "bigserial"]);
+        let declared = match serial {
+            Some("smallserial") => TypeSyntax::BuiltIn(SqlType::Int2),
+            Some("serial") => TypeSyntax::BuiltIn(SqlType::Int4),
+            Some(_) => TypeSyntax::BuiltIn(SqlType::Int8),
+            None => cursor.read_type()?,
+        };
+        let mut column = ColumnSyntax {
+            name,
+            declared,
+            is_not_null: false,
+            serial: serial.map(|_| SerialKind::Serial),
+            source: ColumnSource::Plain,
+        };
+        loop {
+            if cursor.eat("generated always as identity") {
+                column.serial = Some(SerialKind::IdentityAlways);
+            } else if cursor.eat("generated by default as identity") {
+                column.serial = Some(SerialKind::IdentityByDefault);
+            } else if cursor.eat("generated always as") {
+                column.source = ColumnSource::Generated(read_parenthesized(cursor)?);
+                cursor.eat("stored");
+            } else if cursor.eat("default") {
+                column.source =
+                    ColumnSource::Default(write_tokens(cursor.take_until(&DEFAULT_ENDS)));
+            } else if cursor.eat("not null") {
+                column.is_not_null = true;
+            } else if !cursor.eat("null") && !self.read_constraint(cursor, Some(&column.name))? {
+                return Ok(column);
+            }
+        }
+    }
+
+    /// Reads a key or a check of `column`, or of the table. Returns false if there is none.
+    fn read_constraint(
+        &mut self,
+        cursor: &mut TokenCursor<'_>,
+        column: Option<&str>,
+    ) -> SqlResult<bool> {
+        let name = if cursor.eat("constraint") { Some(cursor.read_name()?) } else { None };
+        let kind = match cursor.eat_any(&["primary key", "unique", "check"]) {
+            None => return Ok(false),
+            Some("check") => {
+                // The default name is `table_column_check` or `table_check`.
+                let parts = [Some(self.name.as_str()), column, Some("check")];
+                let name = name
+                    .unwrap_or_else(|| parts.into_iter().flatten().collect::<Vec<_>>().join("_"));
+                self.checks.push((name, read_parenthesized(cursor)?));
+                return Ok(true);
+            }
+            Some("unique") => IndexKind::Unique,
+            Some(_) => IndexKind::Primary,
+        };
+        let columns = match column {
+            Some(column) => vec![column.to_owned()],
+            None => cursor.read_group(TokenCursor::read_name)?,
+        };
+        self.keys.push(KeySyntax { name, columns, kind });
+        Ok(true)
+    }
+}

@@ -1,0 +1,167 @@
+//! Holds the packed parameters of a statement, which for `COPY ... FROM` can exceed memory. On
+//! the leader, it also holds the result of `COPY ... TO`.
+//!
+//! The rows of `COPY` are a sequence of *batches*. Each is its length, and then a [`CopyBatch`].
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::base::{SqlResult, sqlstate};
+use crate::value::wire::copy::CopyBatch;
+
+/// A larger spool moves to a file.
+const MEMORY_BYTES_MAX: u64 = 8 << 20;
+/// Up to this size, a spool uses memory if the disk is full.
+const FULL_DISK_MEMORY_BYTES_MAX: u64 = 128 << 20;
+/// The size of the length that precedes a batch.
+const LENGTH_BYTES: usize = size_of::<u32>();
+
+/// Provides temporary files.
+pub trait SpoolDisk: Send + Sync {
+    /// Creates an empty file, whose space is freed when it is dropped.
+    fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>>;
+}
+
+/// A temporary file. Its methods block.
+pub trait SpoolFile: Send + Sync {
+    /// Writes all of `bytes` at `offset`.
+    fn write(&self, offset: u64, bytes: &[u8]) -> SqlResult<()>;
+
+    /// Fills `buffer` with the bytes at `offset`.
+    fn read(&self, offset: u64, buffer: &mut [u8]) -> SqlResult<()>;
+}
+
+#[derive(Clone, Default)]
+enum SpoolContent {
+    #[default]
+    Empty,
+    Memory(Arc<Vec<u8>>),
+    File {
+        file: Arc<dyn SpoolFile>,
+        length: u64,
+    },
+}
+
+/// Bytes that are appended, and then read any number of times. The default stays in memory.
+///
+/// A clone serves as a savepoint: it does not see later appends. Clones share their file, so
+/// appending to one invalidates those that are longer.
+#[derive(Clone, Default)]
+pub struct ParameterSpool {
+    disk: Option<Arc<dyn SpoolDisk>>,
+    content: SpoolContent,
+}
+
+impl ParameterSpool {
+    /// Creates a spool that overflows to `disk`.
+    pub fn new(disk: Arc<dyn SpoolDisk>) -> Self {
+        Self { disk: Some(disk), content: SpoolContent::Empty }
+    }
+
+    /// The size in bytes.
+    pub fn len(&self) -> u64 {
+        match &self.content {
+            SpoolContent::Empty => 0,
+            SpoolContent::Memory(held) => held.len() as u64,
+            SpoolContent::File { length, .. } => *length,
+        }
+    }
+
+    /// Whether it has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The bytes that are in memory.
+    pub fn measure_memory(&self) -> usize {
+        match &self.content {
+            SpoolContent::Memory(held) => held.len(),
+            SpoolContent::Empty | SpoolContent::File { .. } => 0,
+        }
+    }
+
+    /// Returns the content, and leaves this spool empty.
+    #[must_use]
+    pub fn take(&mut self) -> Self {
+        Self { disk: self.disk.clone(), content: std::mem::take(&mut self.content) }
+    }
+
+    /// Adds `bytes` at the end. A full disk can increase [`Self::measure_memory`].
+    pub fn append(&mut self, bytes: &[u8]) -> SqlResult<()> {
+        let length = self.len() + bytes.len() as u64;
+        let can_use_memory = length <= FULL_DISK_MEMORY_BYTES_MAX;
+        // Trying a full disk again for each append would take quadratic time.
+        let was_disk_full = self.measure_memory() as u64 > MEMORY_BYTES_MAX;
+        if length <= MEMORY_BYTES_MAX || (was_disk_full && can_use_memory) {
+            return self.extend_content(bytes);
+        }
+        match self.move_to_file().and_then(|()| self.extend_content(bytes)) {
+            Err(error) if error.code == sqlstate::DISK_FULL && can_use_memory => {
+                self.content = SpoolContent::Memory(Arc::new(self.read(0..self.len())?));
+                self.extend_content(bytes)
+            }
+            result => result,
+        }
+    }
+
+    fn extend_content(&mut self, bytes: &[u8]) -> SqlResult<()> {
+        match &mut self.content {
+            SpoolContent::Empty => self.content = SpoolContent::Memory(Arc::new(bytes.to_vec())),
+            SpoolContent::Memory(held) => Arc::make_mut(held).extend_from_slice(bytes),
+            SpoolContent::File { file, length } => {
+                file.write(*length, bytes)?;
+                *length += bytes.len() as u64;
+            }
+        }
+        Ok(())
+    }
+
+    fn move_to_file(&mut self) -> SqlResult<()> {
+        let Some(disk) = &self.disk else { return Ok(()) };
+        let held: &[u8] = match &self.content {
+            SpoolContent::Empty => &[],
+            SpoolContent::Memory(held) => held.as_slice(),
+            SpoolContent::File { .. } => return Ok(()),
+        };
+        let file = disk.create_file()?;
+        file.write(0, held)?;
+        self.content = SpoolContent::File { file, length: self.len() };
+        Ok(())
+    }
+
+    /// Returns the bytes in `range`.
+    pub fn read(&self, range: Range<u64>) -> SqlResult<Vec<u8>> {
+        if range.start > range.end || range.end > self.len() {
+            bail!(sqlstate::INTERNAL_ERROR, "the parameters of the statement are truncated");
+        }
+        match &self.content {
+            SpoolContent::Empty => Ok(Vec::new()),
+            SpoolContent::Memory(held) => {
+                Ok(held[range.start as usize..range.end as usize].to_vec())
+            }
+            SpoolContent::File { file, .. } => {
+                let mut buffer = vec![0; (range.end - range.start) as usize];
+                file.read(range.start, &mut buffer)?;
+                Ok(buffer)
+            }
+        }
+    }
+
+    /// Adds a batch of rows.
+    pub fn append_batch(&mut self, batch: &CopyBatch) -> SqlResult<()> {
+        let Ok(length) = u32::try_from(batch.as_bytes().len()) else {
+            bail!(sqlstate::PROGRAM_LIMIT_EXCEEDED, "a batch of rows exceeds 4 GiB");
+        };
+        self.append(&length.to_be_bytes())?;
+        self.append(batch.as_bytes())
+    }
+
+    /// Returns the batch at `offset`, and advances `offset` to the next one.
+    pub(crate) fn read_batch(&self, offset: &mut u64) -> SqlResult<Vec<u8>> {
+        let start = *offset + LENGTH_BYTES as u64;
+        let mut length = [0; LENGTH_BYTES];
+        length.copy_from_slice(&self.read(*offset..start)?);
+        *offset = start + u64::from(u32::from_be_bytes(length));
+        self.read(start..*offset)
+    }
+}

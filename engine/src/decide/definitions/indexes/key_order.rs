@@ -1,0 +1,134 @@
+//! Checks the entries of a build step in key order.
+
+use std::collections::HashSet;
+
+use aerodb_proto::{BuildIndex, IndexStep, SortedRange, WalkProgress};
+use aerodb_sql::PrefixEncoder;
+
+use super::{StepCheck, describe_duplicate, describe_unindexable};
+use crate::base::limits::Limits;
+use crate::decide::base::error::DecideError;
+use crate::decide::overlay::Overlay;
+use crate::decide::write::references;
+use crate::document::index::{CompiledIndex, EntryRole};
+use crate::storage::error::Error;
+use crate::storage::state::entry_run::{RunEntries, RunEntry};
+use crate::storage::state::{INDEX, keys};
+
+/// Checks a reference for entries in key order, with one lookup for each distinct value.
+#[derive(Default)]
+pub(in crate::decide) struct SortedReferenceCheck {
+    valid_values: Vec<u8>,
+    lookups: usize,
+}
+
+impl SortedReferenceCheck {
+    /// Returns why the row of `entry` violates `index`, if that is a reference.
+    pub(in crate::decide) fn find_violation(
+        &mut self,
+        overlay: &Overlay,
+        table: u32,
+        index: &CompiledIndex,
+        entry: RunEntry<'_>,
+    ) -> Result<Option<String>, DecideError> {
+        // With another role, equal keys do not imply equal values.
+        let is_exact = entry.role == EntryRole::WHOLE;
+        if index.reference().is_none() || (is_exact && self.valid_values == entry.values) {
+            return Ok(None);
+        }
+        let violation =
+            references::reference_violation(overlay, (table, index), entry.id, &mut self.lookups)?;
+        if violation.is_none() {
+            entry.values.clone_into(&mut self.valid_values);
+        }
+        Ok(violation)
+    }
+}
+
+/// Finds the owners of ascending unique values. The stored index has only the entries of concurrent
+/// writes in a step's range, so one seek usually rules out many values.
+struct OwnerSearch {
+    /// The key of the step's last value.
+    last: Vec<u8>,
+    /// No entry is stored between the previous value and this key.
+    gap_end: Vec<u8>,
+}
+
+impl OwnerSearch {
+    fn find_owner(&mut self, overlay: &Overlay, key: &[u8]) -> Result<Option<String>, Error> {
+        if key >= self.last.as_slice() || overlay.has_unapplied_owner(key) {
+            return overlay.owner(key);
+        }
+        if key > self.gap_end.as_slice() {
+            let snapshot = overlay.snapshot();
+            let mut scan = snapshot.scan(INDEX, key, &self.last, false);
+            let stored = scan.next()?.map(|(stored, _)| stored.to_vec());
+            self.gap_end = stored.unwrap_or_else(|| self.last.clone());
+        }
+        if self.gap_end.starts_with(key) { overlay.owner(key) } else { Ok(None) }
+    }
+}
+
+/// Adds the entries of the rows that are not `rewritten` to `effect`, and advances its progress.
+pub(super) fn check_step(
+    overlay: &mut Overlay,
+    index: &CompiledIndex,
+    step: &BuildIndex,
+    range: &SortedRange,
+    rewritten: &HashSet<String>,
+    limits: &Limits,
+    effect: &mut IndexStep,
+) -> Result<StepCheck, DecideError> {
+    if let Some(row) = step.documents.iter().find(|row| !rewritten.contains(&row.id)) {
+        return Ok(StepCheck::Violation(describe_unindexable(row)));
+    }
+    let progress: &mut WalkProgress = effect.progress.get_or_insert_default();
+    // The count of a new leader starts at zero again.
+    progress.documents = progress.documents.max(range.documents);
+    progress.after_entry = range.up_to.clone();
+    let has_constraint = index.definition.unique || index.reference().is_some();
+    if range.run.is_empty() || (!has_constraint && rewritten.is_empty()) {
+        effect.run = range.run.clone();
+        return Ok(StepCheck::Complete);
+    }
+
+    let table = step.collection_id;
+    let prefix = keys::index_prefix(table, step.index_id);
+    let build_key = |values: &[u8]| [prefix.as_slice(), values].concat();
+    let last = build_key(RunEntry::decode(&range.up_to)?.values);
+    let mut owners = OwnerSearch { last, gap_end: Vec::new() };
+    let mut reference = SortedReferenceCheck::default();
+    let mut kept = PrefixEncoder::default();
+    let mut check = StepCheck::Complete;
+    let mut entries = RunEntries::new(&range.run);
+    while let Some(entry) = entries.read_next()? {
+        if rewritten.contains(entry.id) {
+            continue;
+        }
+        if reference.lookups > limits.reference_lookups_max {
+            progress.after_entry = kept.last_record().to_vec().into();
+            check = StepCheck::Partial;
+            break;
+        }
+        if let Some(violation) = reference.find_violation(overlay, table, index, entry)? {
+            return Ok(StepCheck::Violation(violation));
+        }
+        if index.definition.unique && index.claims(entry.values) {
+            // An equal neighbor is a staged owner. Later writes also need to find these owners.
+            let key = build_key(entry.values);
+            match owners.find_owner(overlay, &key)? {
+                Some(owner) if owner != entry.id => {
+                    return Ok(StepCheck::Violation(describe_duplicate(&owner, entry.id)));
+                }
+                _ => overlay.stage_owner(key, Some(entry.id.to_owned())),
+            }
+        }
+        if index.reference().is_some() {
+            let added = [entry.role.entry(entry.values)];
+            overlay.stage_built_references(table, index, entry.id, &added);
+        }
+        kept.push(entry.record);
+    }
+    effect.run = kept.finish().into();
+    Ok(check)
+}

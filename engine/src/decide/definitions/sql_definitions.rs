@@ -1,0 +1,378 @@
+//! Decides `ChangeSql`, which replaces stored SQL definitions. The API has planned the change from
+//! DDL statements; this module checks that the plan is still valid and stores its result.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{
+    self as proto, ChangeSql, ChangeSqlTable, Collection, Effect, PolicyOperation, SqlDefinitions,
+};
+use aerodb_sql::SqlError;
+use aerodb_sql::base::sqlstate;
+use prost::Message;
+
+use crate::base::levels;
+use crate::catalog::column_changes::{self, ColumnChangeError};
+use crate::catalog::field_access::name_field;
+use crate::catalog::is_system;
+use crate::catalog::sql::{
+    OBJECTS_COLLECTION, SQL_COLLECTION, SqlSchema, sql_collection, to_refusal,
+};
+use crate::decide::base::error::{DecideError, collection_not_found};
+use crate::decide::commands::system;
+use crate::decide::maintenance::snapshots;
+use crate::decide::overlay::Overlay;
+use crate::decide::refusal;
+use crate::decide::write::writer::{CommitStamp, OverlayWriter};
+use crate::document::order::list_sql_columns;
+use crate::prepare::{SystemCollection, SystemWrite};
+use crate::query::engine_state::decode_meta;
+use crate::storage::error::Error;
+use crate::storage::state::{self, META, keys};
+
+/// The maximum size of the definitions that belong to no collection. The leader parses those that
+/// change while other writes wait, and each change logs all of them.
+const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
+/// The maximum size of one table's columns, checks, triggers and source.
+const TABLE_BYTES_MAX: usize = 512 << 10;
+/// The further size of typed records, comments and translations. They have their own limit, so that
+/// an upgrade can add them to definitions of any permitted size.
+const TYPED_RECORDS_BYTES_MAX: usize = 8 << 20;
+/// The maximum number of dropped columns that a table records. PostgreSQL cannot drop more.
+const DROPPED_FIELDS_MAX: usize = 1_600;
+/// The index that foreign keys to `storage.objects` need. It is created with the first such key.
+const OBJECTS_BY_ID: SystemCollection = SystemCollection {
+    name: OBJECTS_COLLECTION,
+    indexes: &[r#"{"name":"object_id","fields":["object_id"]}"#],
+    history_seconds: 0,
+};
+/// The system collection of stored queries, which share `/rest/v1/rpc` with SQL functions. A
+/// deployed function has its own URL, so it can have the name of a SQL function.
+const STORED_QUERIES: &str = "_stored_queries";
+
+/// Refuses a change if the catalog has changed since it was planned. Must be called before the
+/// command itself changes the catalog.
+pub(in crate::decide) fn check_revision(
+    overlay: &Overlay,
+    change: &ChangeSql,
+) -> Result<(), DecideError> {
+    overlay.require_level(proto::FEATURE_LEVEL_8, "Defining SQL")?;
+    levels::check_definitions(overlay.feature_level(), change.definitions.as_ref())
+        .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))?;
+    if overlay.catalog().iter().any(|it| it.restore().is_some_and(|it| it.definitions.is_some())) {
+        let detail = "a restore is changing the SQL definitions: retry when it has finished";
+        return Err(refusal("restoring", detail).into());
+    }
+    let applied = overlay.get_meta(keys::STATE)?.map(|bytes| decode_meta(&bytes)).transpose()?;
+    let applied = applied.unwrap_or_default();
+    let has_pending_change = overlay.catalog().revision > applied.revision;
+    if has_pending_change || !applied.has_definitions_of(change.catalog_revision) {
+        let detail = "the catalog changed while the SQL statements were planned: retry the request";
+        return Err(refusal("conflict", detail).into());
+    }
+    Ok(())
+}
+
+/// Refuses a change that needs an empty table if the table has rows. It must run before the command
+/// changes the catalog, because a new primary key replaces the collection with an empty one.
+pub(in crate::decide) fn check_empty_tables(
+    overlay: &Overlay,
+    change: &ChangeSql,
+) -> Result<(), DecideError> {
+    for table in change.tables.iter().filter(|table| table.requires_empty) {
+        let name = &table.collection;
+        if let Some(collection) = overlay.catalog().get(name)
+            && has_documents(overlay, collection)?
+        {
+            let message = format!("table \"{name}\" must be empty for this change");
+            let mut error = SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+            error.hint = Some("Create a new table and copy the rows.".to_owned());
+            return Err(to_refusal(&error).into());
+        }
+    }
+    Ok(())
+}
+
+/// Records added, renamed and dropped columns in `collection`. Returns the indexes whose entries
+/// must be deleted.
+pub(in crate::decide) fn change_columns(
+    overlay: &Overlay,
+    collection: &mut Collection,
+    columns: &proto::ChangeColumns,
+    stamp: CommitStamp,
+) -> Result<Vec<u32>, DecideError> {
+    overlay.require_level(proto::FEATURE_LEVEL_9, "Changing columns without a rewrite")?;
+    let latest = collection.column_changes.last().map_or(0, |change| change.revision);
+    let mut pending = overlay.pending_since(collection.id, 0).filter_map(|(_, it)| it);
+    // Refuse a revert while writes from before the latest column change are pending. The overlay
+    // has converted their documents to the new columns, and lacks the values that a revert needs.
+    if columns.revert_revision.is_some() && pending.any(|it| it.revision < latest) {
+        let detail = "earlier writes to the table are still being applied: retry the request";
+        return Err(refusal("conflict", detail).into());
+    }
+    let revert_revision = columns
+        .revert_revision
+        .map(|since| overlay.catalog().stable_revision(collection.id, since));
+    let columns = &proto::ChangeColumns { revert_revision, ..columns.clone() };
+    column_changes::change_columns(collection, columns, stamp.revision).map_err(|error| match error
+    {
+        ColumnChangeError::Storage(error) => error.into(),
+        ColumnChangeError::TooMany(_) => refusal("too_large", error.to_string()).into(),
+    })
+}
+
+/// Whether `change` removes a column of `collection`, whose values SQL then no longer shows.
+pub(in crate::decide) fn drops_column(collection: &Collection, change: &ChangeSqlTable) -> bool {
+    let new_columns = || change.table.iter().flat_map(|table| &table.columns);
+    let mut current = collection.sql_table.iter().flat_map(|table| &table.columns);
+    current.any(|column| new_columns().all(|kept| kept.name != column.name))
+}
+
+/// Stores the definitions. Fails if an object no longer compiles, unless it was already broken in
+/// `before`, the schema from before the command.
+pub(in crate::decide) fn change_definitions(
+    writer: &mut OverlayWriter<'_>,
+    change: &ChangeSql,
+    before: &SqlSchema,
+) -> Result<Vec<Effect>, DecideError> {
+    let mut effects = Vec::new();
+    for table in &change.tables {
+        effects.extend(change_table(writer.overlay, table, writer.stamp.revision)?);
+    }
+    let mut keys = change.tables.iter().flat_map(|it| &it.table).flat_map(|it| &it.foreign_keys);
+    if keys.any(|key| key.collection == OBJECTS_COLLECTION) {
+        let write = SystemWrite::new().create(&OBJECTS_BY_ID);
+        let write = write.map_err(|error| Error::malformed("a system collection", error))?;
+        for declaration in &write.message().collections {
+            effects.extend(system::ensure(writer.overlay, declaration, writer.stamp)?);
+        }
+    }
+    if let Some(definitions) = &change.definitions {
+        effects.extend(replace_definitions(writer, definitions, &change.recreated_sequences)?);
+    }
+    let after = writer.overlay.catalog().sql();
+    after.check_against(before).map_err(|error| to_refusal(&error))?;
+    check_rpc_names(writer.overlay, after, before)?;
+    Ok(effects)
+}
+
+fn check_size(what: &str, bytes: usize, bytes_max: usize) -> Result<(), proto::Refusal> {
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let detail = format!("{what} total {bytes} bytes, which exceeds the limit of {bytes_max}");
+    Err(refusal("too_large", detail))
+}
+
+/// Leaves the form of feature level 9, which the planner imports from `source`.
+pub(in crate::decide) fn remove_typed_records(table: &mut proto::SqlTableSchema) {
+    table.declaration = None;
+    table.identities.clear();
+    table.translation = None;
+}
+
+/// Older nodes would drop these fields, so the replicas would diverge.
+fn check_typed_records(overlay: &Overlay, bytes: usize) -> Result<(), DecideError> {
+    if bytes > 0 {
+        overlay.require_level(proto::FEATURE_LEVEL_10, "Storing typed SQL definitions")?;
+    }
+    Ok(check_size("the SQL records and comments", bytes, TYPED_RECORDS_BYTES_MAX)?)
+}
+
+/// Stores `collection` without its staged indexes, which were planned for the earlier definition.
+fn store_record(overlay: &mut Overlay, mut collection: Collection) -> Result<Effect, DecideError> {
+    let mut cleared_indexes = Vec::new();
+    for index in collection.indexes.extract_if(.., |index| index.is_staged()) {
+        overlay.forget_owners(keys::index_prefix(collection.id, index.id));
+        cleared_indexes.push(index.id);
+    }
+    overlay.catalog_mut().insert(collection.clone())?;
+    let change = proto::ChangeCollection { collection: Some(collection), cleared_indexes };
+    Ok(Effect { kind: Some(Kind::ChangeCollection(change)) })
+}
+
+fn change_table(
+    overlay: &mut Overlay,
+    change: &ChangeSqlTable,
+    revision: u64,
+) -> Result<Option<Effect>, DecideError> {
+    let name = &change.collection;
+    if change.requires_empty && change.table.is_none() && overlay.catalog().get(name).is_none() {
+        // The command has dropped the collection of a renamed table.
+        return Ok(None);
+    }
+    let Some(collection) = overlay.catalog().get(name).filter(|_| !is_system(name)).cloned() else {
+        return Err(collection_not_found(name, "no SQL definition was changed").into());
+    };
+    if collection.restore().is_some() {
+        return Err(snapshots::refuse_during_restore(name).into());
+    }
+    let mut untyped = change.table.clone().unwrap_or_default();
+    if untyped.columns.iter().any(|it| it.collation() != proto::SqlCollation::OfType) {
+        overlay.require_level(proto::FEATURE_LEVEL_10, "A column with its own collation")?;
+    }
+    let total_bytes = untyped.encoded_len();
+    remove_typed_records(&mut untyped);
+    let bytes = untyped.encoded_len();
+    check_typed_records(overlay, total_bytes - bytes)?;
+    check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
+    let mut sql_table = change.table.clone().map(Box::new);
+    if overlay.feature_level() < proto::FEATURE_LEVEL_9 {
+        // Older nodes would drop these fields.
+        sql_table.iter_mut().flat_map(|it| &mut it.columns).for_each(|it| it.is_exact = false);
+        if let Some(table) = &mut sql_table {
+            table.deferrable.clear();
+            table.implied_keys.clear();
+            table.domain_columns.clear();
+        }
+    }
+    let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
+    if overlay.feature_level() >= proto::FEATURE_LEVEL_9 && has_history(overlay, &collection)? {
+        track_dropped_fields(&collection, &mut changed, revision);
+        // Hide earlier history from clients. A change that requires an empty table can drop a
+        // column and add it again, which comparing the names does not detect.
+        if change.requires_empty {
+            changed.client_history_start = revision;
+        }
+    }
+    if changed == *collection {
+        return Ok(None);
+    }
+    store_record(overlay, changed).map(Some)
+}
+
+/// Records dropped columns. If a column reuses such a name, the history that clients can read
+/// restarts at `revision`, because earlier versions would expose the dropped values under that
+/// name.
+fn track_dropped_fields(before: &Collection, after: &mut Collection, revision: u64) {
+    let [old, new]: [BTreeSet<String>; 2] =
+        [before, &*after].map(|it| list_sql_columns(it).iter().map(name_field).cloned().collect());
+    // The former names of the columns that this command renames or drops.
+    let vacated = after.column_changes.iter().filter(|it| it.revision == revision);
+    if vacated.map(|it| &it.from).chain(&after.dropped_fields).any(|field| new.contains(field)) {
+        after.client_history_start = revision;
+        after.dropped_fields.retain(|field| !new.contains(field));
+    }
+    after.dropped_fields.splice(0..0, old.difference(&new).cloned());
+    after.dropped_fields.truncate(DROPPED_FIELDS_MAX);
+}
+
+/// Whether a document was ever written to `collection`.
+fn has_history(overlay: &Overlay, collection: &Collection) -> Result<bool, DecideError> {
+    let applied = overlay.snapshot();
+    let counts = state::collection_counts(&|key| applied.get(META, key), collection.id)?;
+    Ok(counts.history_bytes_written > 0 || overlay.pending_since(collection.id, 0).next().is_some())
+}
+
+/// Whether `collection` has documents. Pending deletions are ignored, so this errs towards true.
+fn has_documents(overlay: &Overlay, collection: &Collection) -> Result<bool, DecideError> {
+    let id = collection.id;
+    let mut deleted = 0;
+    for (_, _, existed, exists) in overlay.staged_documents().filter(|staged| staged.0 == id) {
+        if exists {
+            return Ok(true);
+        }
+        deleted += u64::from(existed);
+    }
+    let mut pending = overlay.pending_since(id, 0);
+    Ok(overlay.count_applied(id)? > deleted
+        || pending.any(|(key, document)| document.is_some() && !overlay.is_staged(id, key)))
+}
+
+fn replace_definitions(
+    writer: &mut OverlayWriter<'_>,
+    definitions: &SqlDefinitions,
+    recreated_sequences: &[String],
+) -> Result<Vec<Effect>, DecideError> {
+    let untyped = SqlDefinitions {
+        declaration: None,
+        identities: Vec::new(),
+        file_translation: None,
+        ..definitions.clone()
+    };
+    let bytes = untyped.encoded_len();
+    check_size("the SQL definitions", bytes, DEFINITIONS_BYTES_MAX)?;
+    check_typed_records(writer.overlay, definitions.encoded_len() - bytes)?;
+    let overlay = &mut *writer.overlay;
+    let current = overlay.catalog().sql_definitions().cloned().unwrap_or_default();
+    if current == *definitions && recreated_sequences.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut effects = Vec::from_iter(system::ensure(overlay, &sql_collection(), writer.stamp)?);
+    let Some(record) = overlay.catalog().get(SQL_COLLECTION).cloned() else {
+        return Err(refusal("internal", "the system collection for SQL is missing").into());
+    };
+    let list_names = |definitions: &SqlDefinitions| -> BTreeSet<String> {
+        definitions.sequences.iter().map(|it| format!("{}.{}", it.schema, it.name)).collect()
+    };
+    // Delete the last values of dropped sequences, so that a new one with the same name starts
+    // over. Staging a missing document has no effect, except that it resets the allocator.
+    let before = list_names(&current);
+    for id in before.symmetric_difference(&list_names(definitions)).chain(recreated_sequences) {
+        let existing = overlay.document(record.id, id)?;
+        if before.contains(id) || (existing.is_none() && overlay.locks.is_transaction()) {
+            overlay.stage_document(record.id, id, existing, None);
+        }
+    }
+    if overlay.locks.is_transaction() {
+        for sequence in &current.sequences {
+            let id = format!("{}.{}", sequence.schema, sequence.name);
+            if !definitions.sequences.contains(sequence) || recreated_sequences.contains(&id) {
+                overlay.locks.lock_altered_sequence((record.id, id));
+            }
+        }
+    }
+    let sql_definitions = Some(Box::new(definitions.clone()));
+    effects
+        .push(store_record(overlay, Collection { sql_definitions, ..Collection::clone(&record) })?);
+    Ok(effects)
+}
+
+/// Refuses a new function whose name already means something else under `/rest/v1/rpc`.
+fn check_rpc_names(
+    overlay: &Overlay,
+    after: &SqlSchema,
+    before: &SqlSchema,
+) -> Result<(), DecideError> {
+    for function in after.catalog().functions().filter(|function| !function.is_trigger()) {
+        let (schema, name) = function.name();
+        if schema != "public" || before.has_function(schema, name) {
+            continue;
+        }
+        let mut owner = (name == "transaction").then_some("the built-in RPC");
+        if let Some(collection) = overlay.catalog().get(STORED_QUERIES)
+            && overlay.document(collection.id, name)?.is_some()
+        {
+            owner = Some("a stored query");
+        }
+        if let Some(owner) = owner {
+            let mut error = SqlError::new(
+                sqlstate::DUPLICATE_FUNCTION,
+                format!("the name \"{name}\" is used by {owner}"),
+            );
+            error.hint = Some("Choose another name or schema for the function.".to_owned());
+            return Err(to_refusal(&error).into());
+        }
+    }
+    Ok(())
+}
+
+/// Turns a table that is restored under a new name into a plain collection. Its triggers and source
+/// name the original table, so it cannot keep them. Policies alone may allow writes that those
+/// triggers and checks refused, so the copy's policies allow only reads.
+pub fn detach_copy(copy: &mut Collection) {
+    copy.column_changes.clear();
+    if copy.sql_table.take().is_none() {
+        return;
+    }
+    for policy in copy.policies.iter_mut().filter(|policy| !policy.restrictive) {
+        match policy.operation() {
+            PolicyOperation::Select => {}
+            PolicyOperation::All => {
+                policy.set_operation(PolicyOperation::Select);
+                policy.check.clear();
+            }
+            _ => policy.disabled = true,
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The two sides of a foreign key: how to read a row's value, and how to find the rows with a
+//! value.
+//!
+//! The referencing and the referenced table each have a [`KeySide`]. A native reference of the
+//! document store pairs `Reference` with `DocumentId`. Other SQL keys compare `Columns`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use aerodb_sql::{
+    ScanCondition, ScanRequest, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
+};
+
+use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::rows::parse_document;
+use crate::catalog::sql::{MappedTable, TableKind};
+use crate::decide::base::stored::{has_same_cells, parse_members, parse_stored};
+use crate::decide::sql::host::{HostError, OverlayHost};
+use crate::decide::sql::keys::changes::DocumentVersion;
+use crate::decide::sql::keys::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
+use crate::decide::write::references::{check_not_restoring, exists};
+use crate::document::index::CompiledIndex;
+use crate::document::json::MemberNames;
+use crate::query::sql;
+
+/// The rows that one page of a lookup asks for.
+const PAGE_ROWS_MAX: usize = 256;
+
+/// A row's value of a key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum KeyValue {
+    Id(String),
+    Columns(Vec<SqlValue>),
+    /// A reference holds JSON of this type, which cannot be an ID.
+    Invalid(&'static str),
+}
+
+impl KeyValue {
+    /// Whether a column of the key is `NULL`, in which case the row references nothing.
+    pub(super) fn has_null(&self) -> bool {
+        matches!(self, Self::Columns(values) if values.iter().any(SqlValue::is_null))
+    }
+
+    /// Whether `equal` is also written alike, unlike 1.5 and 1.50, or `citext` in another case.
+    pub(super) fn has_same_form(&self, equal: &Self) -> bool {
+        let (Self::Columns(own), Self::Columns(other)) = (self, equal) else { return true };
+        own.iter().map(SqlValue::to_string).eq(other.iter().map(SqlValue::to_string))
+    }
+}
+
+/// Where the rows of one table hold a key.
+pub(super) enum KeySide {
+    DocumentId {
+        collection: u32,
+    },
+    /// A field with any number of IDs.
+    Reference {
+        collection: u32,
+        index: Arc<CompiledIndex>,
+    },
+    Columns {
+        table: Arc<MappedTable>,
+        columns: Vec<usize>,
+        /// The fields that store them.
+        members: MemberNames,
+    },
+}
+
+impl KeySide {
+    pub(super) fn of_columns(table: &Arc<MappedTable>, columns: Vec<usize>) -> Self {
+        let mut members = MemberNames::default();
+        for at in &columns {
+            members.add_name(&table.layout.columns[*at].field);
+        }
+        Self::Columns { table: table.clone(), columns, members }
+    }
+
+    pub(super) fn collection(&self) -> u32 {
+        match self {
+            Self::DocumentId { collection } | Self::Reference { collection, .. } => *collection,
+            Self::Columns { table, .. } => table.id(),
+        }
+    }
+
+    /// The fields that store the key, unless its value depends on others too.
+    pub(super) fn members(&self) -> Option<&MemberNames> {
+        match self {
+            Self::Reference { index, .. } => Some(&index.members),
+            Self::Columns { table, members, .. } if table.kind == TableKind::Collection => {
+                Some(members)
+            }
+            Self::Columns { .. } | Self::DocumentId { .. } => None,
+        }
+    }
+
+    /// Whether two versions of a row are certain to have the same key.
+    pub(super) fn is_unchanged(&self, a: &DocumentVersion, b: &DocumentVersion) -> bool {
+        a.id == b.id
+            && (matches!(self, Self::DocumentId { .. })
+                || self.members().is_some_and(|it| has_same_cells(&a.record, &b.record, it)))
+    }
+
+    /// Reads the key values of the row `version`. An array of references can have several.
+    pub(super) fn read_values(
+        &self,
+        version: Option<&DocumentVersion>,
+        meter: &mut SqlMeter,
+    ) -> Result<BTreeSet<KeyValue>, HostError> {
+        let Some(DocumentVersion { id, record }) = version else { return Ok(BTreeSet::new()) };
+        let steps = 1 + record.body.len() / READ_BYTES_PER_STEP;
+        match self {
+            Self::DocumentId { .. } => Ok(BTreeSet::from([KeyValue::Id(id.clone())])),
+            Self::Reference { index, .. } => {
+                meter.spend(steps)?;
+                let found = index.ids(&parse_members(record, &index.members)?);
+                let invalid = found.invalid_type.map(|kind| KeyValue::Invalid(kind.name()));
+                Ok(found.ids.into_iter().map(KeyValue::Id).chain(invalid).collect())
+            }
+            Self::Columns { table, columns, members } => {
+                // Parse only the key's fields, except in a built-in table such as `auth.users`,
+                // which computes columns from other fields. Only a whole row has array shapes.
+                let is_array = |at: &usize| {
+                    matches!(table.table.definition.columns[*at].column_type, SqlType::Array(_))
+                };
+                let fields = if columns.iter().any(is_array) {
+                    parse_document(&record.body)?
+                } else if table.kind == TableKind::Collection {
+                    parse_members(record, members)?
+                } else {
+                    parse_stored(record)?
+                };
+                let row = meter
+                    .convert(steps, |charge| table.read_values_within(Some(id), &fields, charge))?;
+                let values = columns.iter().map(|at| row[*at].clone()).collect();
+                Ok(BTreeSet::from([KeyValue::Columns(values)]))
+            }
+        }
+    }
+}
+
+impl OverlayHost<'_, '_> {
+    /// Passes the IDs of the rows that have `value` to `visit`. The search ends once it has found
+    /// `rows_max`.
+    pub(super) fn visit_rows(
+        &self,
+        side: &KeySide,
+        value: &KeyValue,
+        rows_max: usize,
+        meter: &mut SqlMeter,
+        mut visit: impl FnMut(String) -> SqlResult<()>,
+    ) -> Result<(), HostError> {
+        match (side, value) {
+            (KeySide::DocumentId { collection }, KeyValue::Id(id)) => {
+                meter.spend(LOOKUP_STEPS)?;
+                check_not_restoring(self.writer.overlay, *collection)?;
+                if exists(self.writer.overlay, *collection, id)? {
+                    visit(id.clone())?;
+                }
+                Ok(())
+            }
+            (KeySide::Reference { collection, index }, KeyValue::Id(id)) => {
+                check_not_restoring(self.writer.overlay, *collection)?;
+                let key = index.referrers_key(*collection, id);
+                self.visit_indexed_ids((*collection, index), &key, rows_max, meter, visit)
+            }
+            (KeySide::Columns { table, columns, .. }, KeyValue::Columns(values)) => {
+                self.scan_columns(table, columns, values, rows_max, meter, visit)
+            }
+            // A value of another form, such as `Invalid`, matches no row.
+            _ => Ok(()),
+        }
+    }
+
+    /// The ID of a row that has `value`.
+    pub(super) fn find_key_holder(
+        &self,
+        side: &KeySide,
+        value: &KeyValue,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<String>, HostError> {
+        let mut found = None;
+        self.visit_rows(side, value, 1, meter, |id| {
+            found = Some(id);
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    pub(super) fn has_row(
+        &self,
+        side: &KeySide,
+        value: &KeyValue,
+        meter: &mut SqlMeter,
+    ) -> Result<bool, HostError> {
+        Ok(self.find_key_holder(side, value, meter)?.is_some())
+    }
+
+    /// The document `id`, if it still has `value`.
+    pub(super) fn read_matching(
+        &self,
+        side: &KeySide,
+        value: &KeyValue,
+        id: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<DocumentVersion>, HostError> {
+        let record = self.writer.overlay.document(side.collection(), id)?;
+        let version = record.map(|record| DocumentVersion::new(id, record));
+        Ok(if side.read_values(version.as_ref(), meter)?.contains(value) { version } else { None })
+    }
+
+    /// Visits the IDs of the rows whose `columns` equal `values`, bypassing row-level security.
+    fn scan_columns(
+        &self,
+        table: &MappedTable,
+        columns: &[usize],
+        values: &[SqlValue],
+        rows_max: usize,
+        meter: &mut SqlMeter,
+        mut visit: impl FnMut(String) -> SqlResult<()>,
+    ) -> Result<(), HostError> {
+        let fields: Vec<_> = columns.iter().copied().map(TableField::Column).collect();
+        let pairs = fields.iter().zip(values);
+        let conditions: Vec<_> =
+            pairs.map(|(field, value)| ScanCondition::equal(field, value.clone())).collect();
+        let has_values = |row: &&StoredRow| columns.iter().map(|at| &row.values[*at]).eq(values);
+        let mut count = 0;
+        let mut cursor = None;
+        loop {
+            let request = ScanRequest {
+                limit: Some(rows_max).filter(|it| *it <= PAGE_ROWS_MAX),
+                rows_wanted: rows_max.min(PAGE_ROWS_MAX),
+                cursor,
+                ..ScanRequest::new(&table.table, &conditions)
+            };
+            let page =
+                sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;
+            for row in page.rows.iter().filter(has_values) {
+                visit(row.key.to_string())?;
+                count += 1;
+            }
+            if page.next.is_none() || count >= rows_max {
+                return Ok(());
+            }
+            cursor = page.next;
+        }
+    }
+}

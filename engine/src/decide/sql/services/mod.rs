@@ -1,0 +1,9 @@
+//! Stages what SQL asks of other services: jobs, notifications, HTTP requests, users and secrets.
+
+pub(super) mod cron;
+pub(super) mod delayed_jobs;
+pub(super) mod notifications;
+pub(super) mod outbox;
+pub(super) mod sealing;
+pub(super) mod users;
+pub(super) mod vault;

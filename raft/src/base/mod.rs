@@ -1,0 +1,10 @@
+//! What every layer uses: errors, openraft's types, metrics, time and the runtime.
+
+pub(crate) mod applied_position;
+pub(crate) mod convert;
+pub(crate) mod error;
+pub(crate) mod fence;
+pub(crate) mod metrics;
+pub(crate) mod runtime;
+pub(crate) mod time;
+pub(crate) mod types;

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use super::routines::SourceRoutine;
 use super::skipped::find_check_condition;
+use crate::model::grants::GrantSet;
 use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
-use crate::model::view_grants::{change_grants, list_view_grants};
 use crate::planning::lenient::{
     LenientReader, ObjectKind, SkippedPart, StatementAction, StatementSubject,
 };
@@ -210,20 +210,13 @@ pub(super) fn revoke_rows(
     if let Some(policies) = model.service_policies.get_mut(key) {
         return policies.extract_if(.., |policy| !policy.restrictive).count() > 0;
     }
+    let revoke = |grants: &mut GrantSet| {
+        grants.remove_if(|it| is_revoked(&it.role) && operations.contains(&it.privilege))
+    };
     if let Some(view) = model.views.get_mut(key) {
-        let mut revoked = list_view_grants(view);
-        revoked.retain(|(role, operation)| is_revoked(role) && operations.contains(operation));
-        change_grants(view, &revoked, false);
-        return !revoked.is_empty();
+        return GrantSet::edit_view(view, revoke);
     }
-    let Some(table) = model.tables.get_mut(key) else { return false };
-    let held = table.grants.iter().chain(table.column_grants.list_holders());
-    let revoked =
-        held.filter(|(role, operation)| is_revoked(role) && operations.contains(operation));
-    let revoked: Vec<_> = revoked.cloned().collect();
-    table.grants.retain(|grant| !revoked.contains(grant));
-    table.column_grants.revoke_all(&revoked);
-    !revoked.is_empty()
+    model.tables.get_mut(key).is_some_and(|table| revoke(&mut table.grants))
 }
 
 /// Denies the functions that `is_named` selects to the roles that `is_revoked` selects.
@@ -389,7 +382,7 @@ impl SkippedStatement<'_> {
             for (_, sequence) in
                 lenient.reader.model.sequences.iter_mut().filter(|it| is_named(it.0))
             {
-                sequence.change_grants(|grants| grants.retain(|(role, _)| !is_revoked(role)));
+                sequence.grants.remove_if(|grant| is_revoked(&grant.role));
             }
         }
         if is_schema || scope.objects == "tables" {

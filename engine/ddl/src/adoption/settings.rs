@@ -84,8 +84,10 @@ pub(super) fn apply_settings(
     let model = &mut reader.model;
     // Roles are not migrated. Grants and policies can still name them, because the target cluster
     // may have them.
-    model.roles.clear();
-    model.bypassing_roles.clear();
+    model.roles.edit_all(|role| {
+        role.is_created = false;
+        role.bypasses_policies = false;
+    });
     model.database_settings.clone_from(&settings.custom_settings);
     // Have the catalog recompiled from the changed model.
     reader.is_stale = true;

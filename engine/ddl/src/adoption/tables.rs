@@ -17,6 +17,7 @@ use sqlparser::parser::Parser;
 
 use super::skipped::list_created;
 use super::source::{CLIENT_ROLES, SourceDatabase};
+use crate::model::grants::GrantObject;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::is_server_role;
 use crate::model::table_parts::ROW_OPERATIONS;
@@ -232,7 +233,7 @@ impl SourceDatabase {
             named.filter(|role| *role != "public").chain(CLIENT_ROLES).collect();
         for role in roles {
             for operation in ROW_OPERATIONS {
-                if !table.grants.contains(&(role.to_owned(), operation))
+                if !table.grants.has(GrantObject::Relation, role, operation)
                     && (CLIENT_ROLES.contains(&role) || is_revoked(role, operation))
                 {
                     access.revoke(role, operation);
@@ -240,12 +241,14 @@ impl SourceDatabase {
             }
         }
         // Record the granted privileges.
-        for (role, operation) in table.grants.iter().filter(|(role, _)| !is_server_role(role)) {
+        for (role, operation) in
+            table.grants.list(GrantObject::Relation).filter(|(role, _)| !is_server_role(role))
+        {
             if !self.assumes_grants(key, table) || is_granted(role, operation) {
                 access.grant(role, operation);
             }
         }
-        for (role, operation, column) in table.column_grants.list_entries() {
+        for (role, operation, column) in table.grants.list_columns() {
             if !is_server_role(role) {
                 access.grant_column(role, operation, column);
             }

@@ -21,7 +21,9 @@ use super::source_catalog::SourceCatalog;
 use super::tables::SourceTable;
 use crate::model::DefinitionModel;
 use crate::model::api_bodies::render_policy_body;
+use crate::model::grants::GrantObject;
 use crate::model::plan::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan};
+use crate::model::roles::AUTHENTICATOR;
 use crate::planning::lenient::{ObjectKind, SkippedPart};
 use crate::syntax::names::ObjectKey;
 use crate::translation::COLLECTIONS_MAX;
@@ -125,7 +127,9 @@ impl SourceDatabase {
     fn configure_model(&self, user_roles: &BTreeSet<String>) -> DefinitionModel {
         let mut model = self.lenient.reader.model.clone();
         model.postgres_rules = false;
-        model.revoked_roles.clear();
+        for role in CLIENT_ROLES {
+            model.roles.change_membership(role, AUTHENTICATOR, true);
+        }
         model.exposed_schemas = self.settings.exposed_schemas.iter().cloned().collect();
         model.api_settings.hides_public = !self.settings.is_exposed("public");
         // The source does not list all grants, so assume that custom roles may use `public`.
@@ -133,7 +137,7 @@ impl SourceDatabase {
             let groups = self.settings.memberships.iter().map(|(group, _)| group);
             let custom =
                 groups.chain(user_roles).filter(|role| !CLIENT_ROLES.contains(&role.as_str()));
-            model.schema_usage.extend(custom.map(|role| ("public".to_owned(), role.clone())));
+            model.grants.grant(GrantObject::schema("public"), custom.map(|role| (role, "usage")));
         }
         model
     }

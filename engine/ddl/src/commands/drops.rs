@@ -271,7 +271,7 @@ impl DefinitionReader {
         self.model.forget_column(key, name);
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.columns.retain(|column| column.name != name);
-        table.column_grants.rename_column(name, None);
+        table.grants.rename_column(name, None);
         table.inexact_columns.remove(name);
         table.column_edits.push(ColumnEdit::Drop(name.to_owned()));
         table.foreign_keys.retain(|key| key.columns.iter().all(|column| column != name));
@@ -338,12 +338,7 @@ impl DefinitionReader {
             }
         }
         types.iter().try_for_each(|key| self.drop_type(key, true, true))?;
-        self.model.schema_usage.retain(|(schema, _)| schema != name);
-        self.model.default_privileges.retain(|(schema, ..)| schema != name);
-        self.model.declared_defaults.retain(|(schema, ..)| schema != name);
-        self.model.declared_sequence_defaults.retain(|(schema, ..)| schema != name);
-        self.model.sequence_defaults.retain(|(schema, ..)| schema != name);
-        self.model.revoked_sequence_defaults.retain(|(schema, ..)| schema != name);
+        self.model.grants.forget_schema(name);
         Ok(())
     }
 }

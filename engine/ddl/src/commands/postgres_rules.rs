@@ -9,9 +9,9 @@ use aerodb_sql::{SqlError, SqlResult};
 use super::annotations::OptionChange;
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;
+use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::names::free_name;
-use crate::model::roles::is_internal_role;
-use crate::model::view_grants::{change_grants, list_view_grants};
+use crate::model::roles::{INHERITING_INTERNAL_ROLES, is_internal_role};
 use crate::model::{API_ROLES, DefinitionModel, ModelTable, describe_key};
 use crate::rendering::settings::{CLIENT_HISTORY, COLLECTION, TEMPORARY_MARK};
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -33,23 +33,14 @@ pub(super) fn read_boolean(cursor: &mut StatementCursor<'_>, name: &str) -> SqlR
 /// Removes the grants to internal roles, and the default privileges of custom roles. Without the
 /// setting, they are skipped when definitions are loaded, so none may be stored.
 fn remove_dependent_grants(model: &mut DefinitionModel) {
-    for table in model.tables.values_mut() {
-        table.grants.retain(|(role, _)| !is_internal_role(role));
-        table.column_grants.0.retain(|(role, _), _| !is_internal_role(role));
-    }
-    for view in model.views.values_mut() {
-        let mut internal = list_view_grants(view);
-        internal.retain(|(role, _)| is_internal_role(role));
-        change_grants(view, &internal, false);
-    }
-    for sequence in model.sequences.values_mut() {
-        sequence.change_grants(|grants| grants.retain(|(role, _)| !is_internal_role(role)));
-    }
-    model.file_grants.retain(|(role, _)| !is_internal_role(role));
-    model.schema_usage.retain(|(_, role)| !is_internal_role(role));
-    model.memberships.retain(|(_, member)| !is_internal_role(member));
-    for defaults in [&mut model.default_privileges, &mut model.sequence_defaults] {
-        defaults.retain(|(_, role, _)| API_ROLES.contains(&role.as_str()));
+    model.edit_all_grants(|grants| {
+        grants.remove_if(|grant| match grant.object {
+            GrantObject::Future { .. } => !API_ROLES.contains(&grant.role.as_str()),
+            _ => is_internal_role(&grant.role),
+        })
+    });
+    for name in INHERITING_INTERNAL_ROLES {
+        model.roles.edit(name, |role| role.groups.clear());
     }
 }
 
@@ -77,9 +68,10 @@ impl DefinitionReader {
         // Without the setting, a custom role can be a member only of `authenticated`.
         let other_membership = self
             .model
-            .memberships
-            .iter()
-            .find(|(role, member)| role != "authenticated" && !is_internal_role(member));
+            .roles
+            .list_memberships()
+            .into_iter()
+            .find(|(role, member)| *role != "authenticated" && !is_internal_role(member));
         if let Some((role, member)) = other_membership
             && !is_on
         {
@@ -91,7 +83,7 @@ impl DefinitionReader {
         }
         if !is_on {
             remove_dependent_grants(&mut self.model);
-            if self.model.clear_service_revocations() {
+            if self.model.edit_all_grants(GrantSet::clear_service_revocations) {
                 let message = "service_role regains the privileges that were revoked from it";
                 self.notify("warning", message.to_owned());
             }

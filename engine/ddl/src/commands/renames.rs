@@ -47,7 +47,7 @@ impl DefinitionReader {
             }
         }
         table.column_edits.push(ColumnEdit::Rename { from: from.clone(), to: to.clone() });
-        table.column_grants.rename_column(&from, Some(&to));
+        table.grants.rename_column(&from, Some(&to));
 
         // Update the table's own keys and indexes.
         let rename = |name: &mut String| {

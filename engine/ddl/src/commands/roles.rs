@@ -7,7 +7,10 @@ use super::connection_objects::is_at_exposure;
 use super::grants::read_roles;
 use super::reader::{DefinitionReader, accept_setting};
 use crate::model::API_ROLES;
-use crate::model::roles::{INHERITING_INTERNAL_ROLES, is_built_in, is_internal_role};
+use crate::model::grants::GrantObject;
+use crate::model::roles::{
+    AUTHENTICATOR, INHERITING_INTERNAL_ROLES, is_built_in, is_internal_role,
+};
 use crate::rendering::settings::ROLE_SETTINGS;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 
@@ -25,11 +28,11 @@ impl DefinitionReader {
                 format!("role \"{name}\" already exists"),
             ));
         }
-        if self.model.roles.len() >= CREATED_ROLES_MAX {
+        if self.model.roles.names().count() >= CREATED_ROLES_MAX {
             return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
         }
         self.read_role_options(cursor, &name)?;
-        self.model.roles.insert(name);
+        self.model.roles.edit(&name, |role| role.is_created = true);
         Ok(())
     }
 
@@ -79,9 +82,8 @@ impl DefinitionReader {
             {
                 cursor.read_string()?;
             } else if let Some(option) = cursor.eat_any(&["inherit", "noinherit"]) {
-                self.model.non_inheriting_roles.remove(name);
-                if option == "noinherit" && !is_built_in(name) {
-                    self.model.non_inheriting_roles.insert(name.to_owned());
+                if !is_built_in(name) {
+                    self.model.roles.edit(name, |role| role.inherits = option == "inherit");
                 }
             } else if cursor.eat("in role") {
                 for role in read_roles(cursor)? {
@@ -91,9 +93,9 @@ impl DefinitionReader {
             {
                 return Err(cursor.refuse_next("Use security invoker functions and views."));
             } else if cursor.eat("nobypassrls") {
-                self.model.bypassing_roles.remove(name);
+                self.model.roles.edit(name, |role| role.bypasses_policies = false);
             } else if !is_built_in(name) && cursor.eat("bypassrls") {
-                self.model.bypassing_roles.insert(name.to_owned());
+                self.model.roles.edit(name, |role| role.bypasses_policies = true);
                 let message = format!(
                     "BYPASSRLS has no effect on {name}, except in the functions that it owns"
                 );
@@ -118,7 +120,7 @@ impl DefinitionReader {
         for name in read_roles(cursor)? {
             let mut tables = self.model.tables.values();
             let user = tables.find(|table| {
-                table.grants.iter().any(|grant| grant.0 == name)
+                table.grants.list(GrantObject::Relation).any(|(role, _)| role == name)
                     || table.policies.iter().any(|policy| policy.roles.contains(&name))
             });
             let owns_function =
@@ -128,12 +130,9 @@ impl DefinitionReader {
                 let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
                 return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
-            self.model.memberships.retain(|(role, member)| *role != name && *member != name);
-            self.model.non_inheriting_roles.remove(&name);
-            self.model.bypassing_roles.remove(&name);
-            self.model.assumable_roles.remove(&name);
-            self.model.file_grants.retain(|(role, _)| *role != name);
-            self.model.schema_usage.remove(&("storage".to_owned(), name.clone()));
+            // A later role of the same name must not inherit privileges.
+            self.model.edit_all_grants(|grants| grants.remove_if(|grant| grant.role == name));
+            self.is_stale = true;
             if !self.model.roles.remove(&name) {
                 let error = SqlError::new(
                     sqlstate::UNDEFINED_OBJECT,
@@ -171,17 +170,14 @@ impl DefinitionReader {
         let is_default = matches!(role, "anon" | "authenticated");
         let is_for_clients = is_default || !is_built_in(role) && !role.starts_with("pg_");
         let has_rules = self.model.postgres_rules;
-        if member == "authenticator" && is_granted {
-            self.model.revoked_roles.remove(role);
-            if is_for_clients && !is_default {
-                self.model.assumable_roles.insert(role.to_owned());
-            }
-            if self.model.assumable_roles.len() > CREATED_ROLES_MAX {
+        if member == AUTHENTICATOR && is_for_clients {
+            self.model.roles.change_membership(role, member, is_granted);
+        }
+        if member == AUTHENTICATOR && is_granted {
+            if self.model.roles.list_assumable().count() > CREATED_ROLES_MAX {
                 return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
             }
-        } else if member == "authenticator" {
-            self.model.assumable_roles.remove(role);
-            self.model.revoked_roles.extend(is_default.then(|| role.to_owned()));
+        } else if member == AUTHENTICATOR {
             if is_default || (is_for_clients && has_rules) {
                 self.warn_of_native_collections();
             } else {
@@ -204,10 +200,8 @@ impl DefinitionReader {
         if !has_rules && !is_implied {
             return Err(refuse("this role membership", "Turn aerodb.postgres_rules on."));
         }
-        let membership = (role.to_owned(), member.to_owned());
-        self.model.memberships.remove(&membership);
-        self.model.memberships.extend(is_granted.then_some(membership));
-        if self.model.memberships.len() > MEMBERSHIPS_MAX {
+        self.model.roles.change_membership(role, member, is_granted);
+        if self.model.roles.list_memberships().len() > MEMBERSHIPS_MAX {
             return Err(exceed("memberships_max", MEMBERSHIPS_MAX));
         }
         Ok(())

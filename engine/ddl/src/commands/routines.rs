@@ -16,6 +16,7 @@ use super::reader::{DefinitionReader, read_owner};
 use super::type_changes::read_new_key;
 use crate::derivation::list_collections;
 use crate::derivation::records::describe_definitions;
+use crate::model::grants::FutureKind;
 use crate::model::{CopyOnWrite, DefinitionModel, describe_key};
 use crate::syntax::cursor::{StatementCursor, advise, refuse};
 use crate::syntax::names::ObjectKey;
@@ -147,9 +148,8 @@ impl DefinitionReader {
             return Err(advise(error, hint).with_kind(ErrorKind::Unsupported));
         }
         // The new function gets the grants of `ALTER DEFAULT PRIVILEGES`.
-        let defaults = self.list_initial_grants(&schema).into_iter();
-        let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
-        let grantees = roles.collect();
+        let defaults = self.list_initial_grants(FutureKind::Functions, &schema);
+        let grantees = defaults.list_roles().map(str::to_owned).collect();
         // `lenient_helpers` lists the functions whose type errors an earlier release accepted.
         // Defining one again ends that exemption.
         self.model.lenient_helpers.remove(cursor.text);
@@ -243,7 +243,7 @@ impl DefinitionReader {
         let mut ahead = *cursor;
         ahead.expect("owner to")?;
         // `None` stands for the database owner. `read_owner` refuses all names but its aliases.
-        let owner = self.model.roles.get(&ahead.read_name()?).cloned();
+        let owner = Some(ahead.read_name()?).filter(|name| self.model.roles.contains(name));
         if owner.is_some() {
             *cursor = ahead;
         } else {

@@ -14,6 +14,7 @@ use super::sequence_options::{
     BoundOption, SequenceHistory, SequenceOptions, SequenceType, is_type_maximum,
 };
 use super::tables::USE_COLLECTION_API;
+use crate::model::grants::GrantSet;
 use crate::model::{
     AnnotationKind, DefinitionModel, ElementType, ModelSequence, ObjectName, ObjectPart,
     ValueSource, report_duplicate_relation, report_missing_relation,
@@ -24,14 +25,8 @@ use crate::syntax::names::ObjectKey;
 
 /// The maximum number of sequences in a cluster.
 const SEQUENCES_MAX: usize = 2_000;
-const DEFAULT_SEQUENCE: ModelSequence = ModelSequence {
-    start: 1,
-    increment: 1,
-    bounds: None,
-    owner: None,
-    grants: None,
-    service_revocations: Vec::new(),
-};
+const DEFAULT_SEQUENCE: ModelSequence =
+    ModelSequence { start: 1, increment: 1, bounds: None, owner: None, grants: GrantSet::EMPTY };
 
 /// The actions of `ALTER COLUMN` that change an identity.
 const IDENTITY_ACTIONS: [&str; 8] = [
@@ -234,8 +229,7 @@ impl DefinitionReader {
         let options = self.model.sequences.get(original).cloned().unwrap_or(DEFAULT_SEQUENCE);
         let owner = Some((table.clone(), column.to_owned()));
         let key = self.name_sequence(table, column);
-        let copy =
-            ModelSequence { owner, grants: None, service_revocations: Vec::new(), ..options };
+        let copy = ModelSequence { owner, ..options };
         let key = self.add_sequence(key, copy)?;
         self.record_column_type(&key);
         let minimum = self.model.find_sequence_range(original).start().to_string();
@@ -283,11 +277,7 @@ impl DefinitionReader {
         if self.model.sequences.len() >= SEQUENCES_MAX {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
         }
-        if !self.is_loading() {
-            let defaults = self.list_initial_sequence_grants(&key.0);
-            sequence.service_revocations = self.model.list_sequence_revocations(&key.0);
-            sequence.change_grants(|grants| *grants = defaults);
-        }
+        sequence.grants = self.list_initial_sequence_grants(&key.0);
         self.remove_implied_bounds(&mut sequence);
         self.model.sequences.insert(key.clone(), sequence);
         if self.is_strict() {

@@ -87,13 +87,9 @@ impl DefinitionReader {
         }
         self.check_table_name(&key)?;
         let copied = self.read_copied_columns(cursor)?;
-        let defaults = self.list_initial_grants(&key.0).into_iter();
-        let defaults = defaults.filter(|(role, _)| key.0 != "public" || role != "service_role");
-        let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
         let table = ModelTable::from(TableDeclaration {
             collection: self.model.choose_collection(&key),
-            grants,
-            service_revocations: self.model.list_default_revocations(&key.0),
+            grants: self.list_initial_table_grants(&key.0),
             has_row_security: self.model.api_settings.secures_new_tables,
             origin: self.origin,
             is_new: true,

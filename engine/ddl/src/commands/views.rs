@@ -9,7 +9,8 @@ use super::annotations::OptionChange;
 use super::reader::{DefinitionReader, read_owner};
 use super::script::shift_error;
 use super::type_changes::read_new_key;
-use crate::model::view_grants::change_grants;
+use crate::model::grants::{GrantObject, GrantSet};
+use crate::model::roles::SERVICE_ROLE;
 use crate::model::{
     AnnotationKind, ObjectPart, describe_key, report_duplicate_relation, report_missing_relation,
 };
@@ -98,16 +99,13 @@ impl DefinitionReader {
         let pinned = self.compile()?.catalog().pin_view_query(written);
         view.query = pinned.map_err(|error| shift_error(error, position))?;
         if let Some(existing) = existing {
-            view.grantees = existing.grantees;
-            view.write_grants = existing.write_grants;
-            view.service_revocations = existing.service_revocations;
+            GrantSet::of_view(&existing).store_in_view(&mut view);
             let added = self.list_added_columns(&key, &view)?;
             return self.add_objects(&added, |reader| reader.replace_view(&key, view));
         }
-        let mut defaults = self.list_initial_grants(&key.0);
-        defaults.retain(|(role, privilege)| role != "service_role" && *privilege != "execute");
-        change_grants(&mut view, &defaults, true);
-        view.service_revocations = self.model.list_default_revocations(&key.0);
+        let mut grants = self.list_initial_table_grants(&key.0);
+        grants.remove_if(|grant| grant.role == SERVICE_ROLE);
+        grants.store_in_view(&mut view);
         self.compile()?.add_view(&view).map_err(|mut error| {
             error.position = None;
             error
@@ -308,7 +306,9 @@ impl DefinitionReader {
         }
         objects.retain(|key| {
             let Some(view) = self.model.views.get_mut(key) else { return true };
-            change_grants(view, grants, is_granted);
+            GrantSet::edit_view(view, |held| {
+                held.change(GrantObject::Relation, grants.iter().cloned(), is_granted);
+            });
             false
         });
         Ok(())

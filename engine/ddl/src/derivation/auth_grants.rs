@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_proto::SqlAuthGrant;
 
+use crate::model::grants::GrantObject;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{DefinitionModel, ModelTable};
 use crate::translation::sql::is_literal_true;
@@ -17,20 +18,21 @@ const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
 pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant> {
     let mut grants = Vec::new();
     let grantees = BTreeSet::from(GRANTEES);
-    let usage = model.schema_usage.iter().filter(|(_, role)| grantees.contains(role.as_str()));
+    let usage = model.grants.list_usage().filter(|(_, role)| grantees.contains(*role));
     let schemas: BTreeSet<_> = usage.map(|(schema, _)| schema).collect();
     for (key, table) in &model.tables {
-        let mut holders = table.grants.iter().chain(table.column_grants.list_holders());
         if !model.postgres_rules
-            || !holders.any(|(role, _)| GRANTEES.contains(&role.as_str()))
-            || !schemas.contains(&key.0)
+            || !table.grants.list_roles().any(|role| GRANTEES.contains(&role))
+            || !schemas.contains(key.0.as_str())
         {
             continue;
         }
         for operation in ROW_OPERATIONS {
-            let is_held = |it: &(String, &str)| it.1 == operation && grantees.contains(&*it.0);
-            let is_whole = table.grants.iter().any(is_held);
-            if (is_whole || table.column_grants.list_holders().any(is_held))
+            let is_whole = GRANTEES
+                .iter()
+                .any(|role| table.grants.has(GrantObject::Relation, role, operation));
+            let mut held = table.grants.iter().filter(|it| grantees.contains(it.role.as_str()));
+            if held.any(|grant| grant.privilege == operation)
                 && (operation != "insert" || model.can_use_id_counter(key, &grantees))
             {
                 grants.push(SqlAuthGrant {

@@ -222,24 +222,9 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         postgres_rules,
         extensions,
         roles,
-        memberships,
-        non_inheriting_roles,
-        bypassing_roles,
+        grants,
         lenient_helpers,
-        assumable_roles,
-        sequence_defaults,
-        revoked_sequence_defaults,
-        revoked_roles,
-        file_grants,
-        channel_grants,
-        file_revocations,
         publication,
-        schema_usage,
-        is_public_revoked_from_service,
-        default_privileges,
-        declared_defaults,
-        declared_sequence_defaults,
-        default_service_revocations,
         statement_timeouts_ms,
         default_timeouts,
         native_collections,
@@ -276,24 +261,9 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *postgres_rules == after.postgres_rules
         && *extensions == after.extensions
         && *roles == after.roles
-        && *memberships == after.memberships
-        && *non_inheriting_roles == after.non_inheriting_roles
-        && *bypassing_roles == after.bypassing_roles
+        && *grants == after.grants
         && *lenient_helpers == after.lenient_helpers
-        && *assumable_roles == after.assumable_roles
-        && *sequence_defaults == after.sequence_defaults
-        && *revoked_sequence_defaults == after.revoked_sequence_defaults
-        && *revoked_roles == after.revoked_roles
-        && *file_grants == after.file_grants
-        && *file_revocations == after.file_revocations
-        && *channel_grants == after.channel_grants
         && *publication == after.publication
-        && *schema_usage == after.schema_usage
-        && *is_public_revoked_from_service == after.is_public_revoked_from_service
-        && *declared_defaults == after.declared_defaults
-        && *declared_sequence_defaults == after.declared_sequence_defaults
-        && *default_privileges == after.default_privileges
-        && *default_service_revocations == after.default_service_revocations
         && *statement_timeouts_ms == after.statement_timeouts_ms
         && *default_timeouts == after.default_timeouts
         && *native_collections == after.native_collections

@@ -16,6 +16,7 @@ use super::index_forms::{note_unused, request_forms};
 use super::role_access::{add_grants, exclude_custom_roles};
 use super::row_constraints::{adapt_constraints, lacks_native_form};
 use super::search_indexes::{add_lexeme_indexes, add_search_indexes};
+use crate::model::grants::GrantObject;
 use crate::model::plan::PlanNote;
 use crate::model::table_parts::{ForeignKey, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelTable, TableDeclaration, is_key};
@@ -133,11 +134,7 @@ fn declare_implicit(model: &DefinitionModel, key: &ObjectKey) -> Option<ModelTab
     let mut table = TableDeclaration { has_row_security: true, ..TableDeclaration::default() };
     if is_key(key, "storage", "objects") {
         table.policies.clone_from(&model.file_policies);
-        for role in ["anon", "authenticated"] {
-            table.grants.extend(ROW_OPERATIONS.map(|operation| (role.to_owned(), operation)));
-        }
-        table.grants.extend(model.file_grants.iter().cloned());
-        table.grants.retain(|grant| !model.file_revocations.contains(grant));
+        table.grants.grant(GrantObject::Relation, model.list_file_grants());
     } else if model.is_native(key) {
         let id_type = if has_integer_ids(model, key) { "bigint" } else { "text" };
         table.columns =

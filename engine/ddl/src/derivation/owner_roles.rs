@@ -11,6 +11,7 @@ use aerodb_engine::sql::{OBJECTS_COLLECTION, SqlSchema};
 use aerodb_proto::{SqlOwnerGrant, SqlOwnerRole};
 use aerodb_sql::{RowCondition, SqlResult};
 
+use crate::model::grants::GrantObject;
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelTable};
@@ -70,10 +71,10 @@ fn find_granted_columns(
     grantees: &BTreeSet<&str>,
 ) -> Option<Vec<String>> {
     let applies = |role: &str, granted: &str| granted == operation && grantees.contains(role);
-    if table.grants.iter().any(|(role, granted)| applies(role, granted)) {
+    if table.grants.list(GrantObject::Relation).any(|(role, granted)| applies(role, granted)) {
         return Some(Vec::new());
     }
-    let entries = table.column_grants.list_entries();
+    let entries = table.grants.list_columns();
     let applicable = entries.filter(|(role, granted, _)| applies(role, granted));
     let columns: Vec<_> = applicable.map(|(_, _, column)| column.to_owned()).collect();
     (!columns.is_empty()).then_some(columns)
@@ -95,11 +96,10 @@ impl DefinitionModel {
 
     fn describe_role_rights(&self, role: &str, file_operations: &[&'static str]) -> SqlOwnerRole {
         let grantees = self.list_grantees(role);
-        let is_subject_to_policies = !self.bypassing_roles.contains(role);
-        let usage =
-            self.schema_usage.iter().filter(|(_, holder)| grantees.contains(holder.as_str()));
+        let is_subject_to_policies = !self.roles.get(role).bypasses_policies;
+        let usage = self.grants.list_usage().filter(|(_, holder)| grantees.contains(*holder));
         let schemas: BTreeSet<_> =
-            usage.map(|(schema, _)| schema.as_str()).chain([EXTENSIONS_SCHEMA]).collect();
+            usage.map(|(schema, _)| schema).chain([EXTENSIONS_SCHEMA]).collect();
         let mut grants = Vec::new();
         for (key, table) in self.tables.iter().filter(|(key, _)| schemas.contains(key.0.as_str())) {
             for operation in ROW_OPERATIONS {
@@ -129,12 +129,10 @@ impl DefinitionModel {
         // `anon` and `authenticated` can use `storage.objects` by default; other roles need a
         // grant.
         for &operation in file_operations {
-            let is_granted = grantees.iter().any(|&grantee| {
-                let grant = (grantee.to_owned(), operation);
-                (matches!(grantee, "anon" | "authenticated")
-                    && !self.file_revocations.contains(&grant))
-                    || self.file_grants.contains(&grant)
-            });
+            let is_granted = self
+                .list_file_grants()
+                .into_iter()
+                .any(|(grantee, privilege)| privilege == operation && grantees.contains(grantee));
             if !is_granted || !self.can_use_storage(role) {
                 continue;
             }

@@ -14,7 +14,9 @@ use aerodb_sql::catalog::names::{apply_edits, list_row_references};
 
 use super::differences::list_triggers;
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
+use crate::model::grants::GrantObject;
 use crate::model::names::{free_name, name_field};
+use crate::model::roles::SERVICE_ROLE;
 use crate::model::table_parts::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelTable, ValueSource};
 use crate::rendering::settings::list_timeouts;
@@ -56,10 +58,10 @@ pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         bounds: sequence.bounds,
     });
     let public = "public".to_owned();
-    let is_open = model.schema_usage.contains(&(public.clone(), public.clone()));
+    let is_open = model.grants.has_usage("public", "public");
     let schemas = model.schemas.iter().chain((!is_open).then_some(&public)).map(|schema| {
-        let usage = model.schema_usage.iter().filter(|(name, _)| name == schema);
-        let clients = usage.map(|(_, role)| role.clone()).filter(|role| role != "service_role");
+        let users = model.grants.list_schema_users(schema);
+        let clients = users.filter(|role| *role != SERVICE_ROLE).map(str::to_owned);
         let grantees =
             clients.chain(model.can_service_use(schema).then(|| "service_role".to_owned()));
         SqlSchemaUsage { schema: schema.clone(), grantees: grantees.collect() }
@@ -293,9 +295,9 @@ fn list_service_denials(
     table: &ModelTable,
 ) -> Vec<String> {
     let mut denials = ROW_OPERATIONS.to_vec();
-    denials.retain(|operation| {
-        let is_held = |role: &str| table.grants.contains(&(role.to_owned(), *operation));
-        let is_revoked = table.service_revocations.iter().any(|it| it == operation);
+    denials.retain(|&operation| {
+        let is_held = |role: &str| table.grants.has(GrantObject::Relation, role, operation);
+        let is_revoked = table.grants.is_revoked(GrantObject::Relation, SERVICE_ROLE, operation);
         let is_granted =
             (key.0 == "public" && !is_revoked) || is_held("service_role") || is_held("public");
         !is_granted || !model.can_service_use(&key.0)

@@ -12,6 +12,7 @@ use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_proto::{Policy, SqlRole, SqlSchemaUsage};
 
 use crate::model::DefinitionModel;
+use crate::model::grants::GrantObject;
 use crate::model::roles::{is_built_in, is_server_role};
 use crate::translation::layout::TableLayout;
 use crate::translation::policies::{is_policy_role, list_user_roles};
@@ -19,7 +20,7 @@ use crate::translation::policies::{is_policy_role, list_user_roles};
 impl DefinitionModel {
     /// `anon`, `authenticated`, and the custom roles of which `authenticator` is a member.
     pub(crate) fn list_client_roles(&self) -> BTreeSet<&str> {
-        let named = self.assumable_roles.iter().flat_map(|role| self.list_grantees(role));
+        let named = self.roles.list_assumable().flat_map(|role| self.list_grantees(role));
         let custom = named.filter(|role| !is_built_in(role) && *role != ADMIN);
         custom.chain([ANON, AUTHENTICATED]).collect()
     }
@@ -56,9 +57,8 @@ impl DefinitionModel {
         let mut grantees = BTreeSet::from(["public"]);
         let mut pending = vec![role];
         while let Some(role) = pending.pop() {
-            if grantees.insert(role) && !self.non_inheriting_roles.contains(role) {
-                let groups = self.memberships.iter().filter(|(_, member)| member == role);
-                pending.extend(groups.map(|(group, _)| group.as_str()));
+            if grantees.insert(role) && self.roles.get(role).inherits {
+                pending.extend(self.roles.get(role).groups.iter().map(String::as_str));
             }
         }
         grantees
@@ -73,10 +73,10 @@ impl DefinitionModel {
         }
         let mut is_revoked = false;
         for grantee in grantees {
-            if self.file_revocations.contains(&(grantee.to_owned(), "usage")) {
+            if self.is_usage_revoked("storage", grantee) {
                 is_revoked = true;
             } else if [ANON, AUTHENTICATED].contains(&grantee)
-                || self.schema_usage.contains(&("storage".to_owned(), grantee.to_owned()))
+                || self.grants.has_usage("storage", grantee)
             {
                 return true;
             }
@@ -87,7 +87,7 @@ impl DefinitionModel {
     /// The roles that can name the functions in `storage`, or `None` if all can. The schema is open
     /// until `USAGE` is revoked, because earlier releases did not store the grants on it.
     pub(super) fn describe_storage_usage(&self) -> Option<SqlSchemaUsage> {
-        let is_revoked = |role: &str| self.file_revocations.contains(&(role.to_owned(), "usage"));
+        let is_revoked = |role: &str| self.is_usage_revoked("storage", role);
         let is_restricted = is_revoked(ANON) || is_revoked(AUTHENTICATED);
         if !self.postgres_rules || !is_restricted {
             return None;
@@ -95,23 +95,20 @@ impl DefinitionModel {
         let initial = [ANON, AUTHENTICATED, "service_role", AUTH_SERVICE_ROLE].into_iter();
         let mut grantees: Vec<_> =
             initial.filter(|role| !is_revoked(role)).map(str::to_owned).collect();
-        let granted = self.schema_usage.iter().filter(|(schema, _)| schema == "storage");
-        grantees.extend(granted.map(|(_, role)| role.clone()));
+        grantees.extend(self.grants.list_schema_users("storage").map(str::to_owned));
         Some(SqlSchemaUsage { schema: "storage".to_owned(), grantees })
     }
 
     /// The stored list of client roles. One that was revoked from `authenticator` has no grantees.
     pub(super) fn describe_roles(&self) -> Vec<SqlRole> {
-        let revoked = self.revoked_roles.iter().cloned();
+        let revoked = self.roles.list_revoked().into_iter().map(str::to_owned);
         let mut roles: Vec<_> =
             revoked.map(|name| SqlRole { name, grantees: Vec::new() }).collect();
         if self.postgres_rules {
             let others = self.list_client_roles().into_iter();
-            roles.extend(others.filter(|it| !self.revoked_roles.contains(*it)).map(|role| {
-                SqlRole {
-                    name: role.to_owned(),
-                    grantees: self.list_grantees(role).into_iter().map(str::to_owned).collect(),
-                }
+            roles.extend(others.filter(|it| !self.roles.is_revoked(it)).map(|role| SqlRole {
+                name: role.to_owned(),
+                grantees: self.list_grantees(role).into_iter().map(str::to_owned).collect(),
             }));
         }
         roles
@@ -127,10 +124,12 @@ pub(super) fn add_grants(model: &DefinitionModel, layout: &mut TableLayout) {
         return;
     }
     let TableLayout { declaration, access, .. } = layout;
-    for (role, operation) in declaration.grants.iter().filter(|(role, _)| !is_server_role(role)) {
+    for (role, operation) in
+        declaration.grants.list(GrantObject::Relation).filter(|(role, _)| !is_server_role(role))
+    {
         access.grant(role, operation);
     }
-    for (role, operation, column) in declaration.column_grants.list_entries() {
+    for (role, operation, column) in declaration.grants.list_columns() {
         access.grant_column(role, operation, column);
     }
 }
@@ -141,9 +140,12 @@ fn inherit_access(model: &DefinitionModel, role: &str, layout: &mut TableLayout)
     let grantees = model.list_grantees(role);
     // An insert also needs the privilege on the sequence that generates the table's IDs.
     let can_insert = model.can_use_id_counter(key, &grantees);
-    let table_grants = declaration.grants.iter().filter(|(holder, _)| !is_server_role(holder));
-    let table_grants = table_grants.map(|(holder, operation)| (holder.as_str(), *operation, None));
-    let columns = declaration.column_grants.list_entries();
+    let table_grants = declaration
+        .grants
+        .list(GrantObject::Relation)
+        .filter(|(holder, _)| !is_server_role(holder));
+    let table_grants = table_grants.map(|(holder, operation)| (holder, operation, None));
+    let columns = declaration.grants.list_columns();
     let columns = columns.map(|(holder, operation, column)| (holder, operation, Some(column)));
     let mut has_privilege = false;
     for (_, operation, column) in table_grants.chain(columns).filter(|it| grantees.contains(it.0)) {

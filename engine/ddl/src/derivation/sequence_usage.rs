@@ -7,7 +7,8 @@ use aerodb_proto::SqlSequenceUsage;
 use aerodb_sql::BACKEND_ROLE;
 
 use super::records::is_id_counter;
-use crate::model::{DefinitionModel, ModelSequence, ValueSource};
+use crate::model::grants::GrantObject;
+use crate::model::{DefinitionModel, ValueSource};
 use crate::syntax::names::ObjectKey;
 
 /// `nextval` needs any one of these privileges.
@@ -25,8 +26,8 @@ impl DefinitionModel {
     pub(crate) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
         for (key, sequence) in &self.sequences {
-            let grants = sequence.list_grants();
-            if !self.postgres_rules && grants.iter().all(|(role, _)| role != BACKEND_ROLE) {
+            let grants = &sequence.grants;
+            if !self.postgres_rules && grants.list_roles().all(|role| role != BACKEND_ROLE) {
                 continue;
             }
             let owner = sequence.owner.as_ref();
@@ -39,18 +40,17 @@ impl DefinitionModel {
                 if is_identity && function == "nextval" {
                     continue;
                 }
-                let sufficient =
-                    grants.iter().filter(|(_, privilege)| privileges.contains(privilege));
-                let mut grantees: Vec<_> = sufficient.map(|(role, _)| role.clone()).collect();
+                let sufficient = grants
+                    .list(GrantObject::Relation)
+                    .filter(|(_, privilege)| privileges.contains(privilege));
+                let mut grantees: Vec<_> = sufficient.map(|(role, _)| role.to_owned()).collect();
                 // The leader checks a scoped key against its scope instead.
                 if function != "select" {
                     grantees.push("scoped_key".to_owned());
                 }
-                let is_revoked = |privilege: &&str| {
-                    sequence.service_revocations.iter().any(|it| it == privilege)
-                };
-                let is_denied_to_service =
-                    privileges.iter().all(is_revoked) && grantees.iter().all(|it| it != "public");
+                let revoked = grants.list_service_revocations();
+                let is_denied_to_service = privileges.iter().all(|it| revoked.contains(it))
+                    && grantees.iter().all(|it| it != "public");
                 records.push(SqlSequenceUsage {
                     sequence: format!("{}.{}", key.0, key.1),
                     function: function.to_owned(),
@@ -68,11 +68,9 @@ impl DefinitionModel {
     pub(super) fn can_use_id_counter(&self, table: &ObjectKey, grantees: &BTreeSet<&str>) -> bool {
         let id = self.tables.get(table).and_then(|table| self.find_integer_id(table));
         let Some(ValueSource::Sequence(key)) = id.map(|id| &id.source) else { return true };
-        let Some(grants) = self.sequences.get(key).map(ModelSequence::list_grants) else {
-            return true;
-        };
-        let can_advance = grants.iter().any(|(role, privilege)| {
-            grantees.contains(role.as_str()) && NEXT_VALUE.contains(privilege)
+        let Some(sequence) = self.sequences.get(key) else { return true };
+        let can_advance = sequence.grants.iter().any(|grant| {
+            grantees.contains(grant.role.as_str()) && NEXT_VALUE.contains(&grant.privilege)
         });
         // A sequence that is not the collection's counter is checked by `nextval` itself.
         can_advance || !is_id_counter(self, key)

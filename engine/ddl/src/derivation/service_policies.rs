@@ -9,6 +9,7 @@ use aerodb_sql::SqlStatement;
 use aerodb_sql::catalog::names::remove_column_schemas;
 
 use super::validate::run_probe;
+use crate::model::grants::GrantObject;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{CHANNEL_OPERATIONS, DefinitionModel};
 
@@ -62,7 +63,7 @@ pub(crate) fn list_channel_denials(model: &DefinitionModel) -> Vec<(&'static str
     let mut denials = Vec::new();
     for role in ["anon", "authenticated"] {
         for operation in CHANNEL_OPERATIONS {
-            let is_held = |role: &str| model.channel_grants.contains(&(role.to_owned(), operation));
+            let is_held = |role: &str| model.grants.has(GrantObject::Channels, role, operation);
             if !is_held(role) && !is_held("public") {
                 denials.push((role, operation));
             }

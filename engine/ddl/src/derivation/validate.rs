@@ -155,7 +155,7 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         "REVOKE on realtime.messages"
     } else if triggers.any(|trigger| trigger.state == TriggerState::Replica) {
         "ENABLE REPLICA"
-    } else if !model.file_revocations.is_empty() {
+    } else if !model.list_file_revocations().is_empty() {
         "REVOKE on storage.objects or its schema"
     } else if model.tables.values().any(|table| table.collection.is_some()) {
         "a table whose collection name is taken (aerodb.collection)"

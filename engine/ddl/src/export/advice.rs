@@ -16,7 +16,9 @@ pub use views::ViewExposure;
 
 use super::join_materialized_views;
 use super::routines::describe_function;
+use crate::model::grants::GrantObject;
 use crate::model::names::free_name;
+use crate::model::roles::CLIENT_ROLES;
 use crate::model::{DefinitionModel, describe_key};
 use crate::planning::load::load_stored;
 use crate::planning::{StoredCatalog, run_guarded};
@@ -25,7 +27,6 @@ use crate::syntax::names::ObjectKey;
 use usage::{FollowedCalls, SchemaUsage, bind_relation};
 
 /// The roles of anonymous callers and of all users.
-const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
 
 /// An object that has a problem.
 #[derive(Clone, Debug, Default)]
@@ -74,8 +75,8 @@ impl<'s> SchemaAdvisor<'s> {
         let applies = |other: &str| other == role || other == "public";
         applies(grantee)
             && self.model.is_exposed(schema)
-            && !self.model.revoked_roles.contains(role)
-            && self.model.schema_usage.iter().any(|(used, user)| used == schema && applies(user))
+            && !self.model.roles.is_revoked(role)
+            && self.model.grants.list_schema_users(schema).any(applies)
     }
 
     /// The grantees of `SELECT` on all columns of a table or view.
@@ -83,8 +84,16 @@ impl<'s> SchemaAdvisor<'s> {
         if let Some(view) = self.schema.catalog().view(&key.0, &key.1) {
             return view.definition.grantees.clone();
         }
-        let grants = self.model.tables.get(key).into_iter().flat_map(|table| &table.grants);
-        grants.filter(|(_, operation)| *operation == "select").map(|it| it.0.clone()).collect()
+        let grants = self
+            .model
+            .tables
+            .get(key)
+            .into_iter()
+            .flat_map(|table| table.grants.list(GrantObject::Relation));
+        grants
+            .filter(|(_, operation)| *operation == "select")
+            .map(|(role, _)| role.to_owned())
+            .collect()
     }
 
     fn can_select(&self, key: &ObjectKey, role: &str) -> bool {
@@ -106,7 +115,7 @@ impl<'s> SchemaAdvisor<'s> {
     ) -> String {
         let mut sql = format!("revoke {privilege} from public, {};", roles.join(", "));
         if grantees.contains("public") {
-            let custom = self.model.roles.iter().map(String::as_str);
+            let custom = self.model.roles.names().map(String::as_str);
             let all = CLIENT_ROLES.into_iter().chain(["service_role"]).chain(custom);
             let kept: Vec<_> = all.filter(|role| !roles.contains(role)).map(quote_name).collect();
             sql += &format!("\ngrant {privilege} to {};", kept.join(", "));
@@ -125,8 +134,7 @@ impl<'s> SchemaAdvisor<'s> {
         }
         let mut findings = Vec::new();
         for (key, table) in &self.model.tables {
-            let whole = table.grants.iter().map(|(role, _)| role.as_str());
-            let is_reachable = whole.chain(table.column_grants.list_grantees()).any(|grantee| {
+            let is_reachable = table.grants.list_roles().any(|grantee| {
                 CLIENT_ROLES.iter().any(|role| self.can_reach(role, &key.0, grantee))
             });
             // A materialized view cannot have row-level security.

@@ -248,11 +248,11 @@ impl CatalogPair<'_> {
                 is_alike.then(|| new.create.clone())
             }
             ObjectKind::Role => {
-                let is_inheriting = !self.new.non_inheriting_roles.contains(&key.1);
+                let is_inheriting = self.new.roles.get(&key.1).inherits;
                 let option = if is_inheriting { "inherit" } else { "noinherit" };
                 let bypass = match (
-                    self.old.bypassing_roles.contains(&key.1),
-                    self.new.bypassing_roles.contains(&key.1),
+                    self.old.roles.get(&key.1).bypasses_policies,
+                    self.new.roles.get(&key.1).bypasses_policies,
                 ) {
                     (false, true) => " bypassrls",
                     (true, false) => " nobypassrls",

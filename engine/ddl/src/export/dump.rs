@@ -314,7 +314,7 @@ fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
     let mut omissions: Vec<_> =
         settings.map(|name| format!("setting {name}: its value is not stored")).collect();
     if !model.postgres_rules {
-        omissions.extend(model.roles.iter().map(|role| {
+        omissions.extend(model.roles.names().map(|role| {
             format!(
                 "the rights that role {role} has from authenticated: grant them if it needs them"
             )

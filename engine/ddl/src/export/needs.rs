@@ -191,7 +191,7 @@ fn add_table_needs(table: &ModelTable, object: &mut SchemaObject) {
             }
         }
         ObjectKind::Privileges => {
-            for (_, _, column) in table.column_grants.list_entries() {
+            for (_, _, column) in table.grants.list_columns() {
                 needs.add_column(key, column);
             }
         }

@@ -7,6 +7,7 @@ use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::needs::{ObjectNeeds, add_needs};
 use crate::model::publications::PUBLICATION;
+use crate::model::roles::AUTHENTICATOR;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{
     ColumnType, DefinitionModel, ModelIndex, ModelTable, ValueSource, describe_key,
@@ -141,19 +142,20 @@ pub(super) fn describe_policy(key: &ObjectKey, policy: &PolicyStatement) -> Sche
 }
 
 fn add_roles_and_schemas(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
-    for role in &model.roles {
+    for role in model.roles.names() {
         let name = quote_name(role);
-        let option = if model.non_inheriting_roles.contains(role) { " noinherit" } else { "" };
-        let bypass = if model.bypassing_roles.contains(role) { " bypassrls" } else { "" };
+        let option = if model.roles.get(role).inherits { "" } else { " noinherit" };
+        let bypass = if model.roles.get(role).bypasses_policies { " bypassrls" } else { "" };
         objects.push(SchemaObject::new(
             (ObjectKind::Role, &name_global(role), ""),
             format!("create role {name}{option}{bypass}"),
             format!("drop role {name}"),
         ));
     }
-    let memberships = model.memberships.iter().map(|(role, member)| (&**role, &**member, true));
-    let assumable = model.assumable_roles.iter().map(|role| (&**role, "authenticator", true));
-    let revoked = model.revoked_roles.iter().map(|role| (&**role, "authenticator", false));
+    let memberships =
+        model.roles.list_memberships().into_iter().map(|(role, member)| (role, member, true));
+    let assumable = model.roles.list_assumable().map(|role| (role, AUTHENTICATOR, true));
+    let revoked = model.roles.list_revoked().into_iter().map(|role| (role, AUTHENTICATOR, false));
     for (role, member, is_granted) in memberships.chain(assumable).chain(revoked) {
         let (name, holder) = (quote_name(role), quote_name(member));
         let grant = format!("grant {name} to {holder}");

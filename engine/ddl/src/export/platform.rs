@@ -46,8 +46,8 @@ pub(super) fn render_for_service_table(object: &SchemaObject) -> String {
 /// Roles belong to the server, so they can exist already.
 pub(super) fn render_roles(model: &DefinitionModel, names: &BTreeSet<String>) -> Vec<String> {
     let render = |name: &String| {
-        let option = if model.non_inheriting_roles.contains(name) { "noinherit" } else { "" };
-        let bypass = if model.bypassing_roles.contains(name) { " bypassrls" } else { "" };
+        let option = if model.roles.get(name).inherits { "" } else { "noinherit" };
+        let bypass = if model.roles.get(name).bypasses_policies { " bypassrls" } else { "" };
         format!("call pg_temp.create_role({}, '{option}{bypass}')", quote_string(name))
     };
     names.iter().map(render).collect()

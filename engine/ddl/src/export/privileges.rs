@@ -6,23 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::needs::ObjectNeeds;
 use super::objects::{ObjectKind, SchemaObject, list_policies, name_global};
 use crate::derivation::service_policies::list_channel_denials;
-use crate::model::roles::{BUILT_IN_MARK, is_built_in_default};
-use crate::model::sequence_grants::{SEQUENCE_PRIVILEGES, list_default_grants};
+use crate::model::grants::{FutureKind, GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES};
+use crate::model::roles::{BUILT_IN_MARK, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
-use crate::model::view_grants::list_view_grants;
 use crate::model::{API_ROLES, DefinitionModel};
 use crate::rendering::{list_names, quote_key, quote_name, render_default_revocations};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::trigger_events::TriggerEvents;
 use crate::syntax::triggers::TriggerParts;
 
-const SERVICE_ROLE: &str = "service_role";
-
 /// Pairs of a role and a privilege.
-type GrantSet = BTreeSet<(String, &'static str)>;
+type AccessList = BTreeSet<(String, &'static str)>;
 
 /// One statement for each list of privileges, with the roles that have exactly these.
-fn render_grants(target: &str, grants: &GrantSet) -> Vec<String> {
+fn render_grants(target: &str, grants: &AccessList) -> Vec<String> {
     let mut by_role = BTreeMap::<_, Vec<_>>::new();
     for (role, privilege) in grants {
         by_role.entry(role).or_default().push(*privilege);
@@ -38,7 +35,11 @@ fn render_grants(target: &str, grants: &GrantSet) -> Vec<String> {
 }
 
 /// `target` is what follows `ON`, such as `table public.notes`.
-pub(super) fn describe_privileges(key: &ObjectKey, target: &str, grants: GrantSet) -> SchemaObject {
+pub(super) fn describe_privileges(
+    key: &ObjectKey,
+    target: &str,
+    grants: AccessList,
+) -> SchemaObject {
     let is_held = |name: &str| grants.iter().any(|(role, _)| role == name);
     let reset = API_ROLES.into_iter().filter(|role| *role != SERVICE_ROLE || !is_held(role));
     let revoke = format!("revoke all on {target} from {}", reset.collect::<Vec<_>>().join(", "));
@@ -56,15 +57,18 @@ pub(super) fn describe_privileges(key: &ObjectKey, target: &str, grants: GrantSe
     object
 }
 
-/// The privileges on a relation, without those that were `revoked` from `service_role`. `keyword`
-/// is `table` or `sequence`.
+/// The privileges on a relation, including the `implied` ones that `service_role` has kept.
+/// `keyword` is `table` or `sequence`.
 fn describe_relation_privileges(
     keyword: &str,
     key: &ObjectKey,
-    mut grants: GrantSet,
-    revoked: &[String],
+    implied: &[Privilege],
+    held: &GrantSet,
 ) -> SchemaObject {
-    grants.retain(|(role, held)| role != SERVICE_ROLE || revoked.iter().all(|it| it != held));
+    let revoked = held.list_service_revocations();
+    let mut grants = grant_to_service(implied);
+    grants.retain(|(_, privilege)| !revoked.contains(privilege));
+    grants.extend(held.list(GrantObject::Relation).map(|(role, it)| (role.to_owned(), it)));
     let target = format!("{keyword} {}", quote_key(key));
     let mut object = describe_privileges(key, &target, grants);
     if !revoked.is_empty() {
@@ -86,7 +90,7 @@ fn revoke_from_custom_roles<'r>(
     }
 }
 
-fn grant_to_service(privileges: &[&'static str]) -> GrantSet {
+fn grant_to_service(privileges: &[&'static str]) -> AccessList {
     privileges.iter().map(|privilege| (SERVICE_ROLE.to_owned(), *privilege)).collect()
 }
 
@@ -102,36 +106,35 @@ fn is_replaced(model: &DefinitionModel, view: &ObjectKey, operation: &str) -> bo
 /// has every privilege.
 pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
     for schema in model.schemas.iter().map(String::as_str).chain(["public"]) {
-        let usage = model.schema_usage.iter().filter(|(name, _)| name == schema);
-        let is_granted = model.can_service_use(schema) && !model.is_service_usage_revoked(schema);
+        let is_granted =
+            model.can_service_use(schema) && !model.is_usage_revoked(schema, SERVICE_ROLE);
         let mut grants = grant_to_service(if is_granted { &["usage"] } else { &[] });
-        grants.extend(usage.map(|(_, role)| (role.clone(), "usage")));
+        grants.extend(
+            model.grants.list(GrantObject::schema(schema)).map(|(role, it)| (role.to_owned(), it)),
+        );
         let target = format!("schema {}", quote_name(schema));
         objects.push(describe_privileges(&name_global(schema), &target, grants));
     }
     for (key, table) in &model.tables {
-        let mut grants = grant_to_service(if key.0 == "public" { &ROW_OPERATIONS } else { &[] });
-        grants.extend(table.grants.iter().cloned());
-        let mut object =
-            describe_relation_privileges("table", key, grants, &table.service_revocations);
-        object.create.extend(table.column_grants.render(key));
-        revoke_from_custom_roles(&mut object, table.column_grants.list_holders().map(|it| &it.0));
+        let implied: &[Privilege] = if key.0 == "public" { &ROW_OPERATIONS } else { &[] };
+        let mut object = describe_relation_privileges("table", key, implied, &table.grants);
+        object.create.extend(table.grants.render_columns(key));
+        let on_columns = table.grants.iter().filter(|it| it.object != GrantObject::Relation);
+        revoke_from_custom_roles(&mut object, on_columns.map(|grant| &grant.role));
         objects.push(object);
     }
     for (key, view) in model.views.iter().filter(|(key, _)| !model.tables.contains_key(*key)) {
-        let mut grants = grant_to_service(&ROW_OPERATIONS);
+        let mut grants = GrantSet::of_view(view);
         // Clients cannot write to the table of a definer view here, but in PostgreSQL they could.
         let is_safe = |operation: &str| {
             operation == "select" || view.is_invoker || is_replaced(model, key, operation)
         };
-        grants.extend(list_view_grants(view).into_iter().filter(|(_, it)| is_safe(it)));
-        objects.push(describe_relation_privileges("table", key, grants, &view.service_revocations));
+        grants.remove_if(|grant| !is_safe(grant.privilege));
+        objects.push(describe_relation_privileges("table", key, &ROW_OPERATIONS, &grants));
     }
     for (key, sequence) in &model.sequences {
-        let mut grants = grant_to_service(&SEQUENCE_PRIVILEGES);
-        grants.extend(sequence.grants.clone().unwrap_or_else(list_default_grants));
-        let revoked = &sequence.service_revocations;
-        objects.push(describe_relation_privileges("sequence", key, grants, revoked));
+        let grants = &sequence.grants;
+        objects.push(describe_relation_privileges("sequence", key, &SEQUENCE_PRIVILEGES, grants));
     }
     let messages = ("realtime".to_owned(), "messages".to_owned());
     for (role, operation) in list_channel_denials(model) {
@@ -147,8 +150,8 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
 /// Adds the privileges on `storage.objects` and its schema that differ from the initial ones.
 fn add_storage_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
     let files = ("storage".to_owned(), "objects".to_owned());
-    for (role, operation) in &model.file_revocations {
-        let is_on_schema = *operation == "usage";
+    for (role, operation) in model.list_file_revocations() {
+        let is_on_schema = operation == "usage";
         let target = if is_on_schema { "schema storage" } else { "storage.objects" };
         let mut object = SchemaObject::new(
             (ObjectKind::Privileges, &files, &format!("{operation} {role}")),
@@ -161,7 +164,7 @@ fn add_storage_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObjec
         }
         objects.push(object);
     }
-    for (_, role) in model.schema_usage.iter().filter(|(schema, _)| schema == "storage") {
+    for role in model.grants.list_schema_users("storage") {
         let name = quote_name(role);
         objects.push(SchemaObject::new(
             (ObjectKind::Privileges, &files, &format!("usage {name}")),
@@ -169,7 +172,7 @@ fn add_storage_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObjec
             format!("revoke usage on schema storage from {name}"),
         ));
     }
-    for (role, operation) in &model.file_grants {
+    for (role, operation) in model.grants.list(GrantObject::Files) {
         let name = quote_name(role);
         objects.push(SchemaObject::new(
             (ObjectKind::Privileges, &files, &format!("{operation} {name}")),
@@ -181,21 +184,19 @@ fn add_storage_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObjec
 
 /// Every role that a definition names. Some were never created.
 pub(super) fn list_named_roles(model: &DefinitionModel) -> BTreeSet<String> {
-    let mut roles = model.roles.clone();
-    for table in model.tables.values() {
-        let holders = table.grants.iter().chain(table.column_grants.list_holders());
-        roles.extend(holders.map(|(role, _)| role.clone()));
-    }
-    let sequences = model.sequences.values().flat_map(|it| it.grants.iter().flatten());
-    roles.extend(sequences.chain(&model.file_grants).map(|(role, _)| role.clone()));
-    roles.extend(model.views.values().flat_map(list_view_grants).map(|(role, _)| role));
+    let mut roles: BTreeSet<_> = model.roles.names().cloned().collect();
+    let mut add = |grants: &GrantSet| roles.extend(grants.list_roles().map(str::to_owned));
+    add(&model.grants);
+    model.tables.values().for_each(|table| add(&table.grants));
+    model.sequences.values().for_each(|sequence| add(&sequence.grants));
+    model.views.values().for_each(|view| add(&GrantSet::of_view(view)));
     roles.extend(model.functions.iter().flat_map(|function| function.grantees.clone()));
     roles.extend(list_policies(model).flat_map(|(_, policy)| policy.roles.clone()));
-    roles.extend(model.schema_usage.iter().map(|(_, role)| role.clone()));
-    roles.extend(model.memberships.iter().flat_map(|(a, b)| [a.clone(), b.clone()]));
-    roles.extend(model.assumable_roles.iter().chain(model.statement_timeouts_ms.keys()).cloned());
-    let defaults = model.default_privileges.iter().chain(&model.sequence_defaults);
-    roles.extend(defaults.map(|(_, role, _)| role.clone()));
+    for (group, member) in model.roles.list_memberships() {
+        roles.extend([group.to_owned(), member.to_owned()]);
+    }
+    roles.extend(model.roles.list_assumable().map(str::to_owned));
+    roles.extend(model.statement_timeouts_ms.keys().cloned());
     roles.retain(|role| !API_ROLES.contains(&role.as_str()) && !role.starts_with("pg_"));
     roles
 }
@@ -210,25 +211,15 @@ pub(super) fn render_default_privileges(model: &DefinitionModel) -> Vec<String> 
         statements.push(format!("{head} in schema public grant all on {kind} to service_role"));
     }
     statements.extend(render_default_revocations(model));
-    if !model.default_privileges.contains(&(String::new(), "public".to_owned(), "execute")) {
+    if !model.grants.has(GrantObject::future(FutureKind::Functions, ""), "public", "execute") {
         statements.push(format!("{head} revoke execute on functions from public"));
     }
-    let others = model.default_privileges.iter();
-    let others = others.map(|it| (it, if it.2 == "execute" { "functions" } else { "tables" }));
-    let mut groups = BTreeMap::<_, GrantSet>::new();
-    for (default, kind) in others.chain(model.sequence_defaults.iter().map(|it| (it, "sequences")))
-    {
-        let declared = match kind {
-            "sequences" => &model.declared_sequence_defaults,
-            _ => &model.declared_defaults,
-        };
-        let head = if is_built_in_default(default) && !declared.contains(default) {
-            format!("{head} {BUILT_IN_MARK}")
-        } else {
-            head.to_owned()
-        };
-        let (schema, role, privilege) = default;
-        groups.entry((schema.as_str(), kind, head)).or_default().insert((role.clone(), *privilege));
+    let mut groups = BTreeMap::<_, AccessList>::new();
+    for default in model.grants.list_defaults() {
+        let head =
+            if default.is_built_in() { format!("{head} {BUILT_IN_MARK}") } else { head.to_owned() };
+        let group = groups.entry((default.schema, default.kind.keyword(), head)).or_default();
+        group.insert((default.role.to_owned(), default.privilege));
     }
     for ((schema, kind, head), grants) in groups {
         let scope = match schema {

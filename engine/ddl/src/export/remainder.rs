@@ -8,6 +8,7 @@ use aerodb_sql::SqlResult;
 use super::diff::diff_catalogs;
 use super::load_model;
 use super::objects::remove_form_marks;
+use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::{DefinitionModel, describe_key};
 use crate::planning::StoredCatalog;
 use crate::rendering::{list_names, render_definitions, render_table};
@@ -77,9 +78,12 @@ fn remove_incidental_parts(model: &mut DefinitionModel) {
     // Logins belong to one cluster.
     model.api_settings.private_logins.clear();
     // A script spells out implied privileges and publications. The diff compares their effect.
-    model.schema_usage.clear();
+    model.grants.remove_if(|grant| matches!(grant.object, GrantObject::Schema(_)));
     for sequence in model.sequences.values_mut() {
-        sequence.grants = None;
+        sequence.grants.remove_if(|_| true);
+        sequence
+            .grants
+            .grant(GrantObject::Relation, GrantSet::of_open_sequence().list(GrantObject::Relation));
     }
     for table in model.tables.values_mut() {
         table.is_published = false;

@@ -13,13 +13,14 @@
 pub(crate) mod api_bodies;
 pub(crate) mod collations;
 pub(crate) mod column_edits;
-pub(crate) mod column_grants;
 pub(crate) mod columns;
 pub(crate) mod composite_types;
 mod copy_on_write;
 pub(crate) mod extensions;
+pub(crate) mod grants;
 mod identities;
 mod identity_changes;
+mod implied_grants;
 pub(crate) mod implied_indexes;
 mod index_names;
 pub(crate) mod inert_parts;
@@ -32,11 +33,9 @@ pub(crate) mod partitions;
 pub(crate) mod plan;
 pub(crate) mod publications;
 pub(crate) mod roles;
-pub(crate) mod sequence_grants;
 mod sequence_types;
-pub(crate) mod service_revocations;
+pub(crate) mod stored_access;
 pub(crate) mod table_parts;
-pub(crate) mod view_grants;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,8 +55,10 @@ pub(crate) use identities::{
 };
 
 use crate::syntax::names::ObjectKey;
-use names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
-use table_parts::{ConstraintTiming, ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
+use grants::GrantSet;
+use names::{free_name, is_app_schema};
+use roles::RoleSet;
+use table_parts::{ConstraintTiming, ForeignKey, IntegerForm, PolicyStatement};
 
 /// The roles whose privileges generated SQL resets on each object.
 pub(crate) const API_ROLES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
@@ -65,8 +66,6 @@ pub(crate) const API_ROLES: [&str; 4] = ["public", "anon", "authenticated", "ser
 pub(crate) const CHANNEL_OPERATIONS: [&str; 2] = ["select", "insert"];
 /// The index of the statement that last changed an object. `None` for a stored one.
 pub(crate) type StatementOrigin = Option<usize>;
-/// `(schema, role, privilege)`. An empty schema stands for all schemas.
-pub(crate) type DefaultPrivilege = (String, String, &'static str);
 
 /// All SQL definitions of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -80,46 +79,16 @@ pub(crate) struct DefinitionModel {
     pub(crate) database_settings: BTreeSet<String>,
     /// The setting `aerodb.postgres_rules`.
     pub(crate) postgres_rules: bool,
-    /// The extensions and roles that statements have created.
+    /// The extensions that statements have created.
     pub(crate) extensions: BTreeSet<String>,
-    pub(crate) roles: BTreeSet<String>,
-    /// Pairs of a role and one of its members, which is a custom or internal role.
-    pub(crate) memberships: BTreeSet<(String, String)>,
-    /// The roles with `NOINHERIT`.
-    pub(crate) non_inheriting_roles: BTreeSet<String>,
-    /// The roles with `BYPASSRLS`, which applies only to the functions that they own.
-    pub(crate) bypassing_roles: BTreeSet<String>,
+    pub(crate) roles: RoleSet,
+    /// The privileges on schemas, on service tables and on future objects.
+    pub(crate) grants: GrantSet,
     /// The sources of functions that an earlier release accepted despite type errors. Policies that
     /// call them ignore those errors, so that an upgrade does not lock users out. A function leaves
     /// this set when it is defined again.
     pub(crate) lenient_helpers: BTreeSet<String>,
-    /// The custom roles that were granted to `authenticator`.
-    pub(crate) assumable_roles: BTreeSet<String>,
-    /// The privileges that new sequences get under PostgreSQL's rules.
-    pub(crate) sequence_defaults: BTreeSet<DefaultPrivilege>,
-    /// The privileges on new sequences that were revoked from `service_role`.
-    pub(crate) revoked_sequence_defaults: BTreeSet<DefaultPrivilege>,
-    /// Which of `anon` and `authenticated` were revoked from `authenticator`.
-    pub(crate) revoked_roles: BTreeSet<String>,
-    /// Pairs of a custom role and an operation on `storage.objects`.
-    pub(crate) file_grants: BTreeSet<(String, &'static str)>,
-    /// The operations on `storage.objects` that were revoked from `anon` and `authenticated`.
-    /// `usage` is the privilege on its schema.
-    pub(crate) file_revocations: BTreeSet<(String, &'static str)>,
-    /// Pairs of a role and an operation on `realtime.messages`.
-    pub(crate) channel_grants: BTreeSet<(String, &'static str)>,
     pub(crate) publication: publications::RealtimePublication,
-    /// Pairs of a schema and a role with `USAGE` on it.
-    pub(crate) schema_usage: BTreeSet<(String, String)>,
-    /// Whether `service_role` has lost its grant on `public`, which `schema_usage` never lists.
-    pub(crate) is_public_revoked_from_service: bool,
-    pub(crate) default_privileges: BTreeSet<DefaultPrivilege>,
-    /// The built-in entries of `default_privileges` that a statement has also granted.
-    pub(crate) declared_defaults: BTreeSet<DefaultPrivilege>,
-    /// Likewise for `sequence_defaults`.
-    pub(crate) declared_sequence_defaults: BTreeSet<DefaultPrivilege>,
-    /// The `service_revocations` of new tables and views in `public`.
-    pub(crate) default_service_revocations: Vec<String>,
     /// The timeouts of connections that `statement_timeouts_ms` lacks, sorted by role and name.
     pub(crate) default_timeouts: Vec<aerodb_proto::SqlDefaultTimeout>,
     /// The `statement_timeout` of roles. That of an API role is stored only with `postgres_rules`.
@@ -181,10 +150,7 @@ pub(crate) struct ModelSequence {
     pub(crate) bounds: Option<SqlSequenceBounds>,
     /// The table and the column with which it is dropped.
     pub(crate) owner: Option<(ObjectKey, String)>,
-    /// Pairs of a role and a privilege, unless they are Supabase's defaults.
-    pub(crate) grants: Option<BTreeSet<(String, &'static str)>>,
-    /// The privileges that were revoked from `service_role` under PostgreSQL's rules, sorted.
-    pub(crate) service_revocations: Vec<String>,
+    pub(crate) grants: GrantSet,
 }
 
 pub(crate) type ModelTable = CopyOnWrite<TableDeclaration>;
@@ -214,11 +180,8 @@ pub struct TableDeclaration {
     /// The planner sets this, and rendered SQL omits it.
     pub(crate) has_normalized_keys: bool,
     pub(crate) policies: Vec<PolicyStatement>,
-    /// Pairs of a role and an operation.
-    pub(crate) grants: BTreeSet<(String, &'static str)>,
-    pub(crate) column_grants: column_grants::ColumnGrants,
-    /// The privileges that were revoked from `service_role` under PostgreSQL's rules, sorted.
-    pub(crate) service_revocations: Vec<String>,
+    /// The privileges on the table and on its columns.
+    pub(crate) grants: GrantSet,
     pub(crate) origin: StatementOrigin,
     /// One of the current statements created it.
     pub(crate) is_new: bool,
@@ -310,43 +273,7 @@ pub(crate) struct IndexKey {
 impl DefinitionModel {
     /// The state of a new Supabase project.
     pub(crate) fn new() -> Self {
-        let mut model = Self::default();
-        let mut grant = |schema: &str, role: &str, privilege| {
-            model.default_privileges.insert((schema.to_owned(), role.to_owned(), privilege));
-        };
-        grant("", "public", "execute");
-        grant("public", "service_role", "execute");
-        for role in ["anon", "authenticated"] {
-            for privilege in ROW_OPERATIONS.into_iter().chain(["execute"]) {
-                grant("public", role, privilege);
-            }
-        }
-        let usage = ["public", "anon", "authenticated"].map(|role| ("public".into(), role.into()));
-        model.schema_usage.extend(usage);
-        for role in ["anon", "authenticated"] {
-            model.channel_grants.extend(CHANNEL_OPERATIONS.map(|it| (role.to_owned(), it)));
-        }
-        let grants = sequence_grants::list_default_grants().into_iter();
-        model.sequence_defaults.extend(grants.map(|(role, it)| ("public".to_owned(), role, it)));
-        model
-    }
-
-    /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only under PostgreSQL's
-    /// rules, and never for `extensions` or the queries of materialized views.
-    pub(crate) fn can_service_use(&self, schema: &str) -> bool {
-        let is_held = |role: &str| self.schema_usage.contains(&(schema.into(), role.into()));
-        !self.postgres_rules
-            || (schema == "public" && !self.is_public_revoked_from_service)
-            || [EXTENSIONS_SCHEMA, aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
-            || is_held("service_role")
-            || is_held("public")
-    }
-
-    /// The roles and privileges that a new object in `schema` gets.
-    pub(crate) fn list_defaults(&self, schema: &str) -> Vec<(String, &'static str)> {
-        let defaults =
-            self.default_privileges.iter().filter(|it| it.0.is_empty() || it.0 == schema);
-        defaults.map(|(_, role, privilege)| (role.clone(), *privilege)).collect()
+        Self { grants: GrantSet::of_new_project(), ..Self::default() }
     }
 
     pub(crate) fn is_exposed(&self, schema: &str) -> bool {

@@ -75,7 +75,7 @@ impl DefinitionModel {
             }
         });
         objects.extend(recorded.map(|(object, _)| object.clone()));
-        objects.extend(self.roles.iter().cloned().map(ObjectName::Role));
+        objects.extend(self.roles.names().cloned().map(ObjectName::Role));
         let types = self.enums.keys().chain(self.domains.keys()).chain(self.composite_types.keys());
         objects.extend(types.cloned().map(ObjectName::Type));
         let sequences = self.sequences.iter().filter(|(_, sequence)| sequence.owner.is_none());

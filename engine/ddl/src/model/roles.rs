@@ -1,6 +1,14 @@
-//! The roles that exist in every project.
+//! Roles: those that exist in every project, and those that statements define.
 
-use super::{API_ROLES, DefaultPrivilege};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::API_ROLES;
+
+pub(crate) const SERVICE_ROLE: &str = "service_role";
+/// The built-in roles of an app's users.
+pub(crate) const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
+/// As in PostgREST, API requests can have the roles of which this one is a member.
+pub(crate) const AUTHENTICATOR: &str = "authenticator";
 
 /// In a generated `REVOKE`, this stands for all roles besides [`API_ROLES`] that have default
 /// privileges. PostgreSQL reserves the prefix `pg_`.
@@ -33,10 +41,112 @@ pub(crate) fn is_built_in(role: &str) -> bool {
     API_ROLES.contains(&role) || is_internal_role(role)
 }
 
-/// Whether `default` is one through which clients reach the new objects of every Supabase project.
-pub(crate) fn is_built_in_default((schema, role, privilege): &DefaultPrivilege) -> bool {
-    matches!(
-        (schema.as_str(), role.as_str(), *privilege),
-        ("public", "anon" | "authenticated", _) | ("", "public", "execute")
-    )
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Role {
+    /// Whether `CREATE ROLE` defined it. Statements can also name other roles.
+    pub(crate) is_created: bool,
+    /// `INHERIT`: it has the privileges and policies of its groups.
+    pub(crate) inherits: bool,
+    /// `BYPASSRLS`, which never applies to API requests.
+    pub(crate) bypasses_policies: bool,
+    /// The roles of which it is a direct member.
+    pub(crate) groups: BTreeSet<String>,
+}
+
+/// A role that no statement has changed.
+static PLAIN_ROLE: Role =
+    Role { is_created: false, inherits: true, bypasses_policies: false, groups: BTreeSet::new() };
+
+/// The roles that differ from [`PLAIN_ROLE`], by name.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct RoleSet(BTreeMap<String, Role>);
+
+impl Default for RoleSet {
+    fn default() -> Self {
+        let groups = BTreeSet::from(CLIENT_ROLES.map(str::to_owned));
+        let authenticator = Role { inherits: false, groups, ..PLAIN_ROLE.clone() };
+        Self(BTreeMap::from([(AUTHENTICATOR.to_owned(), authenticator)]))
+    }
+}
+
+impl RoleSet {
+    pub(crate) fn get(&self, name: &str) -> &Role {
+        self.0.get(name).unwrap_or(&PLAIN_ROLE)
+    }
+
+    /// Whether a statement has created the role.
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.get(name).is_created
+    }
+
+    /// The roles that statements have created.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.select(|role| role.is_created)
+    }
+
+    /// The names of the custom roles that pass `test`.
+    pub(crate) fn select(&self, test: fn(&Role) -> bool) -> impl Iterator<Item = &String> {
+        let selected = self.0.iter().filter(move |(name, role)| !is_built_in(name) && test(role));
+        selected.map(|(name, _)| name)
+    }
+
+    pub(crate) fn edit(&mut self, name: &str, edit: impl FnOnce(&mut Role)) {
+        let role = self.0.entry(name.to_owned()).or_insert_with(|| PLAIN_ROLE.clone());
+        edit(role);
+        if *role == PLAIN_ROLE {
+            self.0.remove(name);
+        }
+    }
+
+    pub(crate) fn edit_all(&mut self, edit: impl Fn(&mut Role)) {
+        self.0.values_mut().for_each(edit);
+        self.0.retain(|_, role| *role != PLAIN_ROLE);
+    }
+
+    /// Removes a role with its memberships. Returns whether it had been created.
+    pub(crate) fn remove(&mut self, name: &str) -> bool {
+        self.edit_all(|role| role.groups.retain(|group| group != name));
+        self.0.remove(name).is_some_and(|role| role.is_created)
+    }
+
+    pub(crate) fn change_membership(&mut self, group: &str, member: &str, is_granted: bool) {
+        self.edit(member, |role| {
+            if is_granted {
+                role.groups.insert(group.to_owned());
+            } else {
+                role.groups.remove(group);
+            }
+        });
+    }
+
+    /// Pairs of a role and one of its members, except for [`AUTHENTICATOR`].
+    pub(crate) fn list_memberships(&self) -> BTreeSet<(&str, &str)> {
+        let mut memberships = BTreeSet::new();
+        for (name, role) in self.0.iter().filter(|(name, _)| *name != AUTHENTICATOR) {
+            memberships.extend(role.groups.iter().map(|group| (group.as_str(), name.as_str())));
+        }
+        memberships
+    }
+
+    /// The custom roles that were granted to [`AUTHENTICATOR`].
+    pub(crate) fn list_assumable(&self) -> impl Iterator<Item = &str> {
+        self.get(AUTHENTICATOR).groups.iter().map(String::as_str).filter(|it| !is_built_in(it))
+    }
+
+    /// Whether `name` is one of [`CLIENT_ROLES`] and was revoked from [`AUTHENTICATOR`].
+    pub(crate) fn is_revoked(&self, name: &str) -> bool {
+        CLIENT_ROLES.contains(&name) && !self.get(AUTHENTICATOR).groups.contains(name)
+    }
+
+    pub(crate) fn list_revoked(&self) -> Vec<&str> {
+        CLIENT_ROLES.into_iter().filter(|name| self.is_revoked(name)).collect()
+    }
+
+    /// Whether every role has the same groups in `other`, and inherits from them alike.
+    pub(crate) fn has_same_memberships(&self, other: &Self) -> bool {
+        self.0.keys().chain(other.0.keys()).all(|name| {
+            let role = self.get(name);
+            role.groups == other.get(name).groups && role.inherits == other.get(name).inherits
+        })
+    }
 }

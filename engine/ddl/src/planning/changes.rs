@@ -31,8 +31,9 @@ use crate::derivation::service_policies::{render_bucket_function, render_channel
 use crate::derivation::validate::{
     bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
 };
+use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::roles::is_server_role;
+use crate::model::roles::{SERVICE_ROLE, is_server_role};
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{API_ROLES, ModelTable, StatementOrigin, describe_key};
 use crate::rendering::{quote_key, render_definitions, render_table};
@@ -334,7 +335,7 @@ fn adapt_to_older_nodes(
     reader: &mut DefinitionReader,
 ) -> Result<(), DefinitionError> {
     let has_older_nodes = old.stored.is_below_level_9 || old.stored.is_below_level_10;
-    if has_older_nodes && reader.model.clear_service_revocations() {
+    if has_older_nodes && reader.model.edit_all_grants(GrantSet::clear_service_revocations) {
         let message = "REVOKE from service_role is not enforced below feature level 10; run it \
                        again after the upgrade";
         reader.notify("warning", message.to_owned());
@@ -372,7 +373,9 @@ fn adapt_to_older_nodes(
         reader.collect_routines();
         refuse_level_9_forms(&reader.model)?;
         // Older nodes would discard these grants and `INCLUDE` when they change a definition.
-        reader.model.schema_usage.retain(|(_, role)| role != "service_role");
+        reader.model.grants.remove_if(|grant| {
+            matches!(grant.object, GrantObject::Schema(_)) && grant.role == SERVICE_ROLE
+        });
         let mut had_deferral = false;
         for table in reader.model.tables.values_mut() {
             let table = &mut **table;
@@ -523,9 +526,8 @@ pub(super) fn list_table_notices(
     let name = describe_key(key);
     let list = |(table, is_exposed): (&ModelTable, bool)| {
         let mut notices = Vec::new();
-        let holders = table.grants.iter().chain(table.column_grants.list_holders());
-        let holders = holders.filter(|(role, _)| !is_server_role(role));
-        let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
+        let roles: BTreeSet<_> =
+            table.grants.list_roles().filter(|role| !is_server_role(role)).collect();
         let (roles, others): (Vec<_>, Vec<_>) =
             roles.into_iter().partition(|role| has_postgres_rules || API_ROLES.contains(role));
         if let Some(role) = others.first()
@@ -565,7 +567,7 @@ pub(super) fn list_table_notices(
 /// Warns when custom roles come to exist without PostgreSQL's rules.
 fn add_role_notice(old: &StoredState<'_>, reader: &mut DefinitionReader) {
     let is_affected = |role: &String| old.model.postgres_rules || !old.model.roles.contains(role);
-    if !reader.model.postgres_rules && reader.model.roles.iter().any(is_affected) {
+    if !reader.model.postgres_rules && reader.model.roles.names().any(is_affected) {
         let message = "without aerodb.postgres_rules, users with a custom role also have the \
                        privileges and policies of authenticated";
         reader.notify("warning", message.to_owned());

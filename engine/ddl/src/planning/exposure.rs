@@ -8,11 +8,9 @@ use aerodb_sql::SqlResult;
 
 use super::changes::list_table_notices;
 use super::{StoredCatalog, run_guarded};
-use crate::model::roles::is_server_role;
+use crate::model::grants::{FutureKind, GrantObject, GrantSet};
+use crate::model::roles::{CLIENT_ROLES, is_server_role};
 use crate::model::{DefinitionModel, describe_key};
-
-/// The roles that default grants name.
-const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
 
 /// Examines the grants of a catalog.
 pub struct CatalogExposure(DefinitionModel);
@@ -45,10 +43,9 @@ impl CatalogExposure {
     pub fn list_unsecured_tables(&self, collections: &BTreeSet<String>) -> Vec<String> {
         let mut names = Vec::new();
         for (key, table) in &self.0.tables {
-            let mut holders = table.grants.iter().chain(table.column_grants.list_holders());
             if !table.has_row_security
                 && self.0.is_exposed(&key.0)
-                && holders.any(|(role, _)| !is_server_role(role))
+                && table.grants.list_roles().any(|role| !is_server_role(role))
                 && collections.contains(&table.name_collection(key))
             {
                 names.push(describe_key(key));
@@ -59,7 +56,11 @@ impl CatalogExposure {
 
     /// Whether clients get privileges on new objects in `public`.
     pub fn has_default_grants(&self) -> bool {
-        self.0.list_defaults("public").iter().any(|(role, _)| CLIENT_ROLES.contains(&role.as_str()))
+        self.0.grants.list_defaults().any(|it| {
+            it.kind != FutureKind::Sequences
+                && it.applies_in("public")
+                && CLIENT_ROLES.contains(&it.role)
+        })
     }
 
     /// The privileges of clients in `public` that no policy limits, such as `table notes: select
@@ -79,18 +80,18 @@ impl CatalogExposure {
         };
         for (key, table) in &self.0.tables {
             if key.0 == "public" && !table.has_row_security {
-                let grants = table.grants.iter().map(|(role, it)| (role.as_str(), *it));
+                let grants = table.grants.list(GrantObject::Relation);
                 add(format!("table {}", describe_key(key)), grants.collect());
             }
         }
         for (key, view) in &self.0.views {
             // Without `security_invoker`, a view bypasses the policies of its tables.
             if key.0 == "public" && !view.is_invoker {
-                let reads = view.grantees.iter().map(|role| (role.as_str(), "select"));
-                // A write grant is stored as a string such as `insert anon`.
-                let writes = view.write_grants.iter().filter_map(|grant| grant.split_once(' '));
-                let writes = writes.map(|(privilege, role)| (role, privilege));
-                add(format!("view {}", describe_key(key)), reads.chain(writes).collect());
+                let grants = GrantSet::of_view(view);
+                add(
+                    format!("view {}", describe_key(key)),
+                    grants.list(GrantObject::Relation).collect(),
+                );
             }
         }
         for function in schema.catalog().functions() {

@@ -29,6 +29,7 @@ use super::upgrade::repeat_row_checks;
 use crate::derivation::CatalogDerivation;
 use crate::derivation::codec::{decode_translation, encode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
+use crate::model::grants::GrantObject;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, ModelTable};
@@ -273,13 +274,10 @@ fn has_same_access(old: &DefinitionModel, new: &DefinitionModel) -> bool {
     old.postgres_rules == new.postgres_rules
         && old.exposed_schemas == new.exposed_schemas
         && old.api_settings.hides_public == new.api_settings.hides_public
-        && old.memberships == new.memberships
-        && old.non_inheriting_roles == new.non_inheriting_roles
-        && old.assumable_roles == new.assumable_roles
-        && old.revoked_roles == new.revoked_roles
-        && old.file_grants == new.file_grants
-        && old.file_revocations == new.file_revocations
-        && old.schema_usage.is_subset(&new.schema_usage)
+        && old.roles.has_same_memberships(&new.roles)
+        && old.grants.list(GrantObject::Files).eq(new.grants.list(GrantObject::Files))
+        && old.list_file_revocations() == new.list_file_revocations()
+        && old.grants.list_usage().all(|(schema, role)| new.grants.has_usage(schema, role))
         && has_same_policies(&old.file_policies, &new.file_policies)
         && old.functions.iter().all(|function| new.functions.contains(function))
         && old.views.iter().all(|(key, view)| new.views.get(key) == Some(view))
@@ -290,8 +288,7 @@ fn has_same_access(old: &DefinitionModel, new: &DefinitionModel) -> bool {
 
 fn has_same_table_access(old: &ModelTable, new: &ModelTable) -> bool {
     old.has_row_security == new.has_row_security
-        && old.grants == new.grants
-        && old.column_grants == new.column_grants
+        && old.grants.iter().eq(new.grants.iter())
         && old.primary_key == new.primary_key
         && new.columns.starts_with(&old.columns)
         && has_same_policies(&old.policies, &new.policies)

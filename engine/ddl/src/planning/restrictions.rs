@@ -15,7 +15,7 @@ use aerodb_sql::SqlResult;
 use super::load::load_stored;
 use super::{DefinitionPlan, StoredCatalog, run_guarded};
 use crate::model::ModelTable;
-use crate::model::view_grants::list_view_grants;
+use crate::model::grants::{GrantObject, GrantSet};
 use crate::rendering::{quote_key, quote_name, render_policy};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
@@ -58,17 +58,16 @@ pub struct EarlyRestrictions {
 
 impl TableOpening {
     fn describe(key: &ObjectKey, table: &ModelTable) -> Self {
-        let whole = table.grants.iter().map(|(role, operation)| (role.clone(), *operation, None));
-        let columns = table.column_grants.list_entries();
-        let columns = columns
-            .map(|(role, operation, column)| (role.to_owned(), operation, Some(column.to_owned())));
+        let privileges = table.grants.iter().map(|grant| {
+            (grant.role.clone(), grant.privilege, grant.object.column_name().map(str::to_owned))
+        });
         let list_policies = |is_restrictive: bool| -> BTreeSet<String> {
             let policies = table.policies.iter().filter(|it| it.restrictive == is_restrictive);
             policies.map(|policy| render_policy(policy, "")).collect()
         };
         Self {
             collection: table.name_collection(key),
-            privileges: whole.chain(columns).filter(|it| it.0 != SERVICE_ROLE).collect(),
+            privileges: privileges.filter(|it| it.0 != SERVICE_ROLE).collect(),
             has_row_security: table.has_row_security,
             permissive: list_policies(false),
             restrictive: list_policies(true),
@@ -146,16 +145,17 @@ impl EarlyRestrictions {
     /// Withdraws each grant on a view or function, unless a bound has it on the same definition.
     fn restrict_code(&mut self, current: &AccessSnapshot, bounds: [&AccessSnapshot; 2]) {
         for (key, view) in &current.views {
-            for grant in list_view_grants(view).iter().filter(|it| it.0 != SERVICE_ROLE) {
+            let grants = GrantSet::of_view(view);
+            for (role, privilege) in grants.list(GrantObject::Relation) {
                 let is_allowed = bounds.iter().filter_map(|it| it.views.get(key)).any(|it| {
                     it.query == view.query
                         && (view.is_invoker || !it.is_invoker)
                         && (view.has_check_option || !it.has_check_option)
                         && (!view.is_check_local || it.is_check_local || !it.has_check_option)
-                        && list_view_grants(it).contains(grant)
+                        && GrantSet::of_view(it).has(GrantObject::Relation, role, privilege)
                 });
                 if !is_allowed {
-                    self.withdraw(&format!("{} on table {}", grant.1, quote_key(key)), &grant.0);
+                    self.withdraw(&format!("{privilege} on table {}", quote_key(key)), role);
                 }
             }
         }

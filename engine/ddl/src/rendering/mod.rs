@@ -17,12 +17,13 @@ use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 pub(crate) use aerodb_sql::catalog::names::{quote_always, quote_key, quote_name, quote_string};
 pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
 
+use crate::model::grants::{DefaultGrant, FutureKind, GrantObject, GrantSet, GrantState};
 use crate::model::publications::PUBLICATION;
+use crate::model::roles::SERVICE_ROLE;
 use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
-use crate::model::view_grants::list_view_grants;
 use crate::model::{
-    API_ROLES, ColumnType, DefaultPrivilege, DefinitionModel, ElementType, FORM_CLASSES, IndexKey,
-    ModelCheck, ModelColumn, ModelIndex, ModelTable, ValueSource,
+    API_ROLES, ColumnType, DefinitionModel, ElementType, FORM_CLASSES, IndexKey, ModelCheck,
+    ModelColumn, ModelIndex, ModelTable, ValueSource,
 };
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
@@ -92,8 +93,9 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
         sections.push(join_statements(&statements));
     }
     let declaration = definitions.declaration.as_ref();
-    let defaults = declaration.map_or(&[][..], |it| &it.default_service_revocations);
-    sections.extend(definitions.views.iter().map(|view| render_view(view, defaults)));
+    let defaults = declaration.iter().flat_map(|it| &it.default_service_revocations);
+    let defaults: Vec<_> = defaults.map(String::as_str).collect();
+    sections.extend(definitions.views.iter().map(|view| render_view(view, &defaults)));
     sections.push(render_triggers(&StoredTrigger::decode_shared(definitions)));
     sections.extend(
         definitions.event_triggers.iter().map(|it| join_statements(&render_event_trigger(it))),
@@ -120,9 +122,10 @@ pub(crate) fn render_event_trigger(trigger: &aerodb_proto::SqlEventTrigger) -> V
     statements
 }
 
-/// The `GRANT` and `REVOKE` statements that leave `service_role` without exactly the `revoked`
-/// privileges, given that a new relation starts without `defaults`.
-fn render_service_revocations(name: &str, defaults: &[String], revoked: &[String]) -> Vec<String> {
+/// The `GRANT` and `REVOKE` statements that leave `service_role` with exactly the revocations
+/// in `grants`, given that a new relation starts without `defaults`.
+fn render_service_revocations(name: &str, defaults: &[&str], grants: &GrantSet) -> Vec<String> {
+    let revoked: Vec<&str> = grants.list_service_revocations();
     let granted = defaults.iter().filter(|operation| !revoked.contains(operation));
     let mut statements: Vec<_> = granted
         .map(|operation| format!("grant {operation} on table {name} to service_role"))
@@ -133,7 +136,7 @@ fn render_service_revocations(name: &str, defaults: &[String], revoked: &[String
     statements
 }
 
-fn render_view(view: &SqlViewSource, default_revocations: &[String]) -> String {
+fn render_view(view: &SqlViewSource, default_revocations: &[&str]) -> String {
     let name = quote_key(&(view.schema.clone(), view.name.clone()));
     let mut head = format!("create view {name}");
     if !view.columns.is_empty() {
@@ -145,13 +148,9 @@ fn render_view(view: &SqlViewSource, default_revocations: &[String]) -> String {
         format!("{head} as\n{}{check}", view.query),
         format!("revoke all on table {name} from public, anon, authenticated"),
     ];
-    statements.extend(render_service_revocations(
-        &name,
-        default_revocations,
-        &view.service_revocations,
-    ));
-    let held = list_view_grants(view);
-    let grants = group_grants(held.iter().map(|(role, it)| (role, *it)));
+    let held = GrantSet::of_view(view);
+    statements.extend(render_service_revocations(&name, default_revocations, &held));
+    let grants = group_grants(&held);
     statements
         .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
     join_statements(&statements)
@@ -199,16 +198,18 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
     statements.extend(indexes.map(|index| render_index(index, &name)));
     statements.push(format!("revoke all on table {name} from public, anon, authenticated"));
-    let mut defaults = model.list_defaults(&key.0).into_iter();
-    if key.0 != "public" && defaults.any(|(role, it)| role == "service_role" && it != "execute") {
+    let mut defaults = [key.0.as_str(), ""]
+        .into_iter()
+        .flat_map(|scope| model.grants.list(GrantObject::future(FutureKind::Tables, scope)));
+    if key.0 != "public" && defaults.any(|(role, _)| role == SERVICE_ROLE) {
         statements.push(format!("revoke all on table {name} from service_role"));
     }
-    let grants = group_grants(table.grants.iter().map(|(role, it)| (role, *it)));
+    let grants = group_grants(&table.grants);
     statements
         .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
-    let defaults = model.list_default_revocations(&key.0);
-    statements.extend(render_service_revocations(&name, &defaults, &table.service_revocations));
-    statements.extend(table.column_grants.render(key));
+    let defaults = model.list_default_revocations(FutureKind::Tables, &key.0);
+    statements.extend(render_service_revocations(&name, &defaults, &table.grants));
+    statements.extend(table.grants.render_columns(key));
     if table.has_row_security {
         statements.push(format!("alter table {name} enable row level security"));
     }
@@ -226,12 +227,10 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
 }
 
 /// Lists of privileges, each with the list of the roles that have exactly these.
-fn group_grants<'g>(
-    grants: impl Iterator<Item = (&'g String, &'static str)>,
-) -> impl Iterator<Item = (String, String)> {
+fn group_grants(grants: &GrantSet) -> impl Iterator<Item = (String, String)> {
     let mut by_role = BTreeMap::<_, BTreeSet<_>>::new();
-    for (role, privilege) in grants {
-        by_role.entry(role).or_default().insert(privilege);
+    for grant in grants.iter().filter(|grant| grant.object == GrantObject::Relation) {
+        by_role.entry(&grant.role).or_default().insert(grant.privilege);
     }
     let mut by_privileges = BTreeMap::<_, Vec<_>>::new();
     for (role, privileges) in by_role {
@@ -404,13 +403,13 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
         schemas.map(|schema| format!("create schema {}", quote_name(schema))).collect();
     let extensions = model.extensions.iter().map(|name| quote_name(name));
     statements.extend(extensions.map(|name| format!("create extension if not exists {name}")));
-    statements.extend(model.roles.iter().map(|name| format!("create role {}", quote_name(name))));
+    statements.extend(model.roles.names().map(|name| format!("create role {}", quote_name(name))));
     statements.extend(settings::render_api_settings(model));
     statements.extend(model.database_settings.iter().map(|name| render_database_setting(name)));
     statements.extend(render_privileges(model));
     statements.extend(model.postgres_rules.then(|| POSTGRES_RULES_ON.to_owned()));
     statements.extend(render_default_revocations(model));
-    if model.is_public_revoked_from_service {
+    if model.is_usage_revoked("public", SERVICE_ROLE) {
         statements.push("revoke usage on schema public from service_role".to_owned());
     }
     statements.extend(access::render_role_access(model));
@@ -449,13 +448,15 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
 /// The statements that withhold privileges on new tables and sequences from `service_role`.
 pub(crate) fn render_default_revocations(model: &DefinitionModel) -> Vec<String> {
     let mut statements = Vec::new();
-    if !model.default_service_revocations.is_empty() {
-        let revoked = model.default_service_revocations.join(", ");
+    let revoked = model.list_default_revocations(FutureKind::Tables, "public").join(", ");
+    if !revoked.is_empty() {
         let head = "alter default privileges in schema public";
         statements.push(format!("{head} revoke {revoked} on tables from service_role"));
     }
-    for default in &model.revoked_sequence_defaults {
-        statements.push(render_default("revoke", default, "sequences"));
+    for default in model.grants.list_default_entries() {
+        if default.kind == FutureKind::Sequences && default.state == GrantState::Revoked {
+            statements.push(render_default("revoke", default));
+        }
     }
     statements
 }
@@ -464,20 +465,14 @@ pub(crate) fn render_default_revocations(model: &DefinitionModel) -> Vec<String>
 /// the API. A script does not reset these roles on its objects, so it must create them while these
 /// defaults are not in force.
 pub(crate) fn render_custom_defaults(model: &DefinitionModel, verb: &str) -> Vec<String> {
-    let others = model.default_privileges.iter().map(|it| (it, name_default_objects(it)));
-    let defaults = others.chain(model.sequence_defaults.iter().map(|it| (it, "sequences")));
-    let custom = defaults.filter(|((_, role, _), _)| !API_ROLES.contains(&role.as_str()));
-    custom.map(|(default, objects)| render_default(verb, default, objects)).collect()
+    let custom = model.grants.list_defaults().filter(|it| !API_ROLES.contains(&it.role));
+    custom.map(|default| render_default(verb, default)).collect()
 }
 
-/// The objects to which an entry of `default_privileges` applies.
-fn name_default_objects((_, _, privilege): &DefaultPrivilege) -> &'static str {
-    if *privilege == "execute" { "functions" } else { "tables" }
-}
-
-fn render_default(verb: &str, default: &DefaultPrivilege, objects: &str) -> String {
-    let (schema, role, privilege) = default;
-    let scope = match schema.as_str() {
+fn render_default(verb: &str, default: DefaultGrant<'_>) -> String {
+    let DefaultGrant { kind, schema, role, privilege, .. } = default;
+    let objects = kind.keyword();
+    let scope = match schema {
         "" => String::new(),
         schema => format!(" in schema {}", quote_name(schema)),
     };
@@ -504,31 +499,30 @@ fn render_database_setting(name: &str) -> String {
 
 /// The statements that turn the privileges of a new project into those of `model`.
 fn render_privileges(model: &DefinitionModel) -> Vec<String> {
-    let initial = DefinitionModel::new();
+    let initial = GrantSet::of_new_project();
     let mut statements = Vec::new();
     for (verb, preposition, first, second) in
-        [("revoke", "from", &initial, model), ("grant", "to", model, &initial)]
+        [("revoke", "from", &initial, &model.grants), ("grant", "to", &model.grants, &initial)]
     {
-        for (schema, role) in first.schema_usage.difference(&second.schema_usage) {
+        for (schema, role) in
+            first.list_usage().filter(|(schema, role)| !second.has_usage(schema, role))
+        {
             let schema = quote_name(schema);
             let role = quote_name(role);
             statements.push(format!("{verb} usage on schema {schema} {preposition} {role}"));
         }
-        for (role, operation) in first.channel_grants.difference(&second.channel_grants) {
-            statements
-                .push(format!("{verb} {operation} on realtime.messages {preposition} {role}"));
+        for (role, operation) in first.list(GrantObject::Channels) {
+            if !second.has(GrantObject::Channels, role, operation) {
+                statements
+                    .push(format!("{verb} {operation} on realtime.messages {preposition} {role}"));
+            }
         }
-        let defaults = first.default_privileges.difference(&second.default_privileges);
-        statements.extend(defaults.map(|it| render_default(verb, it, name_default_objects(it))));
-        let sequences = first.sequence_defaults.difference(&second.sequence_defaults);
-        statements.extend(sequences.map(|it| render_default(verb, it, "sequences")));
+        let defaults =
+            first.list_defaults().filter(|it| !second.has(it.object(), it.role, it.privilege));
+        statements.extend(defaults.map(|default| render_default(verb, default)));
     }
-    for default in &model.declared_defaults {
-        statements.push(render_default("grant", default, name_default_objects(default)));
-    }
-    for default in &model.declared_sequence_defaults {
-        statements.push(render_default("grant", default, "sequences"));
-    }
+    let declared = model.grants.list_defaults().filter(|it| it.state == GrantState::Declared);
+    statements.extend(declared.map(|default| render_default("grant", default)));
     statements
 }
 

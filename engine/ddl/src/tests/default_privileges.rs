@@ -48,7 +48,9 @@ fn a_temporary_table_is_closed_to_custom_roles() {
         crate::commands::table_copies::expand_table(script, &mut BTreeSet::new()).unwrap();
     apply(&mut stored, &expanded);
     let model = run_guarded(|| load_stored(&stored)).unwrap();
-    assert!(model.tables[&("public".to_owned(), "scratch".to_owned())].grants.is_empty());
+    assert!(
+        model.tables[&("public".to_owned(), "scratch".to_owned())].grants.iter().next().is_none()
+    );
 }
 
 #[test]
@@ -112,7 +114,8 @@ fn a_moved_table_is_closed_to_the_custom_roles_of_its_target() {
     let script = crate::suspend_custom_defaults(&stored, moved).unwrap();
     apply(&mut stored, &script);
     let after = run_guarded(|| load_stored(&stored)).unwrap();
-    assert!(after.tables[&("public".to_owned(), "moved".to_owned())].grants.is_empty());
-    assert_eq!(after.default_privileges, before.default_privileges);
-    assert_eq!(after.sequence_defaults, before.sequence_defaults);
+    assert!(
+        after.tables[&("public".to_owned(), "moved".to_owned())].grants.iter().next().is_none()
+    );
+    assert_eq!(after.grants, before.grants);
 }

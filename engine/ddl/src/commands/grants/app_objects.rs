@@ -7,10 +7,9 @@ use aerodb_sql::SqlResult;
 
 use super::change::PrivilegeChange;
 use crate::commands::reader::DefinitionReader;
+use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
 use crate::model::names::is_app_schema;
-use crate::model::roles::is_internal_role;
-use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
-use crate::model::service_revocations::change_revocations;
+use crate::model::roles::{SERVICE_ROLE, is_internal_role};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
@@ -61,8 +60,8 @@ impl DefinitionReader {
         self.change_view_privileges(&mut objects, &grants, change.is_granted, has_columns)?;
         for key in &objects {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
-            change.apply(&mut table.grants, grants.iter().cloned());
-            change.apply(&mut table.grants, change.list_service_grants(&key.0));
+            let entries = grants.iter().cloned().chain(change.list_service_grants(&key.0));
+            table.grants.change(GrantObject::Relation, entries, change.is_granted);
             change.apply_to_columns(table, &column_roles)?;
         }
         Ok(())
@@ -76,13 +75,21 @@ impl DefinitionReader {
         }
         // Outside `public`, the file of a table starts by undoing the default privileges.
         let is_reset = self.is_reading_files && !change.is_granted && change.privileges == ["all"];
+        let edit = |grants: &mut GrantSet| {
+            grants.change_implied(
+                GrantObject::Relation,
+                SERVICE_ROLE,
+                &operations,
+                change.is_granted,
+            );
+        };
         for key in objects {
             if let Some(view) = self.model.views.get_mut(key) {
-                change_revocations(&mut view.service_revocations, &operations, change.is_granted);
+                GrantSet::edit_view(view, edit);
             } else if let Some(table) = self.model.tables.get_mut(key)
                 && (key.0 == "public" || !is_reset)
             {
-                change_revocations(&mut table.service_revocations, &operations, change.is_granted);
+                edit(&mut table.grants);
             }
         }
     }
@@ -100,9 +107,17 @@ impl DefinitionReader {
         };
         let mut changed = 0;
         for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
-            sequence.change_grants(|grants| change.apply(grants, entries.iter().cloned()));
-            let revoked = &mut sequence.service_revocations;
-            change_revocations(revoked, &service_privileges, change.is_granted);
+            sequence.grants.change(
+                GrantObject::Relation,
+                entries.iter().cloned(),
+                change.is_granted,
+            );
+            sequence.grants.change_implied(
+                GrantObject::Relation,
+                SERVICE_ROLE,
+                &service_privileges,
+                change.is_granted,
+            );
             changed += entries.len() + service_privileges.len();
         }
         if changed > 0 {
@@ -132,10 +147,19 @@ impl DefinitionReader {
         for (_, schema) in schemas {
             let roles =
                 change.roles.iter().filter(|it| *it != "service_role" || schema != "public");
-            change
-                .apply(&mut self.model.schema_usage, roles.map(|it| (schema.clone(), it.clone())));
+            let object = GrantObject::schema(schema);
+            self.model.grants.change(
+                object.clone(),
+                roles.map(|role| (role, "usage")),
+                change.is_granted,
+            );
             if schema == "public" && change.names("service_role") && self.model.postgres_rules {
-                self.model.is_public_revoked_from_service = !change.is_granted;
+                self.model.grants.change_implied(
+                    object,
+                    SERVICE_ROLE,
+                    &["usage"],
+                    change.is_granted,
+                );
             }
             if schema == "public" && !change.is_granted {
                 self.warn_of_native_collections();

@@ -8,8 +8,8 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use crate::commands::reader::DefinitionReader;
 use crate::model::ModelTable;
+use crate::model::grants::{GrantObject, SEQUENCE_PRIVILEGES};
 use crate::model::roles::{DEFAULT_GRANTEES, is_internal_role};
-use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::model::table_parts::{COLUMN_OPERATIONS, ROW_OPERATIONS};
 use crate::syntax::cursor::{StatementCursor, exceed};
 
@@ -141,17 +141,19 @@ impl PrivilegeChange {
     ) -> SqlResult<()> {
         if !self.is_granted {
             // Revoking a privilege on a table also revokes it on each column.
-            let held = &mut table.column_grants.0;
-            held.retain(|(role, operation), _| !(roles.contains(role) && self.includes(operation)));
+            table.grants.remove_if(|grant| {
+                grant.object != GrantObject::Relation
+                    && roles.contains(&grant.role)
+                    && self.includes(grant.privilege)
+            });
         }
         for (privilege, column) in &self.columns {
             table.require_column(column)?;
             let operations = COLUMN_OPERATIONS.into_iter();
             for operation in operations.filter(|it| it == privilege || privilege.starts_with("all"))
             {
-                for role in roles {
-                    table.column_grants.change((role.clone(), operation), column, self.is_granted);
-                }
+                let entries = roles.iter().map(|role| (role, operation));
+                table.grants.change(GrantObject::Column(column.clone()), entries, self.is_granted);
             }
         }
         Ok(())

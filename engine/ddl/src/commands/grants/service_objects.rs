@@ -5,6 +5,7 @@ use aerodb_sql::SqlResult;
 use super::change::PrivilegeChange;
 use super::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
+use crate::model::grants::GrantObject;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::roles::{is_built_in, is_internal_role, is_server_role};
 use crate::model::{API_ROLES, CHANNEL_OPERATIONS};
@@ -58,15 +59,11 @@ impl DefinitionReader {
     /// Changes `USAGE` on the schema `storage`, which `anon` and `authenticated` start with.
     fn change_storage_usage(&mut self, change: &PrivilegeChange) {
         for role in change.roles.iter().filter(|role| !is_server_role(role)) {
+            let storage = GrantObject::schema("storage");
             if matches!(role.as_str(), "anon" | "authenticated") {
-                let revocation = (role.clone(), "usage");
-                if change.is_granted {
-                    self.model.file_revocations.remove(&revocation);
-                } else {
-                    self.model.file_revocations.insert(revocation);
-                }
+                self.model.grants.change_implied(storage, role, &["usage"], change.is_granted);
             } else if !self.is_below_level_10 {
-                change.apply(&mut self.model.schema_usage, [("storage".to_owned(), role.clone())]);
+                self.model.grants.change(storage, [(role, "usage")], change.is_granted);
             }
         }
         self.is_stale = true;
@@ -89,16 +86,21 @@ impl DefinitionReader {
         // A statement that names only internal roles is skipped, so theirs would not load again.
         grants.retain(|(role, _)| !is_internal_role(role));
         let mut is_ignored = !change.columns.is_empty();
-        for grant in grants.extract_if(.., |(role, _)| API_ROLES.contains(&role.as_str())) {
-            if grant.0 == "public" {
-                is_ignored |= !change.is_granted || !self.model.file_revocations.is_empty();
-            } else if change.is_granted {
-                self.model.file_revocations.remove(&grant);
+        for (role, privilege) in
+            grants.extract_if(.., |(role, _)| API_ROLES.contains(&role.as_str()))
+        {
+            if role == "public" {
+                is_ignored |= !change.is_granted || !self.model.list_file_revocations().is_empty();
             } else {
-                self.model.file_revocations.insert(grant);
+                self.model.grants.change_implied(
+                    GrantObject::Files,
+                    &role,
+                    &[privilege],
+                    change.is_granted,
+                );
             }
         }
-        change.apply(&mut self.model.file_grants, grants);
+        self.model.grants.change(GrantObject::Files, grants, change.is_granted);
         if is_ignored {
             let message = "on storage.objects, privileges of public and on columns have no effect";
             self.notify("warning", message.to_owned());
@@ -112,7 +114,7 @@ impl DefinitionReader {
             grants.retain(|(role, operation)| {
                 API_ROLES.contains(&role.as_str()) && CHANNEL_OPERATIONS.contains(operation)
             });
-            change.apply(&mut self.model.channel_grants, grants);
+            self.model.grants.change(GrantObject::Channels, grants, change.is_granted);
         }
         let is_ignored = if change.is_granted {
             let is_custom = |role: &String| !is_built_in(role);

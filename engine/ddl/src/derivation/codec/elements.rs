@@ -1,20 +1,18 @@
 //! Converts names, types, checks, policies, grants and sequences between the model and protobuf.
 //! Both the records of tables and the shared record contain these.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aerodb_proto::{
-    SqlCheckDeclaration, SqlGrant, SqlName, SqlPolicyDeclaration, SqlSequenceDeclaration,
-    SqlTypeName,
+    SqlCheckDeclaration, SqlName, SqlPolicyDeclaration, SqlSequenceDeclaration, SqlTypeName,
 };
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
 
+use crate::model::grants::GrantSet;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{ColumnType, ElementType, ModelCheck, ModelSequence};
 use crate::syntax::names::ObjectKey;
-
-const PRIVILEGES: [&str; 6] = ["select", "insert", "update", "delete", "execute", "usage"];
 
 pub(super) fn report_invalid(what: &str) -> SqlError {
     let message = format!("a stored SQL definition has an invalid {what}; restore a backup");
@@ -24,10 +22,6 @@ pub(super) fn report_invalid(what: &str) -> SqlError {
 pub(super) fn decode_keyword(word: &str, known: &[&'static str]) -> SqlResult<&'static str> {
     let found = known.iter().copied().find(|it| *it == word);
     found.ok_or_else(|| report_invalid(&format!("keyword {word:?}")))
-}
-
-pub(super) fn decode_privilege(privilege: &str) -> SqlResult<&'static str> {
-    decode_keyword(privilege, &PRIVILEGES)
 }
 
 pub(super) fn encode_name((schema, name): &ObjectKey) -> SqlName {
@@ -89,28 +83,6 @@ pub(super) fn decode_policy(record: &SqlPolicyDeclaration) -> PolicyStatement {
     }
 }
 
-pub(super) fn encode_grants(grants: &BTreeSet<(String, &'static str)>) -> Vec<SqlGrant> {
-    let mut records: Vec<SqlGrant> = Vec::new();
-    for (role, privilege) in grants {
-        let privilege = (*privilege).to_owned();
-        match records.last_mut() {
-            Some(last) if last.role == *role => last.privileges.push(privilege),
-            _ => records.push(SqlGrant { role: role.clone(), privileges: vec![privilege] }),
-        }
-    }
-    records
-}
-
-pub(super) fn decode_grants(records: &[SqlGrant]) -> SqlResult<BTreeSet<(String, &'static str)>> {
-    let mut grants = BTreeSet::new();
-    for SqlGrant { role, privileges } in records {
-        for privilege in privileges {
-            grants.insert((role.clone(), decode_privilege(privilege)?));
-        }
-    }
-    Ok(grants)
-}
-
 /// The sequences that `table` owns, or those without an owner.
 pub(super) fn encode_sequences(
     sequences: &BTreeMap<ObjectKey, ModelSequence>,
@@ -118,8 +90,7 @@ pub(super) fn encode_sequences(
 ) -> Vec<SqlSequenceDeclaration> {
     let mut records = Vec::new();
     for (key, sequence) in sequences {
-        let ModelSequence { start, increment, bounds, owner, grants, service_revocations } =
-            sequence;
+        let ModelSequence { start, increment, bounds, owner, grants } = sequence;
         if owner.as_ref().map(|(owner, _)| owner) == table {
             records.push(SqlSequenceDeclaration {
                 name: Some(encode_name(key)),
@@ -127,9 +98,7 @@ pub(super) fn encode_sequences(
                 increment: *increment,
                 bounds: *bounds,
                 owner_column: owner.as_ref().map(|(_, column)| column.clone()).unwrap_or_default(),
-                has_own_grants: grants.is_some(),
-                grants: grants.as_ref().map(encode_grants).unwrap_or_default(),
-                service_revocations: service_revocations.clone(),
+                ..grants.encode_sequence()
             });
         }
     }
@@ -148,17 +117,17 @@ pub(super) fn decode_sequences(
             increment,
             bounds,
             owner_column,
-            has_own_grants,
-            grants,
-            service_revocations,
+            // `GrantSet` reads these.
+            has_own_grants: _,
+            grants: _,
+            service_revocations: _,
         } = record;
         let sequence = ModelSequence {
             start: *start,
             increment: *increment,
             bounds: *bounds,
             owner: table.map(|table| (table.clone(), owner_column.clone())),
-            grants: if *has_own_grants { Some(decode_grants(grants)?) } else { None },
-            service_revocations: service_revocations.clone(),
+            grants: GrantSet::of_sequence(record)?,
         };
         sequences.insert(decode_name(name.as_ref())?, sequence);
     }

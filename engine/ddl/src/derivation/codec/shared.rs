@@ -1,53 +1,41 @@
 //! Converts the definitions that belong to no table, such as roles, types and default privileges,
 //! between the model and protobuf.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aerodb_proto::sql_composite_declaration::Field;
 use aerodb_proto::{
-    SqlCompositeDeclaration, SqlDefaultPrivilege, SqlDefinitions, SqlDomainDeclaration,
-    SqlPublication, SqlRoleGrant, SqlServicePolicies, SqlSharedDeclaration,
+    SqlCompositeDeclaration, SqlDefinitions, SqlDomainDeclaration, SqlPublication,
+    SqlServicePolicies, SqlSharedDeclaration,
 };
 use aerodb_sql::SqlResult;
 
 use super::elements::{
-    decode_check, decode_grants, decode_name, decode_policy, decode_privilege, decode_sequences,
-    decode_type, encode_check, encode_grants, encode_name, encode_policy, encode_sequences,
-    encode_type,
+    decode_check, decode_name, decode_policy, decode_sequences, decode_type, encode_check,
+    encode_name, encode_policy, encode_sequences, encode_type,
 };
+use crate::model::grants::GrantSet;
 use crate::model::publications::RealtimePublication;
+use crate::model::roles::RoleSet;
+use crate::model::stored_access::decode_privilege;
 use crate::model::table_parts::PolicyStatement;
-use crate::model::{CatalogIdentities, ColumnType, DefaultPrivilege, DefinitionModel, ModelDomain};
+use crate::model::{CatalogIdentities, ColumnType, DefinitionModel, ModelDomain};
 use crate::syntax::names::ObjectKey;
 
 pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
     let DefinitionModel {
         schemas,
         extensions,
-        roles,
-        non_inheriting_roles,
-        bypassing_roles,
         lenient_helpers,
-        assumable_roles,
-        revoked_roles,
-        memberships,
-        schema_usage,
-        is_public_revoked_from_service,
-        default_privileges,
-        declared_defaults,
-        declared_sequence_defaults,
-        default_service_revocations,
-        sequence_defaults,
-        revoked_sequence_defaults,
-        file_grants,
-        channel_grants,
-        file_revocations,
         publication,
         domains,
         composite_types,
         sequences,
         file_policies,
         service_policies,
+        // `encode_shared_access` writes these.
+        roles: _,
+        grants: _,
         // `SqlDefinitions` has these in full.
         exposed_schemas: _,
         api_settings: _,
@@ -74,24 +62,7 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
     SqlSharedDeclaration {
         schemas: schemas.iter().cloned().collect(),
         extensions: extensions.iter().cloned().collect(),
-        roles: roles.iter().cloned().collect(),
-        non_inheriting_roles: non_inheriting_roles.iter().cloned().collect(),
-        bypassing_roles: bypassing_roles.iter().cloned().collect(),
         lenient_helpers: lenient_helpers.iter().cloned().collect(),
-        assumable_roles: assumable_roles.iter().cloned().collect(),
-        revoked_roles: revoked_roles.iter().cloned().collect(),
-        memberships: memberships.iter().map(encode_role_grant).collect(),
-        schema_usage: schema_usage.iter().map(encode_role_grant).collect(),
-        is_public_revoked_from_service: *is_public_revoked_from_service,
-        declared_defaults: declared_defaults.iter().map(encode_default).collect(),
-        declared_sequence_defaults: declared_sequence_defaults.iter().map(encode_default).collect(),
-        default_privileges: default_privileges.iter().map(encode_default).collect(),
-        default_service_revocations: default_service_revocations.clone(),
-        sequence_defaults: sequence_defaults.iter().map(encode_default).collect(),
-        revoked_sequence_defaults: revoked_sequence_defaults.iter().map(encode_default).collect(),
-        file_grants: encode_grants(file_grants),
-        file_revocations: encode_grants(file_revocations),
-        channel_grants: encode_grants(channel_grants),
         publication: Some(encode_publication(publication)),
         domains: domains.iter().map(|(key, domain)| encode_domain(key, domain)).collect(),
         composite_types: composite_types
@@ -101,6 +72,7 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         sequences: encode_sequences(sequences, None),
         file_policies: file_policies.iter().map(encode_policy).collect(),
         service_policies: service_policies.collect(),
+        ..model.encode_shared_access()
     }
 }
 
@@ -112,53 +84,23 @@ pub(crate) fn decode_shared(
     let SqlSharedDeclaration {
         schemas,
         extensions,
-        roles,
-        non_inheriting_roles,
-        bypassing_roles,
         lenient_helpers,
-        assumable_roles,
-        revoked_roles,
-        memberships,
-        schema_usage,
-        is_public_revoked_from_service,
-        default_privileges,
-        declared_defaults,
-        declared_sequence_defaults,
-        default_service_revocations,
-        sequence_defaults,
-        revoked_sequence_defaults,
-        file_grants,
-        channel_grants,
-        file_revocations,
         publication,
         domains,
         composite_types,
         sequences,
         file_policies,
         service_policies,
+        // `RoleSet` and `GrantSet` read the rest.
+        ..
     } = record;
     let enums = definitions.enums.iter().cloned().map(|it| ((it.schema, it.name), it.labels));
     Ok(DefinitionModel {
         schemas: schemas.iter().cloned().collect(),
         extensions: extensions.iter().cloned().collect(),
-        roles: roles.iter().cloned().collect(),
-        non_inheriting_roles: non_inheriting_roles.iter().cloned().collect(),
-        bypassing_roles: bypassing_roles.iter().cloned().collect(),
+        roles: RoleSet::of_shared(record),
+        grants: GrantSet::of_shared(record)?,
         lenient_helpers: lenient_helpers.iter().cloned().collect(),
-        assumable_roles: assumable_roles.iter().cloned().collect(),
-        revoked_roles: revoked_roles.iter().cloned().collect(),
-        memberships: memberships.iter().map(decode_role_grant).collect(),
-        schema_usage: schema_usage.iter().map(decode_role_grant).collect(),
-        is_public_revoked_from_service: *is_public_revoked_from_service,
-        declared_defaults: decode_defaults(declared_defaults)?,
-        declared_sequence_defaults: decode_defaults(declared_sequence_defaults)?,
-        default_privileges: decode_defaults(default_privileges)?,
-        default_service_revocations: default_service_revocations.clone(),
-        sequence_defaults: decode_defaults(sequence_defaults)?,
-        revoked_sequence_defaults: decode_defaults(revoked_sequence_defaults)?,
-        file_grants: decode_grants(file_grants)?,
-        file_revocations: decode_grants(file_revocations)?,
-        channel_grants: decode_grants(channel_grants)?,
         publication: decode_publication(publication.clone().unwrap_or_default())?,
         domains: domains.iter().map(decode_domain).collect::<SqlResult<_>>()?,
         composite_types: composite_types.iter().map(decode_composite).collect::<SqlResult<_>>()?,
@@ -181,27 +123,6 @@ pub(crate) fn decode_shared(
         triggers: BTreeMap::new().into(),
         identities: CatalogIdentities::default().into(),
     })
-}
-
-fn encode_role_grant((object, grantee): &(String, String)) -> SqlRoleGrant {
-    SqlRoleGrant { object: object.clone(), grantee: grantee.clone() }
-}
-
-fn decode_role_grant(SqlRoleGrant { object, grantee }: &SqlRoleGrant) -> (String, String) {
-    (object.clone(), grantee.clone())
-}
-
-fn encode_default(default: &DefaultPrivilege) -> SqlDefaultPrivilege {
-    let (schema, role, privilege) = default.clone();
-    SqlDefaultPrivilege { schema, role, privilege: privilege.to_owned() }
-}
-
-fn decode_defaults(records: &[SqlDefaultPrivilege]) -> SqlResult<BTreeSet<DefaultPrivilege>> {
-    let mut defaults = BTreeSet::new();
-    for SqlDefaultPrivilege { schema, role, privilege } in records {
-        defaults.insert((schema.clone(), role.clone(), decode_privilege(privilege)?));
-    }
-    Ok(defaults)
 }
 
 fn encode_publication(publication: &RealtimePublication) -> SqlPublication {

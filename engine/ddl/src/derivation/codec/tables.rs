@@ -5,17 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_proto::sql_column_declaration::Source;
 use aerodb_proto::sql_partition::{Bound, HashBound, ListBound, RangeBound};
 use aerodb_proto::{
-    SqlColumnDeclaration, SqlColumnGrant, SqlForeignKeyDeclaration, SqlIndexDeclaration,
-    SqlIndexKey, SqlPartition, SqlPartitioning, SqlTableDeclaration, SqlTiming,
+    SqlColumnDeclaration, SqlForeignKeyDeclaration, SqlIndexDeclaration, SqlIndexKey, SqlPartition,
+    SqlPartitioning, SqlTableDeclaration, SqlTiming,
 };
 use aerodb_sql::SqlResult;
 
 use super::elements::{
-    decode_check, decode_grants, decode_keyword, decode_name, decode_policy, decode_privilege,
-    decode_sequences, decode_type, encode_check, encode_grants, encode_name, encode_policy,
-    encode_sequences, encode_type,
+    decode_check, decode_keyword, decode_name, decode_policy, decode_sequences, decode_type,
+    encode_check, encode_name, encode_policy, encode_sequences, encode_type,
 };
-use crate::model::column_grants::ColumnGrants;
+use crate::model::grants::GrantSet;
 use crate::model::partitions::{PartitionBound, TablePartitioning};
 use crate::model::table_parts::{ConstraintTiming, ForeignKey, IntegerForm};
 use crate::model::{
@@ -43,10 +42,8 @@ pub(crate) fn encode_table(
         has_full_identity,
         has_client_history,
         has_normalized_keys,
-        service_revocations,
         policies,
         grants,
-        column_grants: ColumnGrants(column_grants),
         // Stored with each column.
         inexact_columns: _,
         // Not stored: these track what the statements being planned do to the table.
@@ -57,11 +54,6 @@ pub(crate) fn encode_table(
         column_edits: _,
         rewritten_columns: _,
     } = &**table;
-    let column_grants = column_grants.iter().map(|((role, privilege), columns)| SqlColumnGrant {
-        role: role.clone(),
-        privilege: (*privilege).to_owned(),
-        columns: columns.iter().cloned().collect(),
-    });
     SqlTableDeclaration {
         collection: collection.clone(),
         columns: columns.iter().map(|column| encode_column(model, table, column)).collect(),
@@ -76,11 +68,9 @@ pub(crate) fn encode_table(
         has_full_identity: *has_full_identity,
         has_client_history: *has_client_history,
         has_normalized_keys: *has_normalized_keys,
-        service_revocations: service_revocations.clone(),
         policies: policies.iter().map(encode_policy).collect(),
-        grants: encode_grants(grants),
-        column_grants: column_grants.collect(),
         sequences: encode_sequences(&model.sequences, Some(key)),
+        ..grants.encode_table()
     }
 }
 
@@ -104,18 +94,14 @@ pub(crate) fn decode_table(
         has_full_identity,
         has_client_history,
         has_normalized_keys,
-        service_revocations,
         policies,
-        grants,
-        column_grants,
         sequences,
+        // `GrantSet` reads these.
+        grants: _,
+        column_grants: _,
+        service_revocations: _,
     } = record;
     model.sequences.extend(decode_sequences(sequences, Some(&key))?);
-    let mut granted_columns = BTreeMap::new();
-    for SqlColumnGrant { role, privilege, columns } in column_grants {
-        let holder = (role.clone(), decode_privilege(privilege)?);
-        granted_columns.insert(holder, columns.iter().cloned().collect());
-    }
     let inexact = columns.iter().filter(|column| column.is_inexact);
     let table = ModelTable::from(TableDeclaration {
         collection: collection.clone(),
@@ -131,10 +117,8 @@ pub(crate) fn decode_table(
         has_full_identity: *has_full_identity,
         has_client_history: *has_client_history,
         has_normalized_keys: *has_normalized_keys,
-        service_revocations: service_revocations.clone(),
         policies: policies.iter().map(decode_policy).collect(),
-        grants: decode_grants(grants)?,
-        column_grants: ColumnGrants(granted_columns),
+        grants: GrantSet::of_table(record)?,
         inexact_columns: inexact.map(|column| column.name.clone()).collect(),
         origin: None,
         is_new: false,

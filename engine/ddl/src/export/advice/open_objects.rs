@@ -3,7 +3,7 @@
 use aerodb_sql::SqlResult;
 
 use super::{SchemaAdvisor, SchemaFinding};
-use crate::model::view_grants::list_view_grants;
+use crate::model::grants::GrantSet;
 use crate::rendering::quote_key;
 use crate::syntax::names::ObjectKey;
 
@@ -32,15 +32,14 @@ impl SchemaAdvisor<'_> {
 
     fn is_open_table(&self, key: &ObjectKey) -> bool {
         let Some(table) = self.model.tables.get(key) else { return false };
-        let whole = table.grants.iter().map(|(role, _)| role.as_str());
-        let mut grantees = whole.chain(table.column_grants.list_grantees());
+        let mut grantees = table.grants.list_roles();
         !table.has_row_security && grantees.any(|it| self.can_reach("anon", &key.0, it))
     }
 
     /// With `security_invoker`, a view shows no more than its tables do.
     fn is_open_view(&self, key: &ObjectKey) -> bool {
         let Some(view) = self.model.views.get(key) else { return false };
-        let grants = list_view_grants(view);
-        !view.is_invoker && grants.iter().any(|(role, _)| self.can_reach("anon", &key.0, role))
+        let grants = GrantSet::of_view(view);
+        !view.is_invoker && grants.list_roles().any(|role| self.can_reach("anon", &key.0, role))
     }
 }

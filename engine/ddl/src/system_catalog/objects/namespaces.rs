@@ -143,7 +143,7 @@ impl CatalogSnapshot {
     pub(crate) fn roles(&self) -> &BTreeMap<String, Oid> {
         self.roles.get_or_init(|| {
             let mut roles = BTreeMap::new();
-            for name in &self.model.roles {
+            for name in self.model.roles.names() {
                 roles.insert(name.clone(), self.find_stored_oid(&ObjectName::Role(name.clone())));
             }
             for name in SERVICE_ROLES.split(' ') {

@@ -7,9 +7,9 @@ use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
 use super::relations::{RelationEntry, RelationKind};
 use super::routines::RoutineEntry;
-use crate::model::sequence_grants::list_default_grants;
+use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
+use crate::model::roles::{AUTHENTICATOR, CLIENT_ROLES, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
-use crate::model::view_grants::list_view_grants;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, is_key};
 use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::RowSubject;
@@ -35,9 +35,6 @@ pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 12] = [
 ];
 const TABLE_PRIVILEGES: [&str; 7] =
     ["insert", "select", "update", "delete", "truncate", "references", "trigger"];
-const SEQUENCE_PRIVILEGES: [&str; 3] = ["select", "update", "usage"];
-const SERVICE_ROLE: &str = "service_role";
-const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
 
 pub(crate) fn is_superuser(role: &str) -> bool {
     role == OWNER || role == "supabase_admin"
@@ -68,8 +65,12 @@ pub(crate) fn print_acl(grants: &BTreeSet<Grant>) -> Vec<String> {
     items.into_iter().map(print).collect()
 }
 
-fn revoke_from_service(grants: &mut BTreeSet<Grant>, revoked: &[String]) {
-    grants.retain(|(role, held)| role != SERVICE_ROLE || revoked.iter().all(|it| it != held));
+/// Applies the grants and revocations on `object` to the implied privileges in `grants`.
+fn apply_recorded(grants: &mut BTreeSet<Grant>, recorded: &GrantSet, object: GrantObject) {
+    for (role, privilege) in recorded.list_revoked(object.clone()) {
+        grants.remove(&(role.to_owned(), privilege));
+    }
+    grants.extend(recorded.list(object).map(|(role, privilege)| (role.to_owned(), privilege)));
 }
 
 impl CatalogSnapshot {
@@ -89,8 +90,7 @@ impl CatalogSnapshot {
         }
         if let Some(sequence) = self.model.sequences.get(key) {
             let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &SEQUENCE_PRIVILEGES);
-            revoke_from_service(&mut grants, &sequence.service_revocations);
-            grants.extend(sequence.grants.clone().unwrap_or_else(list_default_grants));
+            apply_recorded(&mut grants, &sequence.grants, GrantObject::Relation);
             return grants;
         }
         let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &TABLE_PRIVILEGES);
@@ -99,17 +99,14 @@ impl CatalogSnapshot {
             if relation.schema() != "public" {
                 grants.retain(|(role, _)| role != SERVICE_ROLE);
             }
-            revoke_from_service(&mut grants, &table.service_revocations);
-            grants.extend(table.grants.iter().cloned());
+            apply_recorded(&mut grants, &table.grants, GrantObject::Relation);
         } else if let Some(view) = self.find_view(relation) {
-            revoke_from_service(&mut grants, &view.service_revocations);
-            grants.extend(list_view_grants(view));
+            apply_recorded(&mut grants, &GrantSet::of_view(view), GrantObject::Relation);
         } else if is_key(key, "realtime", "messages") {
-            grants.extend(self.model.channel_grants.iter().cloned());
+            apply_recorded(&mut grants, &self.model.grants, GrantObject::Channels);
         } else if is_key(key, "storage", "objects") {
             grants.extend(grant_all(&CLIENT_ROLES, &ROW_OPERATIONS));
-            grants.extend(self.model.file_grants.iter().cloned());
-            grants.retain(|grant| !self.model.file_revocations.contains(grant));
+            apply_recorded(&mut grants, &self.model.grants, GrantObject::Files);
         } else if is_key(key, "storage", "buckets") || self.model.is_native(key) {
             // Only policies restrict these.
             grants.extend(grant_all(&CLIENT_ROLES, &ROW_OPERATIONS));
@@ -123,10 +120,8 @@ impl CatalogSnapshot {
         relation: &RelationEntry,
         column: Option<&str>,
     ) -> BTreeSet<Grant> {
-        let all = self
-            .find_table(relation)
-            .into_iter()
-            .flat_map(|table| table.column_grants.list_entries());
+        let all =
+            self.find_table(relation).into_iter().flat_map(|table| table.grants.list_columns());
         let wanted = all.filter(|(_, _, name)| column.is_none_or(|column| column == *name));
         wanted.map(|(role, privilege, _)| (role.to_owned(), privilege)).collect()
     }
@@ -154,19 +149,15 @@ impl CatalogSnapshot {
     }
 
     pub(crate) fn list_schema_grants(&self, schema: &str) -> BTreeSet<Grant> {
-        let granted = self.model.schema_usage.iter().filter(|(own, _)| own == schema);
-        let mut roles: Vec<_> = granted.map(|(_, role)| role.as_str()).collect();
+        let mut roles = Vec::new();
         if OPEN_SCHEMAS.contains(&schema) || schema == LISTED_TEMPORARY_SCHEMA {
             roles.extend(CLIENT_ROLES);
         }
-        let is_usable = !self.model.schemas.contains(schema) || self.model.can_service_use(schema);
-        if is_usable && !self.model.is_service_usage_revoked(schema) {
+        if !self.model.schemas.contains(schema) || self.model.can_service_use(schema) {
             roles.push(SERVICE_ROLE);
         }
         let mut grants = grant_all(&roles, &["usage"]);
-        if schema == "storage" {
-            grants.retain(|grant| !self.model.file_revocations.contains(grant));
-        }
+        apply_recorded(&mut grants, &self.model.grants, GrantObject::schema(schema));
         grants.extend(grant_all(&[OWNER], &["usage", "create"]));
         grants
     }
@@ -188,18 +179,11 @@ impl CatalogSnapshot {
 
     /// Pairs of a role and one of its members.
     pub(crate) fn list_memberships(&self) -> BTreeSet<(&str, &str)> {
-        let model = &self.model;
-        let mut memberships = BTreeSet::new();
-        for (role, member) in &model.memberships {
-            memberships.insert((role.as_str(), member.as_str()));
-        }
+        let roles = &self.model.roles;
+        let mut memberships = roles.list_memberships();
         // As in Supabase, `authenticator` is a member of each role that an API request can assume.
-        let assumable = model.assumable_roles.iter().map(String::as_str);
-        for role in assumable.chain(CLIENT_ROLES).chain([SERVICE_ROLE]) {
-            if !model.revoked_roles.contains(role) {
-                memberships.insert((role, "authenticator"));
-            }
-        }
+        let assumable = roles.get(AUTHENTICATOR).groups.iter().map(String::as_str);
+        memberships.extend(assumable.chain([SERVICE_ROLE]).map(|role| (role, AUTHENTICATOR)));
         memberships
     }
 

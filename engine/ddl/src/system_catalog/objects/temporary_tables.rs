@@ -14,6 +14,7 @@ use aerodb_sql::{ColumnSource, IndexKind, SqlResult};
 use super::indexes::describe_compiled_index;
 use super::namespaces::{OWNER, SearchPath, list_search_schemas};
 use super::relations::RelationEntry;
+use crate::model::grants::GrantSet;
 use crate::model::{
     AnnotationKind, ColumnType, ElementType, ModelCheck, ModelColumn, ModelSequence, ObjectName,
     ObjectPart, PartKind, TableDeclaration, ValueSource, choose_name,
@@ -117,8 +118,7 @@ impl CatalogSnapshot {
                 increment: 1,
                 bounds: None,
                 owner,
-                grants: None,
-                service_revocations: Vec::new(),
+                grants: GrantSet::EMPTY,
             };
             self.model.sequences.insert(sequence.clone(), options);
             self.temporary_owners.insert(sequence.clone(), relation.owner.clone());

@@ -17,13 +17,13 @@ fn can_log_in(role: &str) -> bool {
 /// Fills `pg_roles`.
 pub(super) fn add_roles(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in catalog.roles() {
-        let is_bypassing = name == "service_role" || catalog.model.bypassing_roles.contains(name);
-        let is_inheriting = !catalog.model.non_inheriting_roles.contains(name);
+        let is_bypassing =
+            name == "service_role" || catalog.model.roles.get(name).bypasses_policies;
         add_row!(rows, {
             oid: *oid,
             rolname: name,
             rolsuper: is_superuser(name),
-            rolinherit: is_inheriting && name != "authenticator",
+            rolinherit: catalog.model.roles.get(name).inherits,
             rolcreaterole: is_superuser(name),
             rolcanlogin: can_log_in(name),
             rolbypassrls: is_superuser(name) || is_bypassing,

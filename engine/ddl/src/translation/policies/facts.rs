@@ -104,9 +104,8 @@ impl DatabaseFacts<'_> {
         if schema == "storage" && !self.model.can_use_storage(role) {
             return false;
         }
-        let usage = &self.model.schema_usage;
-        let is_granted = |grantee: &str| usage.contains(&(schema.to_owned(), grantee.to_owned()));
-        !self.model.revoked_roles.contains(role)
+        let is_granted = |grantee: &str| self.model.grants.has_usage(schema, grantee);
+        !self.model.roles.is_revoked(role)
             && (self.holds(role, is_granted) || !is_app_schema(schema))
     }
 }

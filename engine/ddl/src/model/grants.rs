@@ -1,0 +1,343 @@
+//! The privileges of roles, as a set of [`Grant`]s.
+//!
+//! Like PostgreSQL's access control lists, the set is partitioned by record, so that grants follow
+//! their object through renames and drops. Each relation holds those on itself and its columns, and
+//! the model holds the rest.
+
+use std::collections::BTreeMap;
+
+use super::roles::SERVICE_ROLE;
+
+/// The lowercase keyword of a privilege, such as `select`.
+pub(crate) type Privilege = &'static str;
+
+pub(crate) const SEQUENCE_PRIVILEGES: [Privilege; 3] = ["select", "update", "usage"];
+
+/// What a privilege applies to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum GrantObject {
+    /// The table, view or sequence that holds the set.
+    Relation,
+    /// A column of that table.
+    Column(String),
+    Schema(String),
+    /// `storage.objects`.
+    Files,
+    /// `realtime.messages`.
+    Channels,
+    /// The objects of `ALTER DEFAULT PRIVILEGES`. An empty schema stands for all schemas.
+    Future {
+        kind: FutureKind,
+        schema: String,
+    },
+}
+
+/// A kind of object that has default privileges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FutureKind {
+    Tables,
+    Functions,
+    Sequences,
+    Types,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Grant {
+    pub(crate) object: GrantObject,
+    pub(crate) role: String,
+    pub(crate) privilege: Privilege,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GrantState {
+    Granted,
+    /// A built-in default privilege that a statement has also granted, so that it applies to the
+    /// objects that connections create.
+    Declared,
+    /// An *implied* privilege that was revoked. `service_role` needs no grant on most objects, and
+    /// `anon` and `authenticated` need none on files.
+    Revoked,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct GrantSet(BTreeMap<Grant, GrantState>);
+
+impl GrantObject {
+    pub(crate) fn schema(name: &str) -> Self {
+        Self::Schema(name.to_owned())
+    }
+
+    pub(crate) fn future(kind: FutureKind, schema: &str) -> Self {
+        Self::Future { kind, schema: schema.to_owned() }
+    }
+
+    pub(crate) fn column_name(&self) -> Option<&str> {
+        if let Self::Column(name) = self { Some(name) } else { None }
+    }
+}
+
+impl FutureKind {
+    pub(crate) fn keyword(self) -> &'static str {
+        match self {
+            Self::Tables => "tables",
+            Self::Functions => "functions",
+            Self::Sequences => "sequences",
+            Self::Types => "types",
+        }
+    }
+}
+
+impl GrantSet {
+    pub(crate) const EMPTY: Self = Self(BTreeMap::new());
+
+    /// All entries, including revocations.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&Grant, GrantState)> {
+        self.0.iter().map(|(grant, state)| (grant, *state))
+    }
+
+    /// The grants that are in force.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Grant> {
+        self.entries().filter(|(_, state)| *state != GrantState::Revoked).map(|(grant, _)| grant)
+    }
+
+    fn entries_on(&self, object: GrantObject) -> impl Iterator<Item = (&Grant, &GrantState)> {
+        let first = Grant { object: object.clone(), role: String::new(), privilege: "" };
+        self.0.range(first..).take_while(move |(grant, _)| grant.object == object)
+    }
+
+    /// The roles and privileges that are granted on `object`.
+    pub(crate) fn list(&self, object: GrantObject) -> impl Iterator<Item = (&str, Privilege)> {
+        let held = self.entries_on(object).filter(|(_, state)| **state != GrantState::Revoked);
+        held.map(|(grant, _)| (grant.role.as_str(), grant.privilege))
+    }
+
+    /// The roles and implied privileges that are revoked on `object`.
+    pub(crate) fn list_revoked(
+        &self,
+        object: GrantObject,
+    ) -> impl Iterator<Item = (&str, Privilege)> {
+        let revoked = self.entries_on(object).filter(|(_, state)| **state == GrantState::Revoked);
+        revoked.map(|(grant, _)| (grant.role.as_str(), grant.privilege))
+    }
+
+    /// The privileges that `service_role` has lost on the relation.
+    pub(crate) fn list_service_revocations(&self) -> Vec<Privilege> {
+        self.list_revoked(GrantObject::Relation).map(|(_, privilege)| privilege).collect()
+    }
+
+    /// The role of each grant.
+    pub(crate) fn list_roles(&self) -> impl Iterator<Item = &str> {
+        self.iter().map(|grant| grant.role.as_str())
+    }
+
+    /// The role, privilege and column of each grant on a column.
+    pub(crate) fn list_columns(&self) -> impl Iterator<Item = (&str, Privilege, &str)> {
+        self.iter()
+            .filter_map(|it| Some((it.role.as_str(), it.privilege, it.object.column_name()?)))
+    }
+
+    /// The granted columns by role and privilege.
+    pub(crate) fn group_columns(&self) -> BTreeMap<(&str, Privilege), Vec<String>> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (role, privilege, column) in self.list_columns() {
+            groups.entry((role, privilege)).or_default().push(column.to_owned());
+        }
+        groups
+    }
+
+    /// The roles with `USAGE` on `schema`.
+    pub(crate) fn list_schema_users<'s>(
+        &'s self,
+        schema: &str,
+    ) -> impl Iterator<Item = &'s str> + use<'s> {
+        let grants = self.list(GrantObject::schema(schema));
+        grants.filter(|(_, privilege)| *privilege == "usage").map(|(role, _)| role)
+    }
+
+    /// The schema and role of each grant of `USAGE`.
+    pub(crate) fn list_usage(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.iter().filter_map(|grant| match &grant.object {
+            GrantObject::Schema(schema) if grant.privilege == "usage" => {
+                Some((schema.as_str(), grant.role.as_str()))
+            }
+            _ => None,
+        })
+    }
+
+    fn find(&self, object: GrantObject, role: &str, privilege: Privilege) -> Option<GrantState> {
+        self.0.get(&Grant { object, role: role.to_owned(), privilege }).copied()
+    }
+
+    /// Whether `role` itself has the grant. Implied and inherited privileges do not count.
+    pub(crate) fn has(&self, object: GrantObject, role: &str, privilege: Privilege) -> bool {
+        self.find(object, role, privilege).is_some_and(|state| state != GrantState::Revoked)
+    }
+
+    pub(crate) fn has_usage(&self, schema: &str, role: &str) -> bool {
+        self.has(GrantObject::schema(schema), role, "usage")
+    }
+
+    pub(crate) fn is_revoked(&self, object: GrantObject, role: &str, privilege: Privilege) -> bool {
+        self.find(object, role, privilege) == Some(GrantState::Revoked)
+    }
+
+    pub(crate) fn set(
+        &mut self,
+        object: GrantObject,
+        role: &str,
+        privilege: Privilege,
+        state: GrantState,
+    ) {
+        self.0.insert(Grant { object, role: role.to_owned(), privilege }, state);
+    }
+
+    /// Grants or revokes pairs of a role and a privilege.
+    pub(crate) fn change<R: Into<String>>(
+        &mut self,
+        object: GrantObject,
+        entries: impl IntoIterator<Item = (R, Privilege)>,
+        is_granted: bool,
+    ) {
+        for (role, privilege) in entries {
+            let grant = Grant { object: object.clone(), role: role.into(), privilege };
+            let is_held = self.0.get(&grant).is_some_and(|state| *state != GrantState::Revoked);
+            if is_granted && !is_held {
+                self.0.insert(grant, GrantState::Granted);
+            } else if is_held && !is_granted {
+                self.0.remove(&grant);
+            }
+        }
+    }
+
+    pub(crate) fn grant<R: Into<String>>(
+        &mut self,
+        object: GrantObject,
+        entries: impl IntoIterator<Item = (R, Privilege)>,
+    ) {
+        self.change(object, entries, true);
+    }
+
+    /// Restores or revokes implied privileges.
+    pub(crate) fn change_implied(
+        &mut self,
+        object: GrantObject,
+        role: &str,
+        privileges: &[Privilege],
+        is_granted: bool,
+    ) {
+        for &privilege in privileges {
+            let grant = Grant { object: object.clone(), role: role.to_owned(), privilege };
+            if !is_granted {
+                self.0.insert(grant, GrantState::Revoked);
+            } else if self.0.get(&grant) == Some(&GrantState::Revoked) {
+                self.0.remove(&grant);
+            }
+        }
+    }
+
+    /// Removes the selected grants, but no revocation. Returns whether there were any.
+    pub(crate) fn remove_if(&mut self, is_removed: impl Fn(&Grant) -> bool) -> bool {
+        let count = self.0.len();
+        self.0.retain(|grant, state| *state == GrantState::Revoked || !is_removed(grant));
+        self.0.len() < count
+    }
+
+    /// Removes the revocations from `service_role`, with the grants that soften them. Returns
+    /// whether there were any revocations.
+    pub(crate) fn clear_service_revocations(&mut self) -> bool {
+        self.remove_if(|grant| {
+            grant.role == SERVICE_ROLE
+                && matches!(
+                    grant.object,
+                    GrantObject::Column(_)
+                        | GrantObject::Future { kind: FutureKind::Sequences, .. }
+                )
+        });
+        let count = self.0.len();
+        self.0.retain(|grant, state| *state != GrantState::Revoked || grant.role != SERVICE_ROLE);
+        self.0.len() < count
+    }
+
+    /// Removes the privileges on a dropped schema and its future objects. `public` is only emptied,
+    /// so `service_role` must not regain it or its tables.
+    pub(crate) fn forget_schema(&mut self, name: &str) {
+        self.0.retain(|grant, state| match &grant.object {
+            GrantObject::Future { kind: FutureKind::Sequences, schema, .. } => schema != name,
+            GrantObject::Schema(schema) | GrantObject::Future { schema, .. } => {
+                schema != name || *state == GrantState::Revoked
+            }
+            _ => true,
+        });
+    }
+
+    /// Follows a column that is renamed, or dropped if `to` is `None`.
+    pub(crate) fn rename_column(&mut self, from: &str, to: Option<&str>) {
+        let taken = self.0.extract_if(.., |grant, _| grant.object.column_name() == Some(from));
+        let entries: Vec<_> = taken.map(|(grant, _)| (grant.role, grant.privilege)).collect();
+        if let Some(to) = to {
+            self.grant(GrantObject::Column(to.to_owned()), entries);
+        }
+    }
+}
+
+/// A default privilege.
+#[derive(Clone, Copy)]
+pub(crate) struct DefaultGrant<'s> {
+    pub(crate) kind: FutureKind,
+    /// Empty for all schemas.
+    pub(crate) schema: &'s str,
+    pub(crate) role: &'s str,
+    pub(crate) privilege: Privilege,
+    pub(crate) state: GrantState,
+}
+
+impl DefaultGrant<'_> {
+    pub(crate) fn object(&self) -> GrantObject {
+        GrantObject::future(self.kind, self.schema)
+    }
+
+    pub(crate) fn applies_in(&self, schema: &str) -> bool {
+        self.schema.is_empty() || self.schema == schema
+    }
+
+    /// Whether clients reach the new objects of every Supabase project through it, and no statement
+    /// has declared it.
+    pub(crate) fn is_built_in(&self) -> bool {
+        self.state == GrantState::Granted
+            && is_built_in_default(self.schema, self.role, self.privilege)
+    }
+}
+
+/// Whether every Supabase project starts with this default privilege for clients.
+pub(crate) fn is_built_in_default(schema: &str, role: &str, privilege: &str) -> bool {
+    matches!(
+        (schema, role, privilege),
+        ("public", "anon" | "authenticated", _) | ("", "public", "execute")
+    )
+}
+
+impl GrantSet {
+    /// The default privileges and their revocations, in the order of project files.
+    pub(crate) fn list_default_entries(&self) -> Vec<DefaultGrant<'_>> {
+        let mut defaults = Vec::new();
+        for (grant, state) in self.entries() {
+            if let GrantObject::Future { kind, schema } = &grant.object {
+                defaults.push(DefaultGrant {
+                    kind: *kind,
+                    schema,
+                    role: &grant.role,
+                    privilege: grant.privilege,
+                    state,
+                });
+            }
+        }
+        defaults
+            .sort_by_key(|it| (it.kind == FutureKind::Sequences, it.schema, it.role, it.privilege));
+        defaults
+    }
+
+    /// The default privileges that are in force.
+    pub(crate) fn list_defaults(&self) -> impl Iterator<Item = DefaultGrant<'_>> {
+        self.list_default_entries().into_iter().filter(|it| it.state != GrantState::Revoked)
+    }
+}

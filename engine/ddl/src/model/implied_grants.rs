@@ -1,0 +1,115 @@
+//! The privileges that roles have without a statement: those of a new Supabase project, and the
+//! *implied* ones, of which the model records only the revocations.
+
+use super::grants::{FutureKind, GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES};
+use super::names::EXTENSIONS_SCHEMA;
+use super::roles::{CLIENT_ROLES, SERVICE_ROLE};
+use super::table_parts::ROW_OPERATIONS;
+use super::{CHANNEL_OPERATIONS, DefinitionModel};
+
+impl GrantSet {
+    fn grant_to_clients(&mut self, object: GrantObject, privileges: &[Privilege]) {
+        for role in CLIENT_ROLES {
+            self.grant(object.clone(), privileges.iter().map(|privilege| (role, *privilege)));
+        }
+    }
+
+    pub(crate) fn of_new_project() -> Self {
+        let future = |kind| GrantObject::future(kind, "public");
+        let mut grants = Self::EMPTY;
+        grants.grant(GrantObject::future(FutureKind::Functions, ""), [("public", "execute")]);
+        grants.grant(future(FutureKind::Functions), [(SERVICE_ROLE, "execute")]);
+        grants.grant(GrantObject::schema("public"), [("public", "usage")]);
+        grants.grant_to_clients(future(FutureKind::Functions), &["execute"]);
+        grants.grant_to_clients(future(FutureKind::Tables), &ROW_OPERATIONS);
+        grants.grant_to_clients(future(FutureKind::Sequences), &SEQUENCE_PRIVILEGES);
+        grants.grant_to_clients(GrantObject::schema("public"), &["usage"]);
+        grants.grant_to_clients(GrantObject::Channels, &CHANNEL_OPERATIONS);
+        grants
+    }
+
+    /// Supabase's defaults for a sequence: `anon` and `authenticated` have all privileges.
+    pub(crate) fn of_open_sequence() -> Self {
+        let mut grants = Self::EMPTY;
+        grants.grant_to_clients(GrantObject::Relation, &SEQUENCE_PRIVILEGES);
+        grants
+    }
+}
+
+impl DefinitionModel {
+    /// The roles and privileges on `storage.objects`, including the implied ones.
+    pub(crate) fn list_file_grants(&self) -> Vec<(&str, Privilege)> {
+        let mut grants: Vec<_> = self.grants.list(GrantObject::Files).collect();
+        for role in CLIENT_ROLES {
+            grants.extend(ROW_OPERATIONS.map(|operation| (role, operation)));
+        }
+        grants.retain(|&(role, privilege)| {
+            !self.grants.is_revoked(GrantObject::Files, role, privilege)
+        });
+        grants
+    }
+
+    /// What clients have lost on `storage.objects`. `usage` is the privilege on its schema.
+    pub(crate) fn list_file_revocations(&self) -> Vec<(&str, Privilege)> {
+        let mut revoked: Vec<_> = self.grants.list_revoked(GrantObject::Files).collect();
+        revoked.extend(self.grants.list_revoked(GrantObject::schema("storage")));
+        revoked.sort_unstable();
+        revoked
+    }
+
+    /// Whether `role` has lost its implied `USAGE` on `schema`.
+    pub(crate) fn is_usage_revoked(&self, schema: &str, role: &str) -> bool {
+        self.grants.is_revoked(GrantObject::schema(schema), role, "usage")
+    }
+
+    /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only under PostgreSQL's
+    /// rules, and never for `extensions` or the queries of materialized views.
+    pub(crate) fn can_service_use(&self, schema: &str) -> bool {
+        !self.postgres_rules
+            || (schema == "public" && !self.is_usage_revoked(schema, SERVICE_ROLE))
+            || [EXTENSIONS_SCHEMA, aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
+            || self.grants.has_usage(schema, SERVICE_ROLE)
+            || self.grants.has_usage(schema, "public")
+    }
+
+    /// The privileges that `service_role` lacks on a new relation in `schema`, sorted.
+    pub(crate) fn list_default_revocations(
+        &self,
+        kind: FutureKind,
+        schema: &str,
+    ) -> Vec<Privilege> {
+        let scopes = [schema, ""].map(|scope| GrantObject::future(kind, scope));
+        // A global revocation does not undo Supabase's default grant in `public`.
+        let revoking = scopes.iter().take(if schema == "public" { 1 } else { 2 });
+        let entries = revoking.flat_map(|scope| self.grants.list_revoked(scope.clone()));
+        let mut revoked: Vec<_> = entries.map(|(_, privilege)| privilege).collect();
+        if kind == FutureKind::Sequences {
+            revoked.retain(|&privilege| {
+                !scopes.iter().any(|scope| self.grants.has(scope.clone(), SERVICE_ROLE, privilege))
+            });
+        }
+        revoked.sort_unstable();
+        revoked.dedup();
+        revoked
+    }
+
+    /// Applies `edit` to the grants of every record. Returns whether it ever returned true.
+    pub(crate) fn edit_all_grants(&mut self, edit: impl Fn(&mut GrantSet) -> bool) -> bool {
+        let mut is_reported = edit(&mut self.grants);
+        for table in self.tables.values_mut() {
+            // An unchanged table must stay shared with the stored model.
+            let mut grants = table.grants.clone();
+            is_reported |= edit(&mut grants);
+            if grants != table.grants {
+                table.grants = grants;
+            }
+        }
+        for view in self.views.values_mut() {
+            is_reported |= GrantSet::edit_view(view, &edit);
+        }
+        for sequence in self.sequences.values_mut() {
+            is_reported |= edit(&mut sequence.grants);
+        }
+        is_reported
+    }
+}

@@ -86,7 +86,7 @@ impl DatabaseSession {
         let statement = OnlineStatement {
             text: text.to_owned(),
             search_path: self.search_path().unwrap_or_else(|| vec!["public".to_owned()]),
-            time_zone: self.variables.settings.show("timezone").unwrap_or_default(),
+            time_zone: self.variables.settings.encode_zone(),
             mode: self.read_rewrite_mode(),
         };
         let cancel = CancellationToken::new();
@@ -169,7 +169,7 @@ impl DatabaseSession {
     /// Runs the steps of `planned` in the transaction on the leader.
     async fn stage_definition(&mut self, planned: PlannedDefinition) -> SqlResult<()> {
         let PlannedDefinition { mut operation, notices, staged, .. } = planned;
-        operation.time_zone = self.variables.settings.show("timezone").unwrap_or_default();
+        operation.time_zone = self.variables.settings.encode_zone();
         let results = self.attempt_step(Action::Define(operation)).await?;
         let results = results.map_err(|it| self.report_problem(&staged.explain_refusal(it)))?;
         self.notices.extend(notices);

@@ -188,7 +188,9 @@ impl DatabaseSession {
     /// Returns the rows of `SHOW name`, or of `SHOW ALL` if `name` is `None`.
     pub(super) fn list_shown_rows(&self, name: Option<&str>) -> SqlResult<Vec<Vec<SqlValue>>> {
         let Some(name) = name else {
-            let rows = ConnectionSettings::list_names().map(|name| {
+            let mut names: Vec<_> = ConnectionSettings::list_names().collect();
+            names.sort_by_cached_key(|name| name.to_ascii_lowercase());
+            let rows = names.into_iter().map(|name| {
                 let value = self.read_setting(name).unwrap_or_default();
                 Vec::from([name, value.as_str(), ""].map(SqlValue::text))
             });

@@ -27,7 +27,10 @@ struct LocalTimeLiteral {
 fn has_local_time(literal: &str, zone: &SessionZone) -> bool {
     let zoned_time = SqlType::Structured(StructuredType::TimeTz);
     let is_local = |text: &str| {
-        zone.resolve_literal(text, &SqlType::TimestampTz).is_ok_and(|resolved| resolved != text)
+        let changes =
+            |target: SqlType| zone.resolve_literal(text, &target).is_ok_and(|it| it != text);
+        changes(SqlType::TimestampTz)
+            || changes(SqlType::Interval)
             || !zone.resolve_literal(text, &zoned_time).is_ok_and(|resolved| resolved == text)
     };
     if literal.trim_start().starts_with(['{', '[', '(']) {
@@ -40,7 +43,7 @@ fn has_local_time(literal: &str, zone: &SessionZone) -> bool {
 impl DefinitionReader {
     /// Rewrites the next statement so that it means in UTC what it means in the session's zone.
     pub(crate) fn resolve_local_times(&mut self, text: &str) -> SqlResult<String> {
-        if self.zone.is_utc() {
+        if !self.zone.changes_input() {
             return Ok(text.to_owned());
         }
         let mut candidates = Vec::new();

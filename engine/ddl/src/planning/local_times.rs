@@ -11,7 +11,7 @@ use crate::commands::script::classify_script;
 /// # Errors
 /// If it has too many local times.
 pub fn resolve_local_times(stored: &StoredCatalog, text: &str) -> SqlResult<String> {
-    if stored.zone.is_utc() {
+    if !stored.zone.changes_input() {
         return Ok(text.to_owned());
     }
     let resolved = run_guarded(|| {
@@ -24,7 +24,7 @@ pub fn resolve_local_times(stored: &StoredCatalog, text: &str) -> SqlResult<Stri
 
 /// Whether `text` adds a column in which existing rows get another value than they would in UTC.
 pub fn adds_local_value(stored: &StoredCatalog, text: &str) -> bool {
-    if stored.zone.is_utc() {
+    if !stored.zone.changes_input() {
         return false;
     }
     let list_changes = |catalog: &StoredCatalog| {

@@ -128,7 +128,21 @@ pub(super) fn build_settings(
 ) -> SqlResult<RowSet> {
     let mut rows = RowSet::new(relation);
     for setting in context.list_settings(&SETTINGS.map(|(name, _)| name))? {
-        add_row!(rows, { name: setting.name, setting: setting.value, unit: setting.unit });
+        let is_default = setting.value == setting.default;
+        let (min, max) = setting.bounds.unzip();
+        add_row!(rows, {
+            name: setting.name,
+            setting: setting.value,
+            unit: setting.unit,
+            context: if setting.is_settable { "user" } else { "internal" },
+            vartype: setting.type_name,
+            source: if is_default { "default" } else { "session" },
+            min_val: min,
+            max_val: max,
+            enumvals: setting.choices,
+            reset_val: is_default.then(|| setting.default.clone()),
+            boot_val: setting.default,
+        });
     }
     Ok(rows)
 }

@@ -372,7 +372,7 @@ impl QueryBinder<'_> {
     fn resolve_literal(&mut self, literal: &RecordedLiteral) -> Option<()> {
         let inferred_type = literal.inferred_type.get()?;
         let element = inferred_type.element().unwrap_or(inferred_type);
-        if inferred_type.has_time_zone() {
+        if inferred_type.has_time_zone() || inferred_type.has_styled_input() {
             let typed = (literal.text.clone(), inferred_type.base());
             self.recorder.as_mut()?.names.instant_literals.push(typed);
         }

@@ -6,6 +6,7 @@ use crate::base::{SqlResult, sqlstate};
 use crate::bind::QueryBinder;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::SyntaxExpr;
+use crate::value::datetime::styles::is_styled_literal;
 use crate::value::datetime::zone::is_local_literal;
 use crate::value::types::CastContext;
 use crate::value::{ObjectClass, SqlType, SqlValue, StructuredType, TextOrder};
@@ -31,9 +32,10 @@ pub(in crate::bind) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResu
             BoundExpr::new(lookup, vec![convert(expr, &SqlType::Text)?], target.clone())
         }
         // Resolve `today` when the statement runs. A definition is refused, because PostgreSQL
-        // would keep the day of its creation.
+        // would keep the day of its creation. `01/02/03` waits for the `DateStyle` of the session.
         (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown)
-            if expr.operands.is_empty() && target.is_relative_literal(text) =>
+            if expr.operands.is_empty()
+                && (target.is_relative_literal(text) || is_styled_literal(text, target)) =>
         {
             BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone())
         }

@@ -1,20 +1,19 @@
 //! Lists the configuration parameters of a session for `pg_settings`.
 
 use super::ConnectionSettings;
-use super::parameters::parse_timeout;
+use super::parameters::{ParameterKind, find_parameter};
 use crate::base::SqlResult;
 use crate::run::SqlSession;
-use crate::syntax::commands::definitions::is_tuning_setting;
+use crate::value::SqlValue;
 
 /// PostgreSQL omits these from the list, as it does custom parameters such as `app.tenant`.
 const UNLISTED_SETTINGS: [&str; 4] =
     ["default_with_oids", "is_superuser", "role", "session_authorization"];
-/// The units of memory. Each is 1,024 times the previous one.
-const MEMORY_UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
 /// The steps for looking up one parameter.
 const SETTING_STEPS: usize = 16;
 
 /// A row of `pg_settings`.
+#[derive(Default)]
 pub struct ListedSetting {
     /// The name as PostgreSQL spells it.
     pub name: String,
@@ -22,31 +21,52 @@ pub struct ListedSetting {
     pub value: String,
     /// The base unit of a duration or an amount of memory.
     pub unit: Option<&'static str>,
-}
-
-/// Converts an amount such as `4MB` to units of `unit_bytes`.
-fn convert_memory(shown: &str, unit_bytes: f64) -> Option<String> {
-    let number = shown.trim_end_matches(|it: char| it.is_ascii_alphabetic());
-    let suffix = &shown[number.len()..];
-    let power = MEMORY_UNITS.iter().position(|unit| *unit == suffix)?;
-    let bytes = number.trim().parse::<f64>().ok()? * (1_u64 << (10 * power)) as f64;
-    Some((bytes / unit_bytes).round().to_string())
+    /// The built-in default, in the form of `value`.
+    pub default: String,
+    /// `bool`, `enum`, `integer`, `real` or `string`.
+    pub type_name: &'static str,
+    /// Whether `SET` accepts the parameter.
+    pub is_settable: bool,
+    /// The least and the greatest value of a number.
+    pub bounds: Option<(String, String)>,
+    /// The values of an `enum`.
+    pub choices: Option<Vec<String>>,
 }
 
 impl ListedSetting {
     /// `shown` is the result of `current_setting`.
     fn new(name: &str, shown: &str) -> Self {
-        let (unit, amount) = match name {
-            "maintenance_work_mem" | "work_mem" => (Some("kB"), convert_memory(shown, 1_024.0)),
-            "effective_cache_size" | "temp_buffers" => {
-                (Some("8kB"), convert_memory(shown, 8_192.0))
-            }
-            _ if name.ends_with("_timeout") || name.contains("_min_duration") => {
-                (Some("ms"), parse_timeout(shown).map(|it| it.as_millis().to_string()))
-            }
-            _ => (None, None),
+        let parameter = find_parameter(name);
+        let kind = parameter.map_or(ParameterKind::ReadOnly, |it| it.kind);
+        let mut listed = Self {
+            name: name.to_owned(),
+            value: shown.to_owned(),
+            default: parameter.map_or(shown, |it| it.default).to_owned(),
+            is_settable: !matches!(kind, ParameterKind::ReadOnly),
+            ..Self::default()
         };
-        Self { name: name.to_owned(), value: amount.unwrap_or_else(|| shown.to_owned()), unit }
+        listed.type_name = match kind {
+            ParameterKind::Boolean | ParameterKind::FixedBoolean => "bool",
+            ParameterKind::Choice(all) => {
+                listed.choices = Some(all.split('|').map(str::to_owned).collect());
+                "enum"
+            }
+            ParameterKind::Quantity(range) => {
+                let print = |amount| SqlValue::Float(amount).to_string();
+                for value in [&mut listed.value, &mut listed.default] {
+                    if let Some(amount) = range.parse(value) {
+                        *value = print(amount);
+                    }
+                }
+                listed.unit = range.unit;
+                listed.bounds = Some((print(range.min), print(range.max)));
+                if range.is_integer { "integer" } else { "real" }
+            }
+            ParameterKind::ReadOnly if matches!(shown, "on" | "off") => "bool",
+            ParameterKind::ReadOnly if shown.parse::<i32>().is_ok() => "integer",
+            _ => "string",
+        };
+        listed
     }
 }
 
@@ -57,11 +77,6 @@ impl SqlSession<'_> {
         names.push("aerodb.postgres_rules");
         for name in ConnectionSettings::list_names() {
             if !UNLISTED_SETTINGS.contains(&name) {
-                names.push(name);
-            }
-        }
-        for (name, value) in self.settings.iter() {
-            if is_tuning_setting(name) && !value.is_empty() {
                 names.push(name);
             }
         }

@@ -4,6 +4,7 @@
 mod late_reads;
 pub(crate) mod listed_settings;
 mod parameters;
+mod quantities;
 mod settings;
 
 use std::collections::BTreeMap;

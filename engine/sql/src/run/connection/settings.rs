@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::parameters::{self, PARAMETERS, find_parameter};
+use super::parameters::{self, find_parameter, list_parameters};
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::SqlCatalog;
 use crate::run::builtins::SessionSettings;
 use crate::run::builtins::session::identity::{ROLE, SESSION_ROLE, find_assumed_role};
-use crate::syntax::commands::definitions::is_tuning_setting;
 use crate::value::SessionZone;
+use crate::value::datetime::styles::ValueStyles;
 
 /// The maximum total size of a connection's settings, which are sent with each of its writes.
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
@@ -62,7 +62,7 @@ impl ConnectionSettings {
 
     /// The names of the parameters that have defaults, as PostgreSQL spells them.
     pub fn list_names() -> impl Iterator<Item = &'static str> {
-        PARAMETERS.iter().map(|parameter| parameter.name)
+        list_parameters().map(|parameter| parameter.name)
     }
 
     /// Whether `SET TRANSACTION` changes the parameter.
@@ -101,9 +101,32 @@ impl ConnectionSettings {
         parameters::parse_timeout(self.0.get(name)?).filter(|timeout| !timeout.is_zero())
     }
 
-    /// The time zone.
+    /// The time zone and the styles of values.
     pub fn zone(&self) -> SessionZone {
-        self.0.get("timezone").and_then(|name| parameters::find_zone(name)).unwrap_or_default()
+        let zone = self
+            .0
+            .get("timezone")
+            .and_then(|name| SessionZone::from_setting(name))
+            .unwrap_or_default();
+        let settings = self.0.iter().map(|(name, value)| (&**name, &**value));
+        zone.with_styles(ValueStyles::from_settings(settings))
+    }
+
+    /// The string from which [`SessionZone::of_connection`] rebuilds [`Self::zone`].
+    pub fn encode_zone(&self) -> String {
+        let mut lines = vec![self.get("timezone").unwrap_or_default().to_owned()];
+        for name in ValueStyles::PARAMETERS {
+            lines.extend(self.0.get(name).map(|value| format!("{name}={value}")));
+        }
+        lines.join("\n")
+    }
+
+    /// Whether a database or role can have a default for the parameter with this lowercase name.
+    pub fn can_have_default(name: &str) -> bool {
+        find_parameter(name).is_some()
+            && !name.contains('.')
+            && ![ROLE, SESSION_ROLE, "session_replication_role"].contains(&name)
+            && !Self::is_transaction_mode(name)
     }
 
     /// The schemas of the search path, unless it is the default.
@@ -176,15 +199,16 @@ impl ConnectionSettings {
             bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied to set role \"{role}\"");
         }
         if let Some(parameter) = find_parameter(name) {
-            return parameter.normalize(value.unwrap_or(parameter.default));
+            let current = self.get(name).unwrap_or_default();
+            return parameter.normalize(value.unwrap_or(parameter.default), current);
         }
         if ["aerodb.postgres_rules", crate::catalog::EXPOSE_CONNECTION_OBJECTS].contains(&name)
             || crate::catalog::system::read_setting(name).is_some()
         {
             return Err(parameters::refuse_change(name));
         }
-        // Custom settings, such as `app.tenant`, and PostgreSQL's tuning settings take any value.
-        if !name.contains('.') && !is_tuning_setting(name) {
+        // Custom settings, such as `app.tenant`, take any value.
+        if !name.contains('.') {
             bail!(sqlstate::UNDEFINED_OBJECT, "unrecognized configuration parameter \"{name}\"");
         }
         Ok(value.unwrap_or_default().to_owned())
@@ -258,6 +282,18 @@ mod tests {
             let result = settings.set(name, Some(value), Session);
             let shown = result.as_ref().map(|()| settings.get(name).unwrap());
             assert_eq!(shown.map_err(|error| error.code), expected, "{name} = {value}");
+        }
+    }
+
+    #[test]
+    fn every_default_is_a_valid_value() {
+        for parameter in list_parameters() {
+            match parameter.normalize(parameter.default, "") {
+                Ok(value) => assert_eq!(value, parameter.default, "{}", parameter.name),
+                Err(error) => {
+                    assert_eq!(error.code, sqlstate::CANT_CHANGE_RUNTIME_PARAM, "{error}")
+                }
+            }
         }
     }
 

@@ -8,6 +8,7 @@ use std::fmt::Write;
 
 use crate::base::lexer::{LexemeKind, take_lexeme};
 use crate::syntax::memory::SMALL_SOURCE_BYTES_MAX;
+use crate::value::datetime::styles::is_styled_literal;
 use crate::value::datetime::zone::is_local_literal;
 use crate::value::number::input::parse_numeric;
 use crate::value::{SqlType, SqlValue};
@@ -96,7 +97,10 @@ fn convert_literal(literal: &str, target: &SqlType) -> Option<SqlValue> {
         unescaped = text.replace("''", "'");
         text = &unescaped;
     }
-    if target.is_relative_literal(text) || is_local_literal(text, target) {
+    if target.is_relative_literal(text)
+        || is_local_literal(text, target)
+        || is_styled_literal(text, target)
+    {
         return None;
     }
     SqlValue::parse(text, target).ok()

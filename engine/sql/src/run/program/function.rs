@@ -368,7 +368,8 @@ impl SqlSession<'_> {
         let was_volatile = (!options.is_stable).then(|| self.host.set_volatile(true));
         self.call_stack
             .push(CallFrame::new(&function.syntax.program, Some(function.syntax.clone())));
-        let flow = self.with_zone(options.zone.clone(), |session| {
+        let zone = options.zone.clone().map(|zone| zone.with_styles(self.meter.zone.styles()));
+        let flow = self.with_zone(zone, |session| {
             session.descend(|it| it.run_statements(&mut run, &function.syntax.program.body))
         });
         self.call_stack.pop();

@@ -47,7 +47,8 @@ const TRANSACTION_MODES: [(&str, &str, &str); 8] = [
     ("not deferrable", "transaction_deferrable", "off"),
 ];
 /// The parameters that SQL names with keywords.
-const KEYWORD_PARAMETERS: [(&str, &str); 3] = [
+const KEYWORD_PARAMETERS: [(&str, &str); 4] = [
+    ("xml option", "xmloption"),
     ("time zone", "timezone"),
     ("session authorization", "session_authorization"),
     ("transaction isolation level", "transaction_isolation"),

@@ -1,6 +1,7 @@
-//! Reads dates, times and timestamps, as PostgreSQL does with the `DateStyle` MDY.
+//! Reads dates, times and timestamps, as PostgreSQL does.
 
 use super::calendar::{JULIAN_DAY_OF_1970, MONTHS, WEEKDAYS, count_days, split_date};
+use super::date_style::DateOrder;
 use super::relative_times::RELATIVE_WORDS;
 use super::time::{DAY, HOUR, INFINITY, check_date, join_date, join_timestamp};
 use super::time_tokens::TimeInputError::{FieldRange, Relative, Syntax, UnknownZone};
@@ -56,6 +57,7 @@ fn set_once<T>(field: &mut Option<T>, value: T) -> TimeInputResult<()> {
 struct DateTimeFields {
     /// Whether the input cannot have a date, so that all numbers are times.
     is_time_only: bool,
+    order: DateOrder,
     year: Option<i64>,
     month: Option<i64>,
     day: Option<i64>,
@@ -100,8 +102,17 @@ impl DateTimeFields {
                 set_once(&mut self.day, number)
             }
             (None, month, None)
-                if digits.len() >= 3 && (month.is_none() || self.has_month_name) =>
+                if (digits.len() >= 3 || self.order == DateOrder::Ymd)
+                    && (month.is_none() || self.has_month_name) =>
             {
+                self.set_year(digits)
+            }
+            (None, None, None) if self.order == DateOrder::Dmy => set_once(&mut self.day, number),
+            // In `8 January 1999`, the first number turns out to be the day.
+            (Some(_), Some(_), None)
+                if self.has_month_name && self.has_short_year && digits.len() >= 3 =>
+            {
+                self.day = self.year.take();
                 self.set_year(digits)
             }
             (_, None, _) => set_once(&mut self.month, number),
@@ -288,13 +299,18 @@ pub(crate) struct DateTimeInput {
 impl DateTimeInput {
     /// Parses input that must have a date.
     pub(crate) fn parse_date(text: &str) -> SqlResult<Self> {
+        Self::parse_ordered(text, DateOrder::Mdy)
+    }
+
+    /// Like [`Self::parse_date`], but reads ambiguous fields in `order`.
+    pub(crate) fn parse_ordered(text: &str, order: DateOrder) -> SqlResult<Self> {
         let days = match text.trim_ascii().to_ascii_lowercase().as_str() {
             "epoch" => 0,
             "infinity" | "+infinity" => INFINITY,
             "-infinity" => -INFINITY,
             other => {
-                let input =
-                    DateTimeFields::default().read(other).map_err(|it| it.describe(text))?;
+                let fields = DateTimeFields { order, ..DateTimeFields::default() };
+                let input = fields.read(other).map_err(|it| it.describe(text))?;
                 return if input.days.is_some() { Ok(input) } else { Err(Syntax.describe(text)) };
             }
         };

@@ -1,8 +1,8 @@
-//! The session's time zone.
+//! The session's time zone, and the styles in which it reads and prints values.
 //!
 //! The other modules parse, format and store `timestamptz` values (instants) only in UTC. For
 //! another zone, this module rewrites input to UTC before it is parsed, and replaces instants by
-//! local strings before they are formatted.
+//! local strings before they are formatted. Other styles than the default work the same way.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,12 +12,15 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
 
 use super::calendar::CYCLE_DAYS;
 use super::date_input::DateTimeInput;
+use super::date_style::DateNotation;
+use super::interval_style::{IntervalStyle, read_standard_negation};
+use super::styles::{ValueStyles, is_styled_literal};
 use super::time::{
     DAY, SECOND, add_interval, add_micros, check_timestamp, format_time, format_timestamp,
     join_timestamp, map_finite,
 };
 use crate::base::{SqlMeter, SqlResult, sqlstate};
-use crate::value::range::ValueRange;
+use crate::value::range::{ValueRange, find_element_type};
 use crate::value::structured::build_zoned_time;
 use crate::value::{JsonValue, SqlType, SqlValue, StructuredType, TimeInterval};
 
@@ -59,9 +62,15 @@ fn build_history(zone: &TimeZone) -> AbbreviationHistory {
     history
 }
 
-/// A zone of the IANA database. The default is UTC.
+/// A zone of the IANA database, by default UTC. That of a connection also has its styles, such as
+/// `DateStyle`, because they apply in the same places.
 #[derive(Clone, Debug, Default)]
-pub struct SessionZone(Option<TimeZone>);
+pub struct SessionZone {
+    /// `None` for UTC.
+    rules: Option<TimeZone>,
+    /// `None` for the default.
+    styles: Option<ValueStyles>,
+}
 
 /// An instant with the same offset that `jiff` supports. Its range ends with the year 9999, and the
 /// rules of the far future repeat with the calendar.
@@ -110,19 +119,42 @@ impl SessionZone {
     /// The request setting for a zone in the form that [`Self::of_connection`] reads.
     pub const CONNECTION_SETTING: &str = "aerodb.connection_zone";
 
-    /// The zone for a connection's value of `TimeZone`, which can be an offset. Empty means UTC.
-    pub fn of_connection(name: &str) -> Self {
-        if name.is_empty() {
-            return Self::default();
-        }
-        let values = BTreeMap::from([("timezone".to_owned(), name.to_owned())]);
-        crate::run::connection::ConnectionSettings::from_map(&values).zone()
+    /// Reads a connection's value of `TimeZone`, which can be an offset, followed by a line
+    /// `name=value` for each style that it has set. Empty means the default.
+    pub fn of_connection(settings: &str) -> Self {
+        let mut lines = settings.lines();
+        let zone = lines.next().and_then(Self::from_setting).unwrap_or_default();
+        zone.with_styles(ValueStyles::from_settings(lines.filter_map(|it| it.split_once('='))))
+    }
+
+    pub(crate) fn with_styles(self, styles: ValueStyles) -> Self {
+        Self { styles: (styles != ValueStyles::default()).then_some(styles), ..self }
+    }
+
+    pub(crate) fn styles(&self) -> ValueStyles {
+        self.styles.unwrap_or_default()
+    }
+
+    /// Whether this is UTC with the default styles.
+    pub fn is_default(&self) -> bool {
+        self.is_utc() && self.styles.is_none()
+    }
+
+    /// Whether some literal has another value than by default.
+    pub fn changes_input(&self) -> bool {
+        !self.is_utc() || self.styles.is_some_and(ValueStyles::changes_input)
+    }
+
+    /// Like [`Self::changes_input`], for the literals of type `target`.
+    pub(crate) fn changes_input_of(&self, target: &SqlType) -> bool {
+        (!self.is_utc() && target.has_time_zone())
+            || (self.styles.is_some_and(ValueStyles::changes_input) && target.has_styled_input())
     }
 
     /// Finds a zone by its name, in any case. The database is bundled, so all nodes agree.
     pub fn find(name: &str) -> SqlResult<Self> {
         if name.eq_ignore_ascii_case("utc") {
-            return Ok(Self(None));
+            return Ok(Self::default());
         }
         let zone = TimeZoneDatabase::bundled().get(name).ok().filter(|it| it.iana_name().is_some());
         if zone.is_none() {
@@ -131,12 +163,18 @@ impl SessionZone {
                 "time zone \"{name}\" not recognized; use a name such as Europe/Paris"
             );
         }
-        Ok(Self(zone))
+        Ok(Self { rules: zone, styles: None })
     }
 
     /// A zone with daylight saving time, such as `EST5EDT,M3.2.0,M11.1.0`.
     pub(crate) fn from_posix(specification: &str) -> Option<Self> {
-        TimeZone::posix(specification).ok().map(|zone| Self(Some(zone)))
+        TimeZone::posix(specification).ok().map(|zone| Self { rules: Some(zone), styles: None })
+    }
+
+    /// The zone with an IANA name or a POSIX specification, in which the abbreviation is optional.
+    pub(crate) fn from_setting(name: &str) -> Option<Self> {
+        let named = Self::find(name).ok().or_else(|| Self::from_posix(name));
+        named.or_else(|| Self::from_posix(&format!("UTC{name}")))
     }
 
     /// The names of all zones.
@@ -150,7 +188,7 @@ impl SessionZone {
         [
             SqlValue::text(self.find_abbreviation(micros)),
             SqlValue::Interval(TimeInterval::from_micros(self.find_offset(micros))),
-            SqlValue::Bool(self.0.as_ref().is_some_and(is_summer)),
+            SqlValue::Bool(self.rules.as_ref().is_some_and(is_summer)),
         ]
     }
 
@@ -159,41 +197,44 @@ impl SessionZone {
         &self,
         name: &str,
     ) -> Option<&'static [AbbreviationMeaning]> {
-        let zone = self.0.as_ref()?;
+        let zone = self.rules.as_ref()?;
         let history = HISTORIES.get(zone.iana_name()?)?.get_or_init(|| build_history(zone));
         history.get(&name.to_ascii_uppercase()).map(Vec::as_slice)
     }
 
     /// Whether the offset has never changed.
     pub(in crate::value) fn is_fixed(&self) -> bool {
-        self.0.as_ref().is_none_or(|zone| zone.following(jiff::Timestamp::MIN).next().is_none())
+        self.rules.as_ref().is_none_or(|zone| zone.following(jiff::Timestamp::MIN).next().is_none())
     }
 
     /// Whether this is the default zone.
     pub fn is_utc(&self) -> bool {
-        self.0.is_none()
+        self.rules.is_none()
     }
 
     /// The name, as the IANA database spells it.
     pub fn name(&self) -> &str {
-        self.0.as_ref().and_then(TimeZone::iana_name).unwrap_or("UTC")
+        self.rules.as_ref().and_then(TimeZone::iana_name).unwrap_or("UTC")
     }
 
-    /// A cache key, which also tells zones without a name apart. `None` for UTC.
+    /// A cache key, which also tells zones without a name apart. `None` for the default.
     pub fn to_key(&self) -> Option<String> {
-        let zone = self.0.as_ref()?;
+        if self.styles.is_some() {
+            return Some(format!("{self:?}"));
+        }
+        let zone = self.rules.as_ref()?;
         Some(zone.iana_name().map_or_else(|| format!("{zone:?}"), str::to_owned))
     }
 
     /// The microseconds east of UTC at an instant.
     pub fn find_offset(&self, micros: i64) -> i64 {
-        let Some(zone) = &self.0 else { return 0 };
+        let Some(zone) = &self.rules else { return 0 };
         i64::from(zone.to_offset(find_instant(micros)).seconds()) * SECOND
     }
 
     /// The abbreviation at an instant, such as `CEST`.
     pub(crate) fn find_abbreviation(&self, micros: i64) -> String {
-        let Some(zone) = &self.0 else { return "UTC".to_owned() };
+        let Some(zone) = &self.rules else { return "UTC".to_owned() };
         zone.to_offset_info(find_instant(micros)).abbreviation().to_owned()
     }
 
@@ -213,7 +254,7 @@ impl SessionZone {
     /// Converts a local time to UTC. If a daylight saving change skips or repeats that time, picks
     /// the later of the two candidates, as PostgreSQL does.
     pub(crate) fn to_utc(&self, local: i64) -> SqlResult<i64> {
-        let Some(zone) = &self.0 else { return Ok(local) };
+        let Some(zone) = &self.rules else { return Ok(local) };
         let civil = Offset::UTC.to_datetime(find_instant(local));
         let (AmbiguousOffset::Unambiguous { offset }
         | AmbiguousOffset::Gap { before: offset, .. }
@@ -242,16 +283,23 @@ impl SessionZone {
         map_finite(micros, |it| add_micros(it, interval.micros))
     }
 
-    /// Interprets the local times in a literal of type `target` in this zone, and rewrites them in
-    /// UTC.
+    /// Interprets a literal of type `target` in this zone and its styles, and rewrites it in UTC
+    /// and the default styles.
     pub fn resolve_literal<'t>(&self, text: &'t str, target: &SqlType) -> SqlResult<Cow<'t, str>> {
-        if self.is_utc() || !is_local_literal(text, target) {
+        if !self.changes_input_of(target)
+            || !(is_local_literal(text, target) || is_styled_literal(text, target))
+        {
             return Ok(Cow::Borrowed(text));
         }
+        let parse = || DateTimeInput::parse_ordered(text, self.styles().date.order);
         Ok(Cow::Owned(match target.base() {
-            SqlType::TimestampTz => {
-                format_timestamp(DateTimeInput::parse_date(text)?.to_instant(self)?, 'T', "Z")
-            }
+            SqlType::Date => SqlValue::Date(parse()?.to_date()).to_string(),
+            SqlType::Timestamp => format_timestamp(parse()?.to_local()?, 'T', ""),
+            SqlType::Interval => match (self.styles().interval, read_standard_negation(text)) {
+                (IntervalStyle::SqlStandard, Some(negated)) => negated.to_string(),
+                _ => text.to_owned(),
+            },
+            SqlType::TimestampTz => format_timestamp(parse()?.to_instant(self)?, 'T', "Z"),
             SqlType::Structured(StructuredType::TimeTz) => {
                 if DateTimeInput::parse_time(text)?.is_local() {
                     refuse!(
@@ -276,16 +324,17 @@ impl SessionZone {
                 SqlValue::row(&untyped, values).to_string()
             }
             // A range. Its parser reports malformed input.
-            _ => {
+            SqlType::Structured(kind) => {
                 let delimiters = ['[', '(', ',', '"', ')', ']'];
                 let mut resolved = String::new();
                 for part in text.split_inclusive(delimiters) {
                     let bound = part.trim_end_matches(delimiters);
-                    resolved.push_str(&self.resolve_literal(bound, &SqlType::TimestampTz)?);
+                    resolved.push_str(&self.resolve_literal(bound, &find_element_type(kind))?);
                     resolved.push_str(&part[bound.len()..]);
                 }
                 resolved
             }
+            _ => text.to_owned(),
         }))
     }
 
@@ -303,7 +352,7 @@ impl SessionZone {
     /// [`Self::resolve_literal`] for the JSON form of a value.
     pub(crate) fn resolve_json(&self, json: &JsonValue, target: &SqlType) -> SqlResult<JsonValue> {
         Ok(match (json, target) {
-            _ if self.is_utc() => json.clone(),
+            _ if !self.changes_input() => json.clone(),
             (JsonValue::String(text), _) => {
                 JsonValue::String(self.resolve_literal(text, target)?.into())
             }
@@ -330,10 +379,10 @@ impl SessionZone {
 
 impl SqlValue {
     /// Replaces each `timestamptz` with a string in the session's zone, in the JSON format if
-    /// `is_json` and the text format otherwise. The result no longer has its declared type, so it
-    /// is only fit for output.
+    /// `is_json` and the text format otherwise. Applies the session's styles too. The result no
+    /// longer has its declared type, so it is only fit for output.
     pub(crate) fn localize(&self, is_json: bool, meter: &mut SqlMeter) -> SqlResult<Self> {
-        if meter.zone.is_utc() || self.is_infinite() {
+        if meter.zone.is_default() || self.is_infinite() {
             return Ok(self.clone());
         }
         Ok(match self {
@@ -342,10 +391,15 @@ impl SqlValue {
                 // Fall back to UTC if the local time is outside the supported years, because it
                 // could not be parsed again.
                 let local = meter.zone.to_local(*micros).unwrap_or(*micros);
+                let style = meter.zone.styles().date;
+                if !is_json && style.notation != DateNotation::Iso {
+                    let zone = format!(" {}", meter.zone.find_abbreviation(*micros));
+                    return Ok(Self::text(style.format_timestamp(local, &zone)));
+                }
                 let offset = format_offset(local - micros, is_json);
                 Self::text(format_timestamp(local, if is_json { 'T' } else { ' ' }, &offset))
             }
-            Self::Structured(range) if range.kind == StructuredType::TimestampTzRange => {
+            Self::Structured(range) if SqlType::Structured(range.kind).has_styled_input() => {
                 let Some((mut lower, mut upper)) = ValueRange::from_value(self).0 else {
                     return Ok(self.clone());
                 };
@@ -353,7 +407,7 @@ impl SqlValue {
                 upper.value = upper.value.localize(false, meter)?;
                 Self::text(crate::value::range::format_bounds(&lower, &upper))
             }
-            Self::Array(items) | Self::Row(_, items) => {
+            Self::Array(items) | Self::Row(_, items) if !self.is_catalog_vector() => {
                 meter.spend(items.len())?;
                 meter.check_memory(self.measure().0.saturating_mul(4))?;
                 let items = items.iter().map(|item| item.localize(is_json, meter));
@@ -364,7 +418,16 @@ impl SqlValue {
                     self.with_items(items)
                 }
             }
-            other => other.clone(),
+            other => match meter.zone.styles {
+                Some(styles) => {
+                    if let Self::Bytes(bytes) = other {
+                        // An escaped byte has up to four characters.
+                        meter.check_memory(4 * bytes.len())?;
+                    }
+                    styles.apply(other, is_json)
+                }
+                None => other.clone(),
+            },
         })
     }
 
@@ -376,7 +439,7 @@ impl SqlValue {
         meter: &mut SqlMeter,
     ) -> SqlResult<Self> {
         use {SqlType as To, SqlValue::*};
-        if meter.zone.is_utc() || self.is_infinite() {
+        if meter.zone.is_default() || self.is_infinite() {
             return Ok(self);
         }
         let zone = meter.zone.clone();
@@ -392,7 +455,7 @@ impl SqlValue {
                 To::Text | To::Varchar(_) | To::Citext | To::Structured(StructuredType::Char(_)),
             ) => self.localize(false, meter)?,
             (Text(_) | Citext(_) | Structured(_) | Time(_) | Json(_), _)
-                if target.has_time_zone() =>
+                if zone.changes_input_of(target) =>
             {
                 let bytes = self.measure().0;
                 meter.spend(CONVERSION_STEPS + 2 * bytes)?;

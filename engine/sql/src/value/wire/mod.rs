@@ -124,7 +124,17 @@ impl ValueEncoder<'_> {
                     append_text(&value.with_items(items.to_vec()), output);
                 }
             }
-            SqlValue::TimestampTz(_) if self.zone.is_utc() => append_text(value, output),
+            SqlValue::TimestampTz(_) if self.zone.is_default() => append_text(value, output),
+            SqlValue::Real(_)
+            | SqlValue::Float(_)
+            | SqlValue::Bytes(_)
+            | SqlValue::Date(_)
+            | SqlValue::Timestamp(_)
+            | SqlValue::Interval(_)
+                if !self.zone.is_default() && !value.is_infinite() =>
+            {
+                append_text(&self.zone.styles().apply(value, false), output);
+            }
             // These can contain a `timestamptz`, which is printed in the session's time zone.
             SqlValue::TimestampTz(_)
             | SqlValue::Structured(_)

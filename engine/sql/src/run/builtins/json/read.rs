@@ -127,7 +127,7 @@ fn populate_rows(
     let zone = context.zone().clone();
     // A `timestamptz` string without an offset is in the session's zone. Parsing assumes UTC, so
     // such strings are resolved first.
-    let reads_local_times = !zone.is_utc() && target.has_time_zone();
+    let reads_local_times = zone.changes_input_of(target);
     context.meter().convert(0, |charge| {
         let rows = objects.iter().map(|object| {
             if reads_local_times {

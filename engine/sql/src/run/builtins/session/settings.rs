@@ -8,6 +8,7 @@ use crate::run::builtins::{CallContext, FunctionBody, FunctionRegistry};
 use crate::run::connection::{ConnectionSettings, SettingLifetime};
 use crate::syntax::commands::definitions::is_tuning_setting;
 use crate::value::SqlValue::*;
+use crate::value::datetime::styles::ValueStyles;
 use crate::value::{JsonValue, SessionZone, SqlValue};
 
 /// The maximum number of parameters that one session can set.
@@ -86,7 +87,7 @@ impl crate::run::SqlSession<'_> {
         self.meter.spend(4 * self.settings.len() + value.map_or(0, str::len))?;
         let mut settings = ConnectionSettings(self.settings.clone());
         settings.set(name, value, lifetime)?;
-        if name == "timezone" {
+        if name == "timezone" || ValueStyles::PARAMETERS.contains(&name) {
             self.set_zone(settings.zone());
         }
         let shown = SqlValue::text(settings.get(name).unwrap_or_default());

@@ -40,12 +40,12 @@ pub fn check_definitions(
         let what = "The setting aerodb.expose_connection_objects";
         check(level, aerodb_proto::FEATURE_LEVEL_11, what)?;
     }
-    let has_default_timeouts = definitions.is_some_and(|it| {
-        !it.default_timeouts.is_empty()
+    let has_parameter_defaults = definitions.is_some_and(|it| {
+        !it.parameter_defaults.is_empty()
             || !(it.postgres_rules || it.statement_timeouts_ms.is_empty())
     });
-    if has_default_timeouts {
-        check(level, aerodb_proto::FEATURE_LEVEL_11, "A default timeout of connections")?;
+    if has_parameter_defaults {
+        check(level, aerodb_proto::FEATURE_LEVEL_11, "A default parameter of connections")?;
     }
     let sets_time_zone = |function: &aerodb_proto::SqlFunctionSource| {
         level < aerodb_proto::FEATURE_LEVEL_9

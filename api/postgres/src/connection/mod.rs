@@ -7,8 +7,8 @@
 mod buffered_copy;
 mod copy;
 mod cursors;
-mod default_timeouts;
 mod execution;
+mod parameter_defaults;
 mod portals;
 mod sink;
 mod statements;
@@ -123,14 +123,14 @@ impl<'a> ClientConnection<'a> {
             runtime: tokio::runtime::Handle::current(),
         };
         let storage = service.open_storage(state, rights);
-        let default_timeouts = default_timeouts::list_default_timeouts(state, &client.user);
+        let parameter_defaults = parameter_defaults::list_parameter_defaults(state, &client.user);
         let options = SessionOptions {
             state: state.clone(),
             caller: client.caller,
             definitions: service.definitions.clone(),
             activity: Arc::new(viewer),
             process_id: entry.shared.process_id,
-            parameters: [default_timeouts, client.settings].concat(),
+            parameters: [parameter_defaults, client.settings].concat(),
             memory: storage.memory.clone(),
         };
         let session = DatabaseSession::open(options).await?;

@@ -74,7 +74,7 @@ pub struct SessionOptions {
     pub activity: Arc<dyn ActivitySource>,
     /// The value of `pg_backend_pid()`.
     pub process_id: i32,
-    /// The default timeouts, and then the settings of the startup message.
+    /// The defaults of the database and the login, and then the settings of the startup message.
     pub parameters: Vec<(String, String)>,
     /// The memory quota of the connection.
     pub(crate) memory: Arc<ByteQuota>,

@@ -2,7 +2,6 @@
 
 mod access;
 mod batched_ddl;
-mod default_timeouts;
 mod failover;
 mod hidden_writes;
 mod initial_grants;
@@ -11,6 +10,7 @@ mod leader_changes;
 mod legacy_claims;
 mod memory;
 mod messages;
+mod parameter_defaults;
 mod point_lookups;
 mod scenarios;
 mod schemaless_parameters;

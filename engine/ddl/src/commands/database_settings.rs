@@ -7,7 +7,6 @@ use aerodb_sql::SqlResult;
 use super::api_settings::DATABASE_SETTINGS;
 use super::connection_objects::{is_at_exposure, read_exposure};
 use super::reader::DefinitionReader;
-use super::roles::read_stored_setting;
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::translation::custom_settings::is_custom_setting;
 
@@ -36,11 +35,10 @@ impl DefinitionReader {
         if self.read_api_setting(cursor, &DATABASE_SETTINGS)? {
             return Ok(());
         }
-        self.read_timeout(*cursor, None)?;
-        if cursor.eat("reset all") {
+        if cursor.is_at("reset all") {
             self.model.database_settings.clear();
             self.is_stale = true;
-            return Ok(());
+            return self.change_parameter_default(cursor, None);
         }
         if self.read_postgres_rules(cursor)? {
             return Ok(());
@@ -50,7 +48,7 @@ impl DefinitionReader {
         let name = read_setting_name(cursor).ok().filter(|name| is_custom_setting(name));
         let (Some(verb), Some(name)) = (verb, name) else {
             *cursor = start;
-            return read_stored_setting(cursor);
+            return self.change_parameter_default(cursor, None);
         };
         self.is_stale = true;
         if verb == "reset" || cursor.eat_any(&["to default", "= default"]).is_some() {

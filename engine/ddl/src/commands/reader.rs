@@ -574,8 +574,6 @@ pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> 
     let values: Vec<_> = values.map(|value| value.trim().to_lowercase()).collect();
     let allowed: &[&str] = match name.as_str() {
         "search_path" => &["", "$user", "default", "extensions", "pg_catalog", "pg_temp", "public"],
-        "client_encoding" => &["utf8"],
-        "standard_conforming_strings" => &["on"],
         "timezone" => &["utc", "default"],
         "role" => &["postgres", "none"],
         "authorization" => &["default"],
@@ -583,7 +581,11 @@ pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> 
         _ => &[],
     };
     let is_default = !allowed.is_empty() && values.iter().all(|it| allowed.contains(&it.as_str()));
-    if !is_default && !is_tuning_setting(&name) && !INERT_SETTINGS.contains(&name.as_str()) {
+    if !is_default
+        && !super::parameter_defaults::restates_default(start)
+        && !is_tuning_setting(&name)
+        && !INERT_SETTINGS.contains(&name.as_str())
+    {
         let alternative = if name == "search_path" {
             "Remove it, and qualify names that are not in public."
         } else if is_custom_setting(&name) {

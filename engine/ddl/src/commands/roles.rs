@@ -5,7 +5,7 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::connection_objects::is_at_exposure;
 use super::grants::read_roles;
-use super::reader::{DefinitionReader, accept_setting};
+use super::reader::DefinitionReader;
 use crate::model::API_ROLES;
 use crate::model::grants::GrantObject;
 use crate::model::roles::{
@@ -47,16 +47,8 @@ impl DefinitionReader {
         if name == "authenticator" && self.read_api_setting(cursor, &ROLE_SETTINGS)? {
             return Ok(());
         }
-        // Only a login applies this setting, and custom roles cannot log in.
-        if !is_built_in(&name) && cursor.eat("set default_transaction_read_only") {
-            cursor.take_until(&[]);
-            let message = format!("default_transaction_read_only has no effect on {name}");
-            self.notify("warning", message);
-            return Ok(());
-        }
         if cursor.is_at("set") || cursor.is_at("reset") {
-            self.read_timeout(*cursor, Some(name.as_str()))?;
-            return read_stored_setting(cursor);
+            return self.change_parameter_default(cursor, Some(name.as_str()));
         }
         if API_ROLES.contains(&name.as_str()) {
             return Err(cursor.refuse_next("Change privileges and policies instead."));
@@ -141,7 +133,7 @@ impl DefinitionReader {
                 self.fail_unless(is_optional, error)?;
             }
             self.model.statement_timeouts_ms.remove(&name);
-            self.model.default_timeouts.retain(|timeout| timeout.role.as_ref() != Some(&name));
+            self.model.parameter_defaults.retain(|default| default.role.as_ref() != Some(&name));
         }
         Ok(())
     }
@@ -206,16 +198,4 @@ impl DefinitionReader {
         }
         Ok(())
     }
-}
-
-/// Reads the `SET` or `RESET` of `ALTER ROLE` and `ALTER DATABASE`.
-pub(super) fn read_stored_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-    if cursor.eat("reset") {
-        cursor.take_until(&[]);
-        return Ok(());
-    }
-    if !cursor.eat("set") {
-        return Err(cursor.refuse_next("Only settings can be changed."));
-    }
-    accept_setting(cursor)
 }

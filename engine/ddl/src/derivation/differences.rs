@@ -226,7 +226,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         lenient_helpers,
         publication,
         statement_timeouts_ms,
-        default_timeouts,
+        parameter_defaults,
         native_collections,
         service_policies,
         event_triggers,
@@ -265,7 +265,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *lenient_helpers == after.lenient_helpers
         && *publication == after.publication
         && *statement_timeouts_ms == after.statement_timeouts_ms
-        && *default_timeouts == after.default_timeouts
+        && *parameter_defaults == after.parameter_defaults
         && *native_collections == after.native_collections
         && *service_policies == after.service_policies
         && *event_triggers == after.event_triggers

@@ -71,7 +71,7 @@ pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         schemas,
         enums: enums.collect(),
         statement_timeouts_ms: list_timeouts(model),
-        default_timeouts: model.default_timeouts.clone(),
+        parameter_defaults: model.parameter_defaults.clone(),
         domains: describe_domains(model),
         composite_types: describe_composite_types(model),
         sequences: sequences.collect(),

@@ -7,7 +7,7 @@ use super::join_statements;
 use super::objects::SchemaObject;
 use crate::model::DefinitionModel;
 use crate::rendering::settings::{
-    ROLE_SETTINGS, list_api_settings, render_api_setting, render_default_timeout, render_timeouts,
+    ROLE_SETTINGS, list_api_settings, render_api_setting, render_parameter_default, render_timeouts,
 };
 use crate::rendering::{quote_key, quote_name, quote_string};
 
@@ -53,14 +53,14 @@ pub(super) fn render_roles(model: &DefinitionModel, names: &BTreeSet<String>) ->
     names.iter().map(render).collect()
 }
 
-/// PostgREST's settings and the timeouts of roles.
+/// PostgREST's settings and the defaults of roles.
 pub(super) fn render_settings(model: &DefinitionModel) -> Vec<String> {
     let settings =
         list_api_settings(model).into_iter().filter(|(name, _)| ROLE_SETTINGS.contains(name));
     let settings = settings.map(|(name, value)| render_api_setting(name, &value));
-    // The database that receives the dump can have any name, so its timeouts are omitted.
-    let of_roles = model.default_timeouts.iter().filter(|timeout| timeout.role.is_some());
-    let timeouts = render_timeouts(model).chain(of_roles.map(render_default_timeout));
+    // The database that receives the dump can have any name, so its defaults are omitted.
+    let of_roles = model.parameter_defaults.iter().filter(|default| default.role.is_some());
+    let timeouts = render_timeouts(model).chain(of_roles.map(render_parameter_default));
     settings.chain(timeouts).map(|it| render_attempt(&it, &it)).collect()
 }
 

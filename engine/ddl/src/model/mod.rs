@@ -89,8 +89,8 @@ pub(crate) struct DefinitionModel {
     /// this set when it is defined again.
     pub(crate) lenient_helpers: BTreeSet<String>,
     pub(crate) publication: publications::RealtimePublication,
-    /// The timeouts of connections that `statement_timeouts_ms` lacks, sorted by role and name.
-    pub(crate) default_timeouts: Vec<aerodb_proto::SqlDefaultTimeout>,
+    /// The defaults of connections that `statement_timeouts_ms` lacks, sorted by role and name.
+    pub(crate) parameter_defaults: Vec<aerodb_proto::SqlParameterDefault>,
     /// The `statement_timeout` of roles. That of an API role is stored only with `postgres_rules`.
     pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
     pub(crate) enums: BTreeMap<ObjectKey, Vec<String>>,

@@ -419,7 +419,7 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
         statements.push(format!("create type {} as enum ({labels})", quote_key(key)));
     }
     statements.extend(settings::render_timeouts(model));
-    statements.extend(model.default_timeouts.iter().map(settings::render_default_timeout));
+    statements.extend(model.parameter_defaults.iter().map(settings::render_parameter_default));
     for (key, fields) in model.order_composite_types() {
         let render =
             |(name, it): &(String, ColumnType)| format!("{} {}", quote_name(name), render_type(it));

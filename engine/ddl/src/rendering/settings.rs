@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::SqlDefaultTimeout;
+use aerodb_proto::SqlParameterDefault;
 use aerodb_sql::EXPOSE_CONNECTION_OBJECTS;
 
 use super::{quote_name, quote_string};
@@ -30,13 +30,20 @@ pub(crate) fn render_timeouts(model: &DefinitionModel) -> impl Iterator<Item = S
     })
 }
 
-pub(crate) fn render_default_timeout(timeout: &SqlDefaultTimeout) -> String {
-    let owner = match timeout.role.as_deref() {
+pub(crate) fn render_parameter_default(default: &SqlParameterDefault) -> String {
+    let owner = match default.role.as_deref() {
         None => "database postgres".to_owned(),
         Some("all") => "role all".to_owned(),
         Some(role) => format!("role {}", quote_name(role)),
     };
-    format!("alter {owner} set {} = {}", timeout.name, timeout.milliseconds)
+    // A search path is a list of quoted names, in which only a string can be empty.
+    let value = if default.name == "search_path" {
+        let schemas = default.value.split(", ").map(|it| if it == "\"\"" { "''" } else { it });
+        schemas.collect::<Vec<_>>().join(", ")
+    } else {
+        quote_string(&default.value)
+    };
+    format!("alter {owner} set {} = {value}", default.name)
 }
 
 pub(crate) const SCHEMAS: &str = "pgrst.db_schemas";

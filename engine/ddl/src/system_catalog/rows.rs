@@ -22,6 +22,7 @@ mod database;
 mod dependencies;
 mod indexes;
 mod inert_publications;
+mod parameter_defaults;
 mod relations;
 mod routines;
 mod sequences;
@@ -58,6 +59,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_collation" => Whole(types::add_collations),
         "pg_constraint" => PerRelation(constraints::add_constraints),
         "pg_database" => Whole(database::add_database),
+        "pg_db_role_setting" => Whole(parameter_defaults::add_defaults),
         "pg_depend" => Whole(dependencies::add_dependencies),
         "pg_description" => Whole(database::add_comments),
         "pg_enum" => Whole(types::add_labels),

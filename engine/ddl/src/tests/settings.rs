@@ -32,11 +32,27 @@ fn a_refused_setting_is_named_in_full_with_fitting_advice() {
         ("alter role anon set app.settings.mode = 'x'", "app.settings.mode", "set_config"),
         ("alter database postgres set pgrst.db_pre_request = 'f'", "db_pre_request", "cannot"),
         ("alter database postgres set request.jwt.claim.sub = 'x'", "jwt.claim.sub", "cannot"),
-        ("alter database postgres set search_path = shop", "search_path", "qualify"),
+        ("alter role anon set search_path = shop", "search_path", "qualify"),
     ] {
         let error = try_plan(&StoredCatalog::default(), script).expect_err(script).error;
         assert_eq!(error.code, "0A000", "{script}");
         assert!(error.message.contains(name), "{script}: {error}");
         assert!(error.hint.as_ref().is_some_and(|hint| hint.contains(advice)), "{script}");
+    }
+}
+
+#[test]
+fn a_script_can_restate_a_default_in_any_spelling() {
+    for (setting, is_accepted) in [
+        ("client_encoding = 'utf-8'", true),
+        ("names 'UNICODE'", true),
+        ("datestyle = iso, us", true),
+        ("extra_float_digits = 3", true),
+        ("synchronize_seqscans = off", true),
+        ("datestyle = dmy", false),
+        ("client_encoding = 'LATIN1'", false),
+    ] {
+        let planned = try_plan(&StoredCatalog::default(), &format!("set {setting}"));
+        assert_eq!(planned.is_ok(), is_accepted, "{setting}");
     }
 }

@@ -189,7 +189,7 @@ impl SqlSchema {
         self.stored = SqlDefinitions {
             enums: definitions.enums.clone(),
             statement_timeouts_ms: definitions.statement_timeouts_ms.clone(),
-            default_timeouts: definitions.default_timeouts.clone(),
+            parameter_defaults: definitions.parameter_defaults.clone(),
             domains: definitions.domains.clone(),
             composite_types: definitions.composite_types.clone(),
             sequences: definitions.sequences.clone(),

@@ -22,6 +22,7 @@ pub(super) fn add_roles(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         add_row!(rows, {
             oid: *oid,
             rolname: name,
+            rolconfig: super::parameter_defaults::list_defaults(catalog, Some(name.as_str())),
             rolsuper: is_superuser(name),
             rolinherit: catalog.model.roles.get(name).inherits,
             rolcreaterole: is_superuser(name),

@@ -1,4 +1,4 @@
-//! The timeouts that `ALTER DATABASE` and `ALTER ROLE` give to new connections.
+//! The defaults that `ALTER DATABASE` and `ALTER ROLE` give to new connections.
 
 use anyhow::Result;
 
@@ -58,4 +58,23 @@ async fn logins_that_are_named_like_built_in_roles_get_their_defaults() -> Resul
         expect(&login.connect(cluster.node(1)).await?, "show lock_timeout", "40s").await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn defaults_change_the_results_of_new_connections() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    for (change, expected) in [
+        ("alter database postgres set time zone 'Europe/Oslo'", OK),
+        ("alter role app set datestyle = german", OK),
+        ("alter role app set search_path = 'A b', public", OK),
+        ("alter role app set work_mem = 'much'", "22023"),
+        ("alter role app set role = anon", "0A000"),
+        ("select setconfig from pg_db_role_setting", "{TimeZone=Europe/Oslo}"),
+    ] {
+        expect(&owner, change, expected).await?;
+    }
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "select timestamptz '2030-01-02 03:00Z'", "02.01.2030 04:00:00 CET").await?;
+    expect(&client, "show search_path", "\"A b\", public").await
 }

@@ -1,0 +1,154 @@
+//! The parameters that `ALTER DATABASE` and `ALTER ROLE` set. Those of the database and of logins
+//! apply to new connections. The `statement_timeout` of an API role takes effect only with
+//! `aerodb.postgres_rules`, so an invalid value for such a role is an error only then.
+
+use aerodb_proto::SqlParameterDefault;
+use aerodb_sql::{
+    ConnectionSettings, SessionCommand, SettingChange, SettingLifetime, SqlResult,
+    parse_session_script,
+};
+
+use super::database_settings::read_setting_name;
+use super::reader::{DefinitionReader, accept_setting};
+use crate::model::roles::can_be_login;
+use crate::syntax::cursor::{StatementCursor, exceed, refuse};
+
+const STATEMENT_TIMEOUT: &str = "statement_timeout";
+/// These limit connections, so they are refused where they cannot be stored.
+const TIMEOUTS: [&str; 5] = [
+    "idle_in_transaction_session_timeout",
+    "idle_session_timeout",
+    "lock_timeout",
+    STATEMENT_TIMEOUT,
+    "transaction_timeout",
+];
+/// Keeps the defaults well below the limit of a connection's settings, so that it can start.
+const DEFAULT_BYTES_MAX: usize = 1 << 10;
+
+/// Reads what follows `SET`, as a connection does.
+fn read_change(mut cursor: StatementCursor<'_>) -> SqlResult<SettingChange> {
+    let start = cursor;
+    let statement = format!("set {}", cursor.take_until(&[]));
+    let change = match parse_session_script(&statement).unwrap_or_default().pop() {
+        Some((_, SessionCommand::Set(mut changes))) => changes.pop(),
+        _ => None,
+    };
+    change.ok_or_else(|| start.reject("a parameter and its value"))
+}
+
+/// The settings of a new connection after `change`.
+fn apply_change(change: &SettingChange) -> SqlResult<ConnectionSettings> {
+    let mut settings = ConnectionSettings::default();
+    settings.set(&change.name, change.value.as_deref(), SettingLifetime::Session)?;
+    Ok(settings)
+}
+
+/// Whether what follows `SET` is equivalent to a parameter's default, in any spelling.
+pub(super) fn restates_default(cursor: StatementCursor<'_>) -> bool {
+    let Ok(change) = read_change(cursor) else { return false };
+    let Ok(settings) = apply_change(&change) else { return false };
+    match change.name.as_str() {
+        "client_encoding" | "escape_string_warning" | "lc_messages" => true,
+        "extra_float_digits" => settings.zone().is_default(),
+        name => {
+            ConnectionSettings::can_have_default(name)
+                && settings.get(name) == ConnectionSettings::default().get(name)
+        }
+    }
+}
+
+impl DefinitionReader {
+    /// Reads the `SET` or `RESET` of `ALTER ROLE`, or of `ALTER DATABASE` if `role` is `None`.
+    pub(super) fn change_parameter_default(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        role: Option<&str>,
+    ) -> SqlResult<()> {
+        let role = match role {
+            Some("current_role" | "current_user" | "session_user") => Some("postgres"),
+            other => other,
+        };
+        if cursor.eat("reset all") {
+            self.remove_default(role, STATEMENT_TIMEOUT);
+            self.model.parameter_defaults.retain(|default| default.role.as_deref() != role);
+            return Ok(());
+        }
+        let Some(verb) = cursor.eat_any(&["set", "reset"]) else {
+            return Err(cursor.refuse_next("Only settings can be changed."));
+        };
+        let assignment = *cursor;
+        let name =
+            if cursor.eat("time zone") { "timezone".into() } else { read_setting_name(cursor)? };
+        cursor.take_until(&[]);
+        self.remove_default(role, &name);
+        if verb == "reset" {
+            return Ok(());
+        }
+
+        // Scripts and HTTP requests do not use the defaults, and can ignore only some of them.
+        let ignored = accept_setting(&mut { assignment });
+        let is_of_connections = role.is_none_or(can_be_login);
+        if !is_of_connections && name == STATEMENT_TIMEOUT {
+            let stored = self.store_default(role, assignment);
+            return if self.model.postgres_rules { stored } else { Ok(()) };
+        }
+        if !is_of_connections || !ConnectionSettings::can_have_default(&name) {
+            return ignored;
+        }
+        // Earlier releases accepted these statements, so an unfinished upgrade must not fail them.
+        let was_accepted = ignored.is_ok() || name == "default_transaction_read_only";
+        let cannot_store = self.is_below_level_11 || assignment.ends_with("from current");
+        if was_accepted && cannot_store && !TIMEOUTS.contains(&name.as_str()) {
+            let message = format!(
+                "the default of {name} is not stored; that needs a value and feature level 11"
+            );
+            self.notify("warning", message);
+            return Ok(());
+        }
+        if ignored.is_err()
+            && role.is_none_or(|it| ["all", "postgres", "service_role"].contains(&it))
+        {
+            let message = format!(
+                "the default of {name} applies to PostgreSQL connections, but not to migrations \
+                 or HTTP requests"
+            );
+            self.notify("warning", message);
+        }
+        self.store_default(role, assignment)
+    }
+
+    fn remove_default(&mut self, role: Option<&str>, name: &str) {
+        self.model.parameter_defaults.retain(|it| it.role.as_deref() != role || it.name != name);
+        if let (Some(role), STATEMENT_TIMEOUT) = (role, name) {
+            self.model.statement_timeouts_ms.remove(role);
+        }
+    }
+
+    fn store_default(
+        &mut self,
+        role: Option<&str>,
+        assignment: StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        // The planner does not know the session's settings.
+        if assignment.ends_with("from current") {
+            return Err(refuse("SET FROM CURRENT", "Write the value instead."));
+        }
+        let change = read_change(assignment)?;
+        let Some(written) = &change.value else { return Ok(()) };
+        if written.len() > DEFAULT_BYTES_MAX {
+            return Err(exceed("default_bytes_max", DEFAULT_BYTES_MAX));
+        }
+        let settings = apply_change(&change)?;
+        let name = change.name;
+        if let (Some(role), STATEMENT_TIMEOUT) = (role, name.as_str()) {
+            let timeout = settings.read_timeout(&name).unwrap_or_default();
+            self.model.statement_timeouts_ms.insert(role.to_owned(), timeout.as_millis() as u64);
+            return Ok(());
+        }
+        let value = settings.get(&name).unwrap_or_default().to_owned();
+        let defaults = &mut self.model.parameter_defaults;
+        defaults.push(SqlParameterDefault { role: role.map(str::to_owned), name, value });
+        defaults.sort_by(|a, b| a.role.cmp(&b.role).then_with(|| a.name.cmp(&b.name)));
+        Ok(())
+    }
+}

@@ -8,24 +8,22 @@
 //! rows of CTEs and subqueries are kept in numbered *buffers*. The binder allocates both.
 
 pub(crate) mod analysis;
-mod decorrelation;
 mod definitions;
 pub(crate) mod expr;
 mod literals;
 mod parameters;
 pub(crate) mod query;
-mod semi_join;
 mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) use crate::optimize::disjunctions::is_simple_test;
 pub(crate) use crate::optimize::join_costs::{
     AccessCosts, DEFAULT_SELECTIVITY, DistinctValues, JoinCosts, RowEstimate, get_cost,
 };
 pub(crate) use crate::optimize::join_graph::JoinGraph;
-pub(crate) use crate::optimize::search::is_call_of;
+pub(crate) use crate::optimize::rules::disjunctions::is_simple_test;
+pub(crate) use crate::optimize::rules::index_search::is_call_of;
 pub use analysis::inspection::{CallerFilter, PlanFacts, ScanFacts};
 pub use definitions::ExpressionContext;
 pub(crate) use literals::infer_literal_types;

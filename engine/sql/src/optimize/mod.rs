@@ -8,23 +8,19 @@
 pub(crate) mod barrier;
 pub(crate) mod cursor_plan;
 pub(crate) mod cursor_streaming;
-pub(crate) mod disjunctions;
 pub(crate) mod join_costs;
 pub(crate) mod join_graph;
 pub(crate) mod joins;
-pub(crate) mod narrow;
-pub(crate) mod order;
-pub(crate) mod search;
-pub(crate) mod stable;
+pub(crate) mod rules;
 
 use crate::base::limits::{PLAN_NODES_MAX, with_stack};
 use crate::plan::walk::count_copied_nodes;
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;
-use disjunctions::{factor_conditions, restrict_disjunction};
 use joins::optimize_join;
-use order::rewrite_min_max;
-use stable::cache_stable_parts;
+use rules::disjunctions::{factor_conditions, restrict_disjunction};
+use rules::sort_order::rewrite_min_max;
+use rules::stable_parts::cache_stable_parts;
 
 pub(super) fn split_conjunction(conditions: Vec<BoundExpr>) -> Vec<BoundExpr> {
     let split = |it: BoundExpr| {

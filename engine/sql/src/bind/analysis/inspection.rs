@@ -13,7 +13,7 @@ use crate::base::limits::with_stack;
 use crate::bind::bind_query;
 use crate::catalog::view::find_program;
 use crate::catalog::{SearchPath, SqlCatalog, SqlFunction, SqlTable, SqlView, TriggerAction};
-use crate::optimize::search::is_call_of;
+use crate::optimize::rules::index_search::is_call_of;
 use crate::plan::host::RowOperation;
 use crate::plan::*;
 use crate::run::builtins::{self, BuiltInFunction};

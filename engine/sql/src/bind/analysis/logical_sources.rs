@@ -18,7 +18,7 @@ use crate::bind::expr::casts::convert;
 use crate::bind::{QueryBinder, QueryOutput};
 use crate::catalog::names::{BoundNames, CatalogObject, NameForm, NameTarget};
 use crate::catalog::{ObjectKey, SqlCatalog, SqlFunction};
-use crate::optimize::search::is_call_of;
+use crate::optimize::rules::index_search::is_call_of;
 use crate::plan::logical::{LogicalQuery, LogicalSource, OpaqueQuery, SourceUses, TypeRules};
 use crate::plan::{BoundExpr, ByIdentity, CallInputs, ExprKind, PlanNode};
 use crate::run::contain_panics;

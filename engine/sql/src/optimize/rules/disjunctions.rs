@@ -2,9 +2,9 @@
 //!
 //! In `(a AND b) OR c`, the *branches* are `a AND b` and `c`, and the *terms* are `a`, `b` and `c`.
 
-use super::search::is_call_of;
-use super::split_conjunction;
+use super::index_search::is_call_of;
 use crate::base::limits::with_stack;
+use crate::optimize::split_conjunction;
 use crate::plan::*;
 use crate::value::SqlType;
 use crate::value::types::CastContext;

@@ -3,10 +3,10 @@
 
 use std::cmp::Ordering;
 
-use super::narrow::strip_utf8_encoding;
-use super::search::request_nearest;
-use super::substitute;
+use super::index_conditions::strip_utf8_encoding;
+use super::index_search::request_nearest;
 use crate::base::limits::with_stack;
+use crate::optimize::substitute;
 use crate::plan::host::{ScanOrder, TableField};
 use crate::plan::*;
 use crate::run::builtins::{AggregateKind, FunctionBody};

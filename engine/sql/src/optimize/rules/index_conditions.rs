@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 
-use super::search::is_call_of;
+use super::index_search::is_call_of;
 use crate::base::limits::with_stack;
 use crate::catalog::IndexKind;
 use crate::plan::host::{ScanFunction, ScanOperator, TableField};

@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use super::QueryBinder;
 use crate::base::SqlResult;
 use crate::base::limits::{RETAINED_NODES_MAX, with_stack};
-use crate::optimize::disjunctions::factor_conditions;
+use crate::bind::QueryBinder;
+use crate::optimize::rules::disjunctions::factor_conditions;
 use crate::optimize::{optimize, reads_any};
 use crate::plan::walk::{count_copied_nodes, list_operands};
 use crate::plan::*;
@@ -51,7 +51,7 @@ impl SplitConditions {
 
 /// If `condition` equates a value of the subquery with an outer one, returns which operand is the
 /// subquery's.
-pub(super) fn find_inner_key(condition: &BoundExpr, outer_slots: &[usize]) -> Option<usize> {
+pub(crate) fn find_inner_key(condition: &BoundExpr, outer_slots: &[usize]) -> Option<usize> {
     if condition.kind != ExprKind::Compare(ValueComparison::EQUAL) {
         return None;
     }
@@ -206,7 +206,7 @@ impl SourceSearch<'_> {
 impl QueryBinder<'_> {
     /// Decides what the runs of the unoptimized `subquery` can share. If it can be decorrelated,
     /// copies its plan, and replaces the correlated filter by a read of one partition.
-    pub(super) fn plan_reuse(&mut self, subquery: &BoundSubquery) -> SqlResult<SubqueryReuse> {
+    pub(crate) fn plan_reuse(&mut self, subquery: &BoundSubquery) -> SqlResult<SubqueryReuse> {
         if subquery.outer_slots.is_empty() || !is_repeatable(subquery) {
             return Ok(SubqueryReuse::Never);
         }

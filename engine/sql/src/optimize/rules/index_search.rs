@@ -2,8 +2,8 @@
 
 use aerodb_search::text::TextLanguage;
 
-use super::{reads_any, substitute};
 use crate::base::limits::with_stack;
+use crate::optimize::{reads_any, substitute};
 use crate::plan::host::TableField;
 use crate::plan::*;
 use crate::run::builtins::find_overloads;

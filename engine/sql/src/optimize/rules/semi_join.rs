@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use super::QueryBinder;
 use super::decorrelation::find_inner_key;
 use crate::base::SqlResult;
+use crate::bind::QueryBinder;
 use crate::catalog::IndexKind;
 use crate::optimize::{estimate_access_class, optimize, reads_any, split_conjunction};
 use crate::plan::host::TableField;
@@ -54,7 +54,7 @@ fn compare_with_slot(key: &BoundExpr, slot: usize) -> BoundExpr {
 
 impl QueryBinder<'_> {
     /// Optimizes a subquery, and returns the expression for its value.
-    pub(super) fn finish_subquery(
+    pub(crate) fn finish_subquery(
         &mut self,
         mut subquery: BoundSubquery,
         result: SqlType,
@@ -87,7 +87,7 @@ impl QueryBinder<'_> {
     /// Plans a probe for `IN (subquery)`, if the subquery selects an indexed column. The column
     /// must be `NOT NULL`: if it held a null, `IN` would return null instead of false for an absent
     /// key.
-    pub(super) fn plan_probe(&mut self, subquery: &BoundSubquery) -> SqlResult<Option<ProbePlan>> {
+    pub(crate) fn plan_probe(&mut self, subquery: &BoundSubquery) -> SqlResult<Option<ProbePlan>> {
         let Some((from @ PlanNode::Scan(scan), conditions, [key])) = split_select(subquery) else {
             return Ok(None);
         };

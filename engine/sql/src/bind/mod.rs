@@ -7,23 +7,17 @@
 //! A running statement keeps its current row values in one array, whose positions are *slots*. The
 //! rows of CTEs and subqueries are kept in numbered *buffers*. The binder allocates both.
 
-pub(crate) mod analysis;
+mod analysis;
 mod definitions;
 pub(crate) mod expr;
 mod literals;
 mod parameters;
-pub(crate) mod query;
+mod query;
 mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) use crate::optimize::join_costs::{
-    AccessCosts, DEFAULT_SELECTIVITY, DistinctValues, JoinCosts, RowEstimate, get_cost,
-};
-pub(crate) use crate::optimize::join_graph::JoinGraph;
-pub(crate) use crate::optimize::rules::disjunctions::is_simple_test;
-pub(crate) use crate::optimize::rules::index_search::is_call_of;
 pub use analysis::inspection::{CallerFilter, PlanFacts, ScanFacts};
 pub use definitions::ExpressionContext;
 pub(crate) use literals::infer_literal_types;
@@ -33,6 +27,7 @@ pub(crate) use query::view::{describe_view, trace_origins};
 use crate::base::limits::{PLAN_NODES_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::{SearchPath, SqlCatalog, SqlTable};
+use crate::optimize::{SlotAllocator, optimize, optimize_subquery};
 use crate::plan::*;
 use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
 use crate::syntax::tree::{QualifiedName, QueryBody, QuerySyntax};
@@ -201,7 +196,7 @@ fn bind_with<'a>(
 fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult<BoundQuery> {
     let QueryOutput { plan, columns } = binder.bind_statement(syntax, true)?;
     let row_type = describe_columns(&columns)?;
-    let (plan, outputs) = match crate::optimize::optimize(plan, Vec::new()) {
+    let (plan, outputs) = match optimize(plan, Vec::new()) {
         // Without `FROM`, evaluate the outputs directly instead of storing them in slots.
         PlanNode::Project(input, outputs, _) if matches!(*input, PlanNode::Unit) => {
             (*input, outputs)
@@ -425,6 +420,19 @@ impl<'a> QueryBinder<'a> {
         self.buffer_count - 1
     }
 
+    /// Returns the expression for the value of a subquery.
+    fn finish_subquery(
+        &mut self,
+        subquery: BoundSubquery,
+        result: SqlType,
+    ) -> SqlResult<BoundExpr> {
+        if self.logical_rules.is_some() {
+            let kind = ExprKind::Subquery(ByIdentity(Arc::new(subquery)));
+            return Ok(BoundExpr::new(kind, Vec::new(), result));
+        }
+        optimize_subquery(subquery, result, self)
+    }
+
     /// Runs `bind`, and also returns the outer slots that it read: those allocated before the call.
     fn track_outer<T>(
         &mut self,
@@ -564,5 +572,15 @@ impl<'a> QueryBinder<'a> {
             None if name == "current_schema" => self.call_built_in(name, Vec::new()),
             None => bail!(sqlstate::UNDEFINED_COLUMN, "column \"{name}\" does not exist"),
         }
+    }
+}
+
+impl SlotAllocator for QueryBinder<'_> {
+    fn add_slots(&mut self, count: usize) -> SqlResult<usize> {
+        self.allocate_slots(count)
+    }
+
+    fn add_buffer(&mut self) -> usize {
+        self.allocate_buffer()
     }
 }

@@ -4,8 +4,8 @@
 //! Inside the view, a condition also runs on rows that the view hides. It must therefore be
 //! leakproof: it must neither fail on their values nor pass them to an arbitrary function.
 
-use super::rules::index_search::is_call_of;
 use crate::base::limits::{BARRIER_OPERANDS_MAX, with_stack};
+use crate::plan::patterns::is_call_of;
 use crate::plan::*;
 
 impl BarrierPlan {

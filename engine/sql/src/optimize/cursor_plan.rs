@@ -357,7 +357,7 @@ impl PlanSplitter<'_> {
             && expr.any(&mut needs_statement)
             && !expr.any(&mut &is_fixed)
             && !self.must_wait(expr);
-        if can_run_early || crate::bind::query::system_columns::is_row_version(expr) {
+        if can_run_early || crate::plan::patterns::is_row_version(expr) {
             let slot = self.allocate_slot();
             let saved = BoundExpr::slot(slot, expr.result.clone());
             self.plan.saved.insert(slot, std::mem::replace(expr, saved));

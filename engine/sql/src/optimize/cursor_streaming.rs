@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::cursor_plan::list_nested_nodes;
-use crate::bind::analysis::unordered_limits::is_one;
+use crate::plan::patterns::is_one;
 use crate::plan::{BoundCte, BoundExpr, ExprKind, PlanNode};
 use crate::syntax::tree::SetOperator;
 use crate::value::SqlType;

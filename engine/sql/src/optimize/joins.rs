@@ -14,9 +14,10 @@
 
 use std::sync::Arc;
 
+use super::pushdown::estimate_access_class;
 use super::rules::disjunctions::{factor_conditions, is_simple_test, restrict_disjunction};
 use super::rules::stable_parts::cache_stable_parts;
-use super::{estimate_access_class, filter, optimize, reads_any, split_conjunction};
+use super::{filter, optimize, reads_any, split_conjunction};
 use crate::base::limits::{
     COSTED_RELATIONS_MAX, JOIN_ORDERS_MAX, REORDERED_RELATIONS_MAX, RETAINED_NODES_MAX, with_stack,
 };

@@ -9,6 +9,7 @@ mod expressions;
 pub(crate) mod host;
 mod joins;
 pub mod logical;
+pub(crate) mod patterns;
 mod scans;
 pub(crate) mod walk;
 mod writes;

@@ -7,4 +7,4 @@ pub(super) mod inspection;
 pub(super) mod logical_form;
 pub(super) mod logical_sources;
 pub(super) mod required_calls;
-pub(crate) mod unordered_limits;
+pub(super) mod unordered_limits;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::inspection::IDENTITY_FUNCTIONS;
 use crate::base::limits::with_stack;
 use crate::catalog::SqlFunction;
-use crate::optimize::rules::index_search::is_call_of;
+use crate::plan::patterns::is_call_of;
 use crate::plan::*;
 
 /// Collects the calls that would survive PostgreSQL's constant folding.

@@ -9,8 +9,8 @@ use std::ops::Range;
 
 use crate::catalog::IndexKind;
 use crate::plan::host::TableField;
+use crate::plan::patterns::{is_one, skip_wrappers};
 use crate::plan::*;
-use crate::value::SqlValue;
 
 /// Whether `plan` is a `LIMIT 1` without `ORDER BY`, over rows whose outputs can differ.
 pub(in crate::bind) fn picks_arbitrary_row(plan: &PlanNode) -> bool {
@@ -22,18 +22,6 @@ pub(in crate::bind) fn picks_arbitrary_row(plan: &PlanNode) -> bool {
     let Some(rows) = CandidateRows::collect(source) else { return false };
     let varying = rows.find_varying_slots();
     outputs.iter().any(|output| output.reads(|slot| varying.contains(&slot)))
-}
-
-pub(crate) fn is_one(expr: &BoundExpr) -> bool {
-    matches!(skip_wrappers(expr).kind, ExprKind::Constant(SqlValue::Int(1)))
-}
-
-/// Skips casts and functions of one argument, because an index on `lower(email)` is a unique key.
-fn skip_wrappers(mut expr: &BoundExpr) -> &BoundExpr {
-    while let [operand] = &expr.operands[..] {
-        expr = operand;
-    }
-    expr
 }
 
 /// The joined tables of a query, and its equalities.

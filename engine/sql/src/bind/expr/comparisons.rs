@@ -8,6 +8,7 @@ use crate::base::limits::RETAINED_NODES_MAX;
 use crate::base::{SqlResult, sqlstate};
 use crate::bind::QueryBinder;
 use crate::bind::parameters::note_document_id;
+use crate::optimize::rules::semi_join::plan_probe;
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, ValueComparison};
 use crate::syntax::tree::{SubqueryKind, SyntaxExpr};
 use crate::value::types::TypeCategory;
@@ -262,7 +263,7 @@ impl QueryBinder<'_> {
             // of comparing with every row.
             let is_search = !is_all && test == ElementTest::Compare(ValueComparison::EQUAL);
             if is_search {
-                subquery.probe = self.plan_probe(&subquery)?;
+                subquery.probe = plan_probe(&subquery, self)?;
             }
             let array = self.finish_subquery(subquery, common.to_array())?;
             (if is_search { ElementTest::Search } else { test }, left_type, array)

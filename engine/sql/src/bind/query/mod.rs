@@ -10,7 +10,7 @@ pub(super) mod grouping;
 pub(super) mod json_table;
 pub(super) mod row_locks;
 pub(super) mod select;
-pub(crate) mod system_columns;
+pub(super) mod system_columns;
 pub(super) mod view;
 
 use std::sync::Arc;

@@ -10,7 +10,7 @@
 //! projects, its calls are *lifted* into the outer query, so that discarded rows stay unlocked.
 
 use crate::base::SqlResult;
-use crate::bind::{NameScope, QueryBinder, is_call_of};
+use crate::bind::{NameScope, QueryBinder};
 use crate::plan::host::LockPolicy;
 use crate::plan::{BoundExpr, PlanNode};
 use crate::run::builtins::session::locks::{LOCK_ROW, PROBE_ROW};
@@ -24,16 +24,6 @@ pub(in crate::bind) struct RowLockCalls {
     pub(in crate::bind) probes: Vec<BoundExpr>,
     /// The calls that lock a row.
     pub(in crate::bind) locks: Vec<BoundExpr>,
-}
-
-impl BoundExpr {
-    pub(crate) fn locks_row(&self) -> bool {
-        is_call_of(self, LOCK_ROW)
-    }
-
-    pub(crate) fn probes_row(&self) -> bool {
-        is_call_of(self, PROBE_ROW)
-    }
 }
 
 /// Removes the locks and probes that the outer query can take over from `plan`, the unoptimized

@@ -10,6 +10,7 @@ use crate::bind::expr::casts::convert;
 use crate::catalog::system::RELATION_OID_FUNCTION;
 use crate::catalog::{DOCUMENT_ID_COLUMN, IndexKind};
 use crate::plan::host::TableField;
+use crate::plan::patterns::is_call;
 use crate::plan::{BoundExpr, ExprKind, ValueComparison};
 use crate::run::builtins::find_overloads;
 use crate::run::builtins::session::relations::{
@@ -32,16 +33,6 @@ pub(in crate::bind) enum SystemColumn {
 
 /// The position of the row's key in a call for `ctid` or `xmin`, after the schema and the table.
 const KEY_OPERAND: usize = 2;
-
-fn is_call(expression: &BoundExpr, name: &str) -> bool {
-    let ExprKind::BuiltIn(function) = expression.kind else { return false };
-    find_overloads(name).contains(function)
-}
-
-/// Whether `expression` is the `ctid` or `xmin` of a scanned row, which needs the scan's snapshot.
-pub(crate) fn is_row_version(expression: &BoundExpr) -> bool {
-    is_call(expression, CTID_FUNCTION) || is_call(expression, XMIN_FUNCTION)
-}
 
 /// The key of the row whose `ctid` is `expression`. A scan sees one version of each row, so both
 /// form the same groups.

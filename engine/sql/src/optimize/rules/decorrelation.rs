@@ -4,15 +4,14 @@
 //! partitioned by `k`. The remainder of the subquery then runs on one partition for each outer row.
 //! It is not rewritten, so nulls, empty results and errors keep their meaning in every kind of
 //! subquery. If it starts with an aggregation, each partition is reduced to the aggregated row.
-//! `run::subquery` decides when to switch to this plan.
+//! `run::operators::subquery` decides when to switch to this plan.
 
 use std::collections::BTreeSet;
 
 use crate::base::SqlResult;
 use crate::base::limits::{RETAINED_NODES_MAX, with_stack};
-use crate::bind::QueryBinder;
 use crate::optimize::rules::disjunctions::factor_conditions;
-use crate::optimize::{optimize, reads_any};
+use crate::optimize::{SlotAllocator, optimize, reads_any};
 use crate::plan::walk::{count_copied_nodes, list_operands};
 use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
@@ -203,46 +202,46 @@ impl SourceSearch<'_> {
     }
 }
 
-impl QueryBinder<'_> {
-    /// Decides what the runs of the unoptimized `subquery` can share. If it can be decorrelated,
-    /// copies its plan, and replaces the correlated filter by a read of one partition.
-    pub(crate) fn plan_reuse(&mut self, subquery: &BoundSubquery) -> SqlResult<SubqueryReuse> {
-        if subquery.outer_slots.is_empty() || !is_repeatable(subquery) {
-            return Ok(SubqueryReuse::Never);
-        }
-        // If the plan is too large to copy, only cache its results for equal outer values.
-        if count_copied_nodes(vec![&subquery.plan], Vec::new(), RETAINED_NODES_MAX, |_| true)
-            .is_none()
-        {
-            return Ok(SubqueryReuse::Results);
-        }
-        let mut plan = subquery.plan.clone();
-        // `EXISTS` ignores the selected columns, so the partitions need not store them.
-        if let (SubqueryKind::Exists, PlanNode::Project(_, outputs, _)) = (subquery.kind, &mut plan)
-            && outputs.iter().all(|output| output.as_slot().is_some())
-        {
-            outputs.clear();
-        }
-        let mut search =
-            SourceSearch { outer_slots: &subquery.outer_slots, needed_slots: BTreeSet::new() };
-        search.add_reads(&subquery.output);
-        let Some((node, mut source, residual)) = search.find(&mut plan) else {
-            return Ok(SubqueryReuse::Results);
-        };
-        if source.slots.len() > PARTITION_COLUMNS_MAX {
-            return Ok(SubqueryReuse::Results);
-        }
-        // A buffer fills consecutive slots, from which each value is copied to its own.
-        let base = self.allocate_slots(source.slots.len())?;
-        let buffer = self.allocate_buffer();
-        let mut partition = PlanNode::Buffered { buffer, cte: None, base };
-        for (target, slot) in source.slots.iter().zip(base..) {
-            let value = BoundExpr::slot(slot, SqlType::Unknown);
-            partition = PlanNode::Project(Box::new(partition), vec![value], *target);
-        }
-        *node = PlanNode::Filter(Box::new(partition), residual);
-        source.rows = optimize(source.rows, Vec::new());
-        let plan = optimize(plan, Vec::new());
-        Ok(SubqueryReuse::Partitions(Box::new(DecorrelatedPlan { source, buffer, base, plan })))
+/// Decides what the runs of the unoptimized `subquery` can share. If it can be decorrelated,
+/// copies its plan, and replaces the correlated filter by a read of one partition.
+pub(crate) fn plan_reuse(
+    subquery: &BoundSubquery,
+    allocator: &mut dyn SlotAllocator,
+) -> SqlResult<SubqueryReuse> {
+    if subquery.outer_slots.is_empty() || !is_repeatable(subquery) {
+        return Ok(SubqueryReuse::Never);
     }
+    // If the plan is too large to copy, only cache its results for equal outer values.
+    if count_copied_nodes(vec![&subquery.plan], Vec::new(), RETAINED_NODES_MAX, |_| true).is_none()
+    {
+        return Ok(SubqueryReuse::Results);
+    }
+    let mut plan = subquery.plan.clone();
+    // `EXISTS` ignores the selected columns, so the partitions need not store them.
+    if let (SubqueryKind::Exists, PlanNode::Project(_, outputs, _)) = (subquery.kind, &mut plan)
+        && outputs.iter().all(|output| output.as_slot().is_some())
+    {
+        outputs.clear();
+    }
+    let mut search =
+        SourceSearch { outer_slots: &subquery.outer_slots, needed_slots: BTreeSet::new() };
+    search.add_reads(&subquery.output);
+    let Some((node, mut source, residual)) = search.find(&mut plan) else {
+        return Ok(SubqueryReuse::Results);
+    };
+    if source.slots.len() > PARTITION_COLUMNS_MAX {
+        return Ok(SubqueryReuse::Results);
+    }
+    // A buffer fills consecutive slots, from which each value is copied to its own.
+    let base = allocator.add_slots(source.slots.len())?;
+    let buffer = allocator.add_buffer();
+    let mut partition = PlanNode::Buffered { buffer, cte: None, base };
+    for (target, slot) in source.slots.iter().zip(base..) {
+        let value = BoundExpr::slot(slot, SqlType::Unknown);
+        partition = PlanNode::Project(Box::new(partition), vec![value], *target);
+    }
+    *node = PlanNode::Filter(Box::new(partition), residual);
+    source.rows = optimize(source.rows, Vec::new());
+    let plan = optimize(plan, Vec::new());
+    Ok(SubqueryReuse::Partitions(Box::new(DecorrelatedPlan { source, buffer, base, plan })))
 }

@@ -2,9 +2,9 @@
 //!
 //! In `(a AND b) OR c`, the *branches* are `a AND b` and `c`, and the *terms* are `a`, `b` and `c`.
 
-use super::index_search::is_call_of;
 use crate::base::limits::with_stack;
 use crate::optimize::split_conjunction;
+use crate::plan::patterns::is_call_of;
 use crate::plan::*;
 use crate::value::SqlType;
 use crate::value::types::CastContext;
@@ -135,4 +135,11 @@ pub(crate) fn factor_conditions(conditions: Vec<BoundExpr>) -> Vec<BoundExpr> {
         factored.extend(rest);
     }
     factored
+}
+
+/// Factors the terms that all branches of an `OR` share out of a filter's conditions.
+pub(super) fn factor_filter(plan: &mut PlanNode) {
+    if let PlanNode::Filter(_, conditions) = plan {
+        *conditions = factor_conditions(std::mem::take(conditions));
+    }
 }

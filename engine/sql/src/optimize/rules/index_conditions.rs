@@ -6,10 +6,10 @@
 
 use std::cmp::Reverse;
 
-use super::index_search::is_call_of;
 use crate::base::limits::with_stack;
 use crate::catalog::IndexKind;
 use crate::plan::host::{ScanFunction, ScanOperator, TableField};
+use crate::plan::patterns::is_call_of;
 use crate::plan::*;
 use crate::value::{SqlType, SqlValue};
 
@@ -257,5 +257,11 @@ impl ScanPlan {
             }
         }
         best
+    }
+}
+
+pub(super) fn narrow_scan(plan: &mut PlanNode, conditions: &[BoundExpr]) {
+    if let PlanNode::Scan(scan) = plan {
+        scan.conditions = scan.narrow_by(conditions);
     }
 }

@@ -5,19 +5,13 @@ use aerodb_search::text::TextLanguage;
 use crate::base::limits::with_stack;
 use crate::optimize::{reads_any, substitute};
 use crate::plan::host::TableField;
+use crate::plan::patterns::is_call_of;
 use crate::plan::*;
-use crate::run::builtins::find_overloads;
 use crate::syntax::tree::JoinKind;
 use crate::value::{SqlType, SqlValue};
 
 /// The distance operators, with the names that vector indexes use.
 const DISTANCES: [(&str, &str); 3] = [("<=>", "cosine"), ("<->", "euclidean"), ("<#>", "product")];
-
-/// Whether `expr` calls the built-in function or operator `name`.
-pub(crate) fn is_call_of(expr: &BoundExpr, name: &str) -> bool {
-    let ExprKind::BuiltIn(called) = expr.kind else { return false };
-    find_overloads(name).iter().any(|it| it.has_form(called))
-}
 
 fn find_language(configuration: &BoundExpr) -> Option<TextLanguage> {
     match &configuration.kind {
@@ -103,4 +97,10 @@ pub(crate) fn request_nearest(plan: &mut PlanNode, key: &BoundExpr) -> bool {
         }
         _ => false,
     })
+}
+
+pub(super) fn request_text_search(plan: &mut PlanNode, conditions: &[BoundExpr]) {
+    if let PlanNode::Scan(scan) = plan {
+        scan.search = conditions.iter().find_map(|it| scan.find_text_search(it));
+    }
 }

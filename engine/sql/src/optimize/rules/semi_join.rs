@@ -1,15 +1,16 @@
 //! Plans `EXISTS` and `IN` subqueries as semi-joins.
 //!
 //! An eligible subquery gets two plans: one loads all its keys once, and the other, the probe,
-//! looks up a single key for each outer row. `run::semi_join` chooses between them at run time.
+//! looks up a single key for each outer row. `run::operators::semi_join` chooses between them at
+//! run time.
 
 use std::sync::Arc;
 
 use super::decorrelation::find_inner_key;
 use crate::base::SqlResult;
-use crate::bind::QueryBinder;
 use crate::catalog::IndexKind;
-use crate::optimize::{estimate_access_class, optimize, reads_any, split_conjunction};
+use crate::optimize::pushdown::estimate_access_class;
+use crate::optimize::{SlotAllocator, optimize, reads_any, split_conjunction};
 use crate::plan::host::TableField;
 use crate::plan::walk::can_copy;
 use crate::plan::*;
@@ -35,7 +36,10 @@ fn split_select(subquery: &BoundSubquery) -> Option<(&PlanNode, &[BoundExpr], &[
 
 /// Splits `EXISTS (... WHERE inner = outer AND rest)` into (a plan filtered by `rest`, `inner`,
 /// `outer`). Returns `None` unless that equality is the only correlation.
-fn decorrelate(subquery: &BoundSubquery) -> Option<(PlanNode, BoundExpr, BoundExpr)> {
+pub(crate) fn split_exists(subquery: &BoundSubquery) -> Option<(PlanNode, BoundExpr, BoundExpr)> {
+    if subquery.kind != SubqueryKind::Exists {
+        return None;
+    }
     let ((from, conditions, _), outer) = (split_select(subquery)?, &subquery.outer_slots);
     let (correlated, uncorrelated): (Vec<_>, Vec<_>) =
         split_conjunction(conditions.to_vec()).into_iter().partition(|it| reads_any(it, outer));
@@ -52,64 +56,55 @@ fn compare_with_slot(key: &BoundExpr, slot: usize) -> BoundExpr {
     BoundExpr::new(ExprKind::Compare(ValueComparison::EQUAL), operands, SqlType::Bool)
 }
 
-impl QueryBinder<'_> {
-    /// Optimizes a subquery, and returns the expression for its value.
-    pub(crate) fn finish_subquery(
-        &mut self,
-        mut subquery: BoundSubquery,
-        result: SqlType,
-    ) -> SqlResult<BoundExpr> {
-        if self.logical_rules.is_some() {
-            let kind = ExprKind::Subquery(ByIdentity(Arc::new(subquery)));
-            return Ok(BoundExpr::new(kind, Vec::new(), result));
-        }
-        if subquery.kind == SubqueryKind::Exists
-            && let Some((rows, inner, outer)) = decorrelate(&subquery)
-        {
-            let slot = self.allocate_slots(1)?;
-            let plan = optimize(rows.clone(), vec![compare_with_slot(&inner, slot)]);
-            let keys = BoundSubquery {
-                kind: SubqueryKind::Rows,
-                plan: optimize(rows, Vec::new()),
-                output: inner,
-                outer_slots: Vec::new(),
-                probe: Some(ProbePlan { plan, slot, is_exists: true }),
-                ..subquery
-            };
-            let kind = ExprKind::Exists(ByIdentity(Arc::new(keys)));
-            return Ok(BoundExpr::new(kind, vec![outer], result));
-        }
-        subquery.reuse = self.plan_reuse(&subquery)?;
-        subquery.plan = optimize(subquery.plan, Vec::new());
-        Ok(BoundExpr::new(ExprKind::Subquery(ByIdentity(Arc::new(subquery))), Vec::new(), result))
-    }
+/// Returns the expression for an `EXISTS` that [`split_exists`] has split.
+pub(crate) fn plan_exists(
+    subquery: BoundSubquery,
+    (rows, inner, outer): (PlanNode, BoundExpr, BoundExpr),
+    result: SqlType,
+    allocator: &mut dyn SlotAllocator,
+) -> SqlResult<BoundExpr> {
+    let slot = allocator.add_slots(1)?;
+    let plan = optimize(rows.clone(), vec![compare_with_slot(&inner, slot)]);
+    let keys = BoundSubquery {
+        kind: SubqueryKind::Rows,
+        plan: optimize(rows, Vec::new()),
+        output: inner,
+        outer_slots: Vec::new(),
+        probe: Some(ProbePlan { plan, slot, is_exists: true }),
+        ..subquery
+    };
+    let kind = ExprKind::Exists(ByIdentity(Arc::new(keys)));
+    Ok(BoundExpr::new(kind, vec![outer], result))
+}
 
-    /// Plans a probe for `IN (subquery)`, if the subquery selects an indexed column. The column
-    /// must be `NOT NULL`: if it held a null, `IN` would return null instead of false for an absent
-    /// key.
-    pub(crate) fn plan_probe(&mut self, subquery: &BoundSubquery) -> SqlResult<Option<ProbePlan>> {
-        let Some((from @ PlanNode::Scan(scan), conditions, [key])) = split_select(subquery) else {
-            return Ok(None);
-        };
-        let Some(TableField::Column(at)) = scan.find_field(key) else { return Ok(None) };
-        // Treat a primary key as `NOT NULL`. A key that the host generates is declared nullable,
-        // but every stored row has one.
-        let mut primary =
-            scan.table.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
-        let is_key = primary.any(|index| index.fields.contains(&TableField::Column(at)));
-        if !subquery.outer_slots.is_empty()
-            || subquery.output.as_slot().is_none()
-            || !(is_key || scan.table.definition.columns[at].is_not_null)
-        {
-            return Ok(None);
-        }
-        let slot = self.allocate_slots(1)?;
-        let rows = PlanNode::Filter(Box::new(from.clone()), conditions.to_vec());
-        let test = compare_with_slot(key, slot);
-        // Use a probe only if testing the key gives a cheaper (lower rated) access path.
-        if estimate_access_class(&rows, &[&test], true) >= estimate_access_class(&rows, &[], true) {
-            return Ok(None);
-        }
-        Ok(Some(ProbePlan { plan: optimize(rows, vec![test]), slot, is_exists: false }))
+/// Plans a probe for `IN (subquery)`, if the subquery selects an indexed column. The column
+/// must be `NOT NULL`: if it held a null, `IN` would return null instead of false for an absent
+/// key.
+pub(crate) fn plan_probe(
+    subquery: &BoundSubquery,
+    allocator: &mut dyn SlotAllocator,
+) -> SqlResult<Option<ProbePlan>> {
+    let Some((from @ PlanNode::Scan(scan), conditions, [key])) = split_select(subquery) else {
+        return Ok(None);
+    };
+    let Some(TableField::Column(at)) = scan.find_field(key) else { return Ok(None) };
+    // Treat a primary key as `NOT NULL`. A key that the host generates is declared nullable,
+    // but every stored row has one.
+    let mut primary =
+        scan.table.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
+    let is_key = primary.any(|index| index.fields.contains(&TableField::Column(at)));
+    if !subquery.outer_slots.is_empty()
+        || subquery.output.as_slot().is_none()
+        || !(is_key || scan.table.definition.columns[at].is_not_null)
+    {
+        return Ok(None);
     }
+    let slot = allocator.add_slots(1)?;
+    let rows = PlanNode::Filter(Box::new(from.clone()), conditions.to_vec());
+    let test = compare_with_slot(key, slot);
+    // Use a probe only if testing the key gives a cheaper (lower rated) access path.
+    if estimate_access_class(&rows, &[&test], true) >= estimate_access_class(&rows, &[], true) {
+        return Ok(None);
+    }
+    Ok(Some(ProbePlan { plan: optimize(rows, vec![test]), slot, is_exists: false }))
 }

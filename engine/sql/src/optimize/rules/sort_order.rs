@@ -1,7 +1,4 @@
-//! Sort optimizations: asks a scan to return its rows in index order, postpones costly output
-//! columns until after `LIMIT`, and turns `min` and `max` into a read of one row.
-
-use std::cmp::Ordering;
+//! Asks a scan to return its rows in the order of the sort above it.
 
 use super::index_conditions::strip_utf8_encoding;
 use super::index_search::request_nearest;
@@ -9,9 +6,8 @@ use crate::base::limits::with_stack;
 use crate::optimize::substitute;
 use crate::plan::host::{ScanOrder, TableField};
 use crate::plan::*;
-use crate::run::builtins::{AggregateKind, FunctionBody};
 use crate::syntax::tree::{JoinKind, SortDirection};
-use crate::value::{JsonOrder, SqlType, SqlValue, TextOrder};
+use crate::value::{JsonOrder, SqlType, TextOrder};
 
 type SortKeys = [(BoundExpr, SortDirection)];
 
@@ -50,7 +46,7 @@ impl ScanPlan {
         order
     }
 
-    fn is_indexed(&self, key: &BoundExpr) -> bool {
+    pub(super) fn is_indexed(&self, key: &BoundExpr) -> bool {
         let indexes = &self.table.definition.indexes;
         self.find_field(strip_utf8_encoding(key).unwrap_or(key))
             .is_some_and(|field| indexes.iter().any(|index| index.fields.contains(&field)))
@@ -125,63 +121,17 @@ impl SortPlan {
             self.is_by_distance = request_nearest(&mut self.input, key);
         }
     }
-
-    /// Postpones the subqueries and user-defined calls, for a sort under a limit.
-    pub(crate) fn defer_costly_outputs(&mut self) {
-        self.defer_outputs(|kind| {
-            matches!(kind, ExprKind::Subquery(_) | ExprKind::Exists(_) | ExprKind::Call(..))
-        });
-    }
-
-    /// Postpones the outputs that are not sort keys and have a part that passes `test`. They are
-    /// then evaluated in the sort's order, and only for the rows that it returns.
-    pub(crate) fn defer_outputs(&mut self, mut test: impl FnMut(&ExprKind) -> bool) {
-        let PlanNode::Project(_, outputs, base) = &mut self.input else { return };
-        if *base != self.slots.start {
-            return;
-        }
-        for (at, output) in outputs.iter_mut().enumerate() {
-            if output.any(&mut test) && self.keys.iter().all(|key| key.0 != at) {
-                // The sort must keep the values that the postponed expression reads.
-                output.reads(|slot| {
-                    self.carried.push(slot);
-                    false
-                });
-                let null = BoundExpr::constant(SqlValue::Null, SqlType::Unknown);
-                self.deferred.push((*base + at, std::mem::replace(output, null)));
-            }
-        }
-        self.deferred.sort_by_key(|(slot, _)| *slot);
-        self.carried.sort_unstable();
-        self.carried.dedup();
-    }
 }
 
-/// Rewrites the input of a lone `min(column)` or `max(column)` as `ORDER BY column LIMIT 1`, if the
-/// column is indexed.
-pub(crate) fn rewrite_min_max(input: PlanNode, calls: &[AggregateCall]) -> PlanNode {
-    let [call] = calls else { return input };
-    let FunctionBody::Aggregate(AggregateKind::Extreme(winning_order)) = call.function.body else {
-        return input;
-    };
-    let is_indexed = |key: &&BoundExpr| input.as_scan().is_some_and(|scan| scan.is_indexed(key));
-    let slot = call.arguments.first().filter(is_indexed).and_then(BoundExpr::as_slot);
-    let Some(slot) = slot.filter(|_| call.filter.is_none() && call.order.is_empty()) else {
-        return input;
-    };
-    let direction = SortDirection {
-        is_descending: winning_order == Ordering::Greater,
-        nulls_first: false,
-        json_order: JsonOrder::of(&call.result),
-        text_order: TextOrder::Database,
-    };
-    let mut sort = SortPlan::new(input, slot..slot + 1, vec![(0, direction)]);
-    sort.request_order(true);
-    let limit = Some(Box::new(BoundExpr::constant(SqlValue::Int(1), SqlType::Int8)));
-    PlanNode::Limit {
-        input: Box::new(PlanNode::Sort(Box::new(sort))),
-        limit,
-        offset: None,
-        ties: Vec::new(),
+pub(super) fn request_index_order(plan: &mut PlanNode) {
+    match plan {
+        // Assume that there is no limit. A `Limit` node above repeats the request.
+        PlanNode::Sort(sort) => sort.request_order(false),
+        PlanNode::Limit { input, limit: Some(_), ties, .. } => {
+            if let PlanNode::Sort(sort) = &mut **input {
+                sort.request_order(ties.is_empty());
+            }
+        }
+        _ => {}
     }
 }

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use crate::base::limits::with_stack;
-use crate::plan::{BoundExpr, ByIdentity, ExprKind};
+use crate::plan::host::RowOperation;
+use crate::plan::{BoundExpr, ByIdentity, ExprKind, PlanNode};
 
 /// Wraps the largest stable subexpressions of `exprs` in [`ExprKind::Once`].
 pub(crate) fn cache_stable_parts(exprs: &mut [BoundExpr]) {
@@ -48,5 +49,34 @@ fn cache_value(expr: &mut BoundExpr) {
             let value = std::mem::replace(expr, once);
             expr.operands.push(value);
         }
+    }
+}
+
+pub(super) fn cache_in_filter(plan: &mut PlanNode) {
+    if let PlanNode::Filter(_, conditions) = plan {
+        cache_stable_parts(conditions);
+    }
+}
+
+pub(super) fn cache_in_outputs(plan: &mut PlanNode) {
+    match plan {
+        PlanNode::Project(input, outputs, _)
+            if !matches!(**input, PlanNode::Unit | PlanNode::Modify(_)) =>
+        {
+            cache_stable_parts(outputs);
+        }
+        PlanNode::Aggregate { keys, calls, .. } => {
+            cache_stable_parts(keys);
+            for call in calls {
+                cache_stable_parts(&mut call.arguments);
+                cache_stable_parts(call.filter.as_mut_slice());
+            }
+        }
+        PlanNode::Modify(modify) if modify.operation == RowOperation::Update => {
+            for (_, value) in modify.rows.iter_mut().flatten() {
+                cache_stable_parts(value.as_mut_slice());
+            }
+        }
+        _ => {}
     }
 }

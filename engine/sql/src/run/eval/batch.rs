@@ -9,7 +9,7 @@ use std::slice::from_ref;
 use super::{count_call_steps, count_comparison_steps, from_truth};
 use crate::base::SqlResult;
 use crate::base::limits::{BYTES_PER_STEP, with_stack};
-use crate::bind::is_call_of;
+use crate::plan::patterns::is_call_of;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::run::builtins::BuiltInFunction;
 use crate::run::operators::row_batch::RowBatch;

@@ -11,7 +11,7 @@ use super::row_batch::{FilterConsumer, ProjectionConsumer, RowConsumer, SinkCons
 use super::set_operations::SetOperationRun;
 use crate::base::limits::{BYTES_PER_STEP, with_stack};
 use crate::base::{SqlResult, SqlState, sqlstate};
-use crate::bind::is_call_of;
+use crate::plan::patterns::is_call_of;
 use crate::plan::*;
 use crate::run::builtins::{CallContext, SeriesValues, open_series};
 use crate::run::{QueryFrame, RowList, RowSink, SqlSession};

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use super::row_table::{KeyTable, PackedRows};
 use crate::base::{OperatorWork, SqlResult};
-use crate::bind::is_call_of;
+use crate::plan::patterns::is_call_of;
 use crate::plan::{
     BoundExpr, BoundSubquery, DecorrelatedPlan, ExprKind, PartitionSource, SubqueryReuse,
 };

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::limits::with_stack;
 use crate::base::{OperatorWork, SqlResult};
-use crate::bind::{AccessCosts, DEFAULT_SELECTIVITY, DistinctValues, RowEstimate, is_simple_test};
+use crate::optimize::join_costs::{AccessCosts, DEFAULT_SELECTIVITY, DistinctValues, RowEstimate};
+use crate::optimize::rules::disjunctions::is_simple_test;
 use crate::plan::host::{ScanRequest, TableSample};
 use crate::plan::*;
 use crate::run::{QueryFrame, SqlSession};

@@ -7,7 +7,7 @@
 
 use crate::base::limits::{JOIN_ORDERS_MAX, with_stack};
 use crate::base::{ErrorCause, SqlResult};
-use crate::bind::AccessCosts;
+use crate::optimize::join_costs::AccessCosts;
 use crate::plan::host::ScanRequest;
 use crate::plan::{JoinCandidate, JoinPlan, PlanNode, ScanPlan};
 use crate::run::{QueryFrame, SqlSession};

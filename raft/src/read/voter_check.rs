@@ -12,14 +12,21 @@
 //! one, and the leader knows of it once an entry of its own term is committed. (ReadIndex: Ongaro,
 //! "Consensus: Bridging Theory and Practice", 6.4, which does not count the requesting follower.)
 //!
+//! Waking the Raft core costs more than a short read, so it is asked only once for each term,
+//! membership and voter. Its result holds while the log has the same vote and no new membership.
+//! A client can have seen an entry only if this node has applied it, which follows saving its
+//! commit index, or has told another node that it is committed. The read index covers both.
+//!
 //! During a membership change, or with more voters, Raft's heartbeats confirm the leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use aerodb_proto as proto;
 use openraft::RaftState;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::call_streams::CallStreams;
@@ -53,6 +60,14 @@ impl Voter {
     }
 }
 
+/// The Raft core's finding that this node leads, and forms a majority with one voter.
+#[derive(Clone, Copy)]
+struct KnownMajority {
+    point: ReadPoint,
+    /// The number of membership entries in the log before the core was asked.
+    memberships: u64,
+}
+
 /// The leader's side. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct VoterCheck {
@@ -62,12 +77,32 @@ pub(crate) struct VoterCheck {
     calls: Arc<CallStreams<proto::SecondRequest, proto::SecondResponse>>,
     /// Selects the voter to ask: the one that last confirmed.
     voter_index: Arc<AtomicUsize>,
+    log: LogStore,
+    /// The highest commit index that this node has sent to another one.
+    announced_commit: Arc<AtomicU64>,
+    /// The latest finding for each voter.
+    majorities: Arc<Mutex<BTreeMap<u64, KnownMajority>>>,
 }
 
 impl VoterCheck {
-    pub(crate) fn new(node_id: u64, raft: Raft, peers: Peers) -> Self {
+    pub(crate) fn new(
+        node_id: u64,
+        raft: Raft,
+        peers: Peers,
+        log: LogStore,
+        announced_commit: Arc<AtomicU64>,
+    ) -> Self {
         let calls = Arc::new(CallStreams::for_voter_checks(peers.clone()));
-        Self { node_id, raft, peers, calls, voter_index: Arc::default() }
+        Self {
+            node_id,
+            raft,
+            peers,
+            calls,
+            voter_index: Arc::default(),
+            log,
+            announced_commit,
+            majorities: Arc::default(),
+        }
     }
 
     /// The read index, if this node is the leader of `term`. `voter` must have supported it in that
@@ -77,12 +112,34 @@ impl VoterCheck {
         voter: u64,
         term: u64,
     ) -> Result<Option<ReadPoint>, Error> {
+        if let Some(point) = self.confirm_from_log(voter, term) {
+            return Ok(Some(point));
+        }
         let node_id = self.node_id;
+        let (_, memberships) = self.log.sole_voter_state();
         let point = self
             .raft
             .with_raft_state(move |state| find_read_point(state, node_id, term, |id| id == voter))
             .await;
-        point.map_err(|fatal| Error::Fenced(fatal.to_string()))
+        let point = point.map_err(|fatal| Error::Fenced(fatal.to_string()))?;
+        if let Some(point) = point {
+            self.majorities.lock().insert(voter, KnownMajority { point, memberships });
+        }
+        Ok(point)
+    }
+
+    /// Like [`Self::confirm_by_voter`], but returns `None` instead of asking the Raft core.
+    pub(crate) fn confirm_from_log(&self, voter: u64, term: u64) -> Option<ReadPoint> {
+        let known = self.majorities.lock().get(&voter).copied()?;
+        let (vote, memberships) = self.log.sole_voter_state();
+        let leader = vote?.leader_id;
+        let is_leader = leader.term == term && leader.voted_for == self.node_id;
+        if !is_leader || known.point.term != term || known.memberships != memberships {
+            return None;
+        }
+        let announced = self.announced_commit.load(Ordering::SeqCst);
+        let index = known.point.index.max(self.log.committed_index()).max(announced);
+        Some(ReadPoint { term, index })
     }
 
     /// Asks one voter. `None`: it follows another leader, or heartbeats are needed.

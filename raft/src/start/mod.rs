@@ -441,7 +441,9 @@ impl StartingNode {
         let node_id = options.node_id;
         let relearning = watch::Sender::new(mode == BootstrapMode::Relearn);
         let voter = Voter { log: log.clone(), relearning: relearning.subscribe() };
-        let voter_check = VoterCheck::new(node_id, raft.clone(), peers.clone());
+        let announced_commit = self.network.announced_commit();
+        let voter_check =
+            VoterCheck::new(node_id, raft.clone(), peers.clone(), log.clone(), announced_commit);
         // Runs on the consensus thread, where most of its requests arrive from other nodes.
         let leader_reads = {
             let rounds = self.network.heartbeat_rounds.clone();

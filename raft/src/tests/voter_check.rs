@@ -1,12 +1,15 @@
 //! The voter check: one voter confirms the leader, where two of the voters are a majority.
 
+use std::sync::Arc;
+
 use super::group::RaftGroup;
 use super::{PATIENCE, create};
 use crate::read::voter_check::VoterCheck;
 
 fn check(group: &RaftGroup, id: u64) -> VoterCheck {
     let node = &group.node(id).node;
-    VoterCheck::new(id, node.consensus.raft.clone(), node.network.peers.clone())
+    let raft = node.consensus.raft.clone();
+    VoterCheck::new(id, raft, node.network.peers.clone(), node.storage.log.clone(), Arc::default())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,6 +77,29 @@ async fn no_voter_confirms_a_deposed_leader() {
         .await
         .unwrap();
     assert_eq!(late, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_confirms_later_reads_until_the_leader_is_deposed() {
+    let group = RaftGroup::start(3, |_| ()).await;
+    let known = group.leader().await;
+    let leader = known.leader.unwrap();
+    let other = group.others(leader)[0];
+    group.node(leader).read(PATIENCE).await.unwrap();
+    let leading = check(&group, leader);
+    assert_eq!(leading.confirm_from_log(other, known.term), None);
+    let first = leading.confirm_by_voter(other, known.term).await.unwrap().unwrap();
+
+    group.node(leader).write(create()).await;
+    let applied = group.node(leader).node.storage.local_view().unwrap().applied_index();
+    assert!(applied > first.index);
+    assert!(leading.confirm_from_log(other, known.term).unwrap().index >= applied);
+
+    group.isolate(leader);
+    group.leader_after(known.term).await;
+    group.net.heal();
+    group.node(leader).read(PATIENCE).await.unwrap();
+    assert_eq!(leading.confirm_from_log(other, known.term), None);
 }
 
 /// Two of five voters are not a majority.

@@ -106,6 +106,11 @@ impl LogStore {
         (sole_voter.vote, sole_voter.memberships)
     }
 
+    /// The commit index that Raft has saved last. No later entry has been applied from this log.
+    pub(crate) fn committed_index(&self) -> u64 {
+        self.shared.state.lock().committed().map_or(0, |id| id.index())
+    }
+
     /// The total size of the log's entries. It may briefly include entries that were just purged.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.shared.state.lock().bytes()

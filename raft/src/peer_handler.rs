@@ -91,9 +91,10 @@ impl PeerHandler for Handler {
     ) -> BoxFuture<'_, Result<proto::ReadIndexResponse, Status>> {
         Box::pin(async move {
             let voter = request.target.map_or(0, |target| target.from);
-            let point =
-                self.node()?.consensus.leader_reads.confirm_for(voter, request.seconds_term).await;
+            let consensus = &self.node()?.consensus;
+            let point = consensus.leader_reads.confirm_for(voter, request.seconds_term).await;
             let point = point.map_err(|error| Status::unavailable(error.to_string()))?;
+            consensus.awaited_commit.raise(point.index);
             let read_log_id = Some(proto::LogId { term: point.term, index: point.index });
             Ok(proto::ReadIndexResponse { group: GROUP, term: point.term, read_log_id })
         })

@@ -24,6 +24,7 @@ use crate::storage::snapshot::transfer::OutgoingTransfers;
 use crate::storage::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier};
 
 use super::channels::{Lane, Lanes, PeerConnections, PeerRpcClient};
+use super::commit_delay::AwaitedCommit;
 use super::errors::{self, RpcError};
 use super::heartbeat_rounds::HeartbeatRounds;
 use super::identity::NodeIdentity;
@@ -46,6 +47,7 @@ pub(crate) struct PeerClientFactory {
     spawner: Arc<dyn Spawner>,
     first_log_index: FirstLogIndex,
     announced_commit: Arc<AtomicU64>,
+    pub(crate) awaited_commit: AwaitedCommit,
     pub(crate) heartbeat_rounds: HeartbeatRounds,
     verifier: Option<SnapshotVerifier>,
 }
@@ -67,6 +69,7 @@ impl PeerClientFactory {
             spawner,
             first_log_index,
             announced_commit: Arc::default(),
+            awaited_commit: AwaitedCommit::default(),
             heartbeat_rounds: HeartbeatRounds::default(),
             verifier: None,
         }
@@ -114,6 +117,7 @@ impl PeerClientFactory {
             to: target,
             first_log_index: self.first_log_index.clone(),
             announced_commit: self.announced_commit.clone(),
+            awaited_commit: self.awaited_commit.clone(),
             heartbeat_rounds: self.heartbeat_rounds.clone(),
         };
         RaftPeerClient {
@@ -151,6 +155,7 @@ pub(super) struct PeerLink {
     to: u64,
     first_log_index: FirstLogIndex,
     announced_commit: Arc<AtomicU64>,
+    pub(super) awaited_commit: AwaitedCommit,
     pub(super) heartbeat_rounds: HeartbeatRounds,
 }
 

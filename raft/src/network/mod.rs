@@ -30,6 +30,7 @@ pub(crate) use tests::fake;
 
 pub(crate) use channels::{Lane, PeerConnections, PeerRpcClient};
 pub(crate) use client::PeerClientFactory;
+pub(crate) use commit_delay::AwaitedCommit;
 pub use connector::{BoxedIo, Connector, PeerListener, RemotePeer, TcpConnector, Traffic};
 pub(crate) use consensus::{Consensus, RaftStopped};
 pub(crate) use heartbeat_rounds::HeartbeatRounds;

@@ -62,6 +62,7 @@ where
         stall_timeout,
         commit_delay: CommitDelay::default(),
         delayed_notice: None,
+        sent_commit: 0,
         large_append: None,
     };
     pipeline.send(first);
@@ -94,6 +95,8 @@ struct Pipeline<S> {
     /// A commit notice, which is a request without entries, and when to send it unless a later
     /// request replaces it.
     delayed_notice: Option<(Append, Instant)>,
+    /// The commit index in the latest request that was sent.
+    sent_commit: u64,
     /// The call for the last request of `in_flight`, if that is too large for the stream. It starts
     /// when it is first polled.
     large_append: Option<BoxFuture<'static, Result<proto::AppendResponse, tonic::Status>>>,
@@ -180,7 +183,15 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             response.map(Some)
         };
         let notice_due = self.delayed_notice.as_ref().map(|(_, due)| *due);
-        let sleep_until = |deadline: Option<Instant>| async move {
+        let awaited_commit = &self.link.awaited_commit;
+        let sent_commit = self.sent_commit;
+        let notice = async move {
+            match notice_due {
+                Some(due) => awaited_commit.wait_until_due(sent_commit, due).await,
+                None => std::future::pending().await,
+            }
+        };
+        let stall = async move {
             match deadline {
                 Some(deadline) => tokio::time::sleep_until(deadline).await,
                 None => std::future::pending().await,
@@ -191,8 +202,8 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             response = responses.message() => PipelineEvent::Response(response),
             response = large_response => PipelineEvent::Response(response),
             request = request => PipelineEvent::Request(request),
-            () = sleep_until(notice_due) => PipelineEvent::NoticeDue,
-            () = sleep_until(deadline) => PipelineEvent::Stalled,
+            () = notice => PipelineEvent::NoticeDue,
+            () = stall => PipelineEvent::Stalled,
         }
     }
 
@@ -247,6 +258,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     }
 
     fn send(&mut self, request: Append) {
+        self.sent_commit = request.leader_commit.map_or(0, |id| id.index());
         let bytes: usize = request.entries.iter().map(effect_bytes).sum();
         if bytes > STREAMED_APPEND_BYTES_MAX {
             self.large_append = Some(Box::pin(self.link.clone().append_large(request)));

@@ -33,7 +33,7 @@ use crate::members::peers::Peers;
 use crate::members::settings::SettingsMonitor;
 use crate::members::topology::{FileStatus, ForeignProcess, LagSample, MemberReport};
 use crate::messages::Messages;
-use crate::network::{Connector, NodeIdentity, VoteGate};
+use crate::network::{AwaitedCommit, Connector, NodeIdentity, VoteGate};
 use crate::propose::{CommandObserver, Proposer};
 use crate::read::lease::LeaderLease;
 use crate::read::read_index::{LeaderReads, ReadIndexClient};
@@ -141,6 +141,8 @@ pub(crate) struct NodeConsensus {
     pub(crate) reads: ReadIndexClient,
     /// Replaces those rounds on the leader, if leases are enabled.
     pub(crate) lease: LeaderLease,
+    /// Makes the replication streams send the commit index that a follower's read needs.
+    pub(crate) awaited_commit: AwaitedCommit,
     /// Decides commands while this node leads, including those forwarded by other nodes. A
     /// promotion pauses it so that no write is lost.
     pub(crate) proposer: Proposer,

@@ -500,6 +500,7 @@ impl StartingNode {
             voter,
             leader_reads,
             reads,
+            awaited_commit: self.network.awaited_commit.clone(),
             lease: LeaderLease::new(self.network.announced_commit()),
             proposer,
             observer: OnceLock::new(),

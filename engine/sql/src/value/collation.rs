@@ -84,11 +84,22 @@ fn split_mark_runs(text: &str) -> Cow<'_, str> {
     if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(split + &text[copied..]) }
 }
 
+/// The order of strings that first differ in ASCII letters or digits, and not only in their case.
+/// No neighboring character changes the primary weight of those in the root collation.
+fn compare_first_difference(a: &str, b: &str) -> Option<Ordering> {
+    let (a, b) = a.bytes().zip(b.bytes()).take(FIRST_WINDOW_BYTES).find(|(a, b)| a != b)?;
+    let ordering = a.to_ascii_lowercase().cmp(&b.to_ascii_lowercase());
+    (a.is_ascii_alphanumeric() && b.is_ascii_alphanumeric() && ordering.is_ne()).then_some(ordering)
+}
+
 /// Compares strings linguistically. As with PostgreSQL's deterministic collations, code points
 /// break ties, so only identical strings are equal.
 pub fn collate_text(a: &str, b: &str) -> Ordering {
     if a == b {
         return Ordering::Equal;
+    }
+    if let Some(ordering) = compare_first_difference(a, b) {
+        return ordering;
     }
     let collated =
         ROOT_COLLATOR.with(|collator| collator.compare(&split_mark_runs(a), &split_mark_runs(b)));
@@ -234,6 +245,21 @@ mod tests {
         texts.sort_by_cached_key(|text| build_sort_key(text));
         for pair in texts.windows(2) {
             assert!(collate_text(&pair[0], &pair[1]).is_le(), "{pair:?}");
+        }
+    }
+
+    #[test]
+    fn first_ascii_difference_agrees_with_sort_keys() {
+        for prefix in ["", "1", "l", "é", "เ"] {
+            let surround =
+                |it: char| ["", "9", "·", "\u{30a}"].map(|end| format!("{prefix}{it}{end}"));
+            let mut texts: Vec<String> = (' '..='~').flat_map(surround).collect();
+            texts.sort_by_cached_key(|text| build_sort_key(text));
+            for (at, a) in texts.iter().enumerate() {
+                for b in &texts[at..] {
+                    assert_ne!(compare_first_difference(a, b), Some(Ordering::Greater), "{a}, {b}");
+                }
+            }
         }
     }
 

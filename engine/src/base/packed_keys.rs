@@ -15,6 +15,7 @@ impl PackedKeys {
 
     /// Appends the concatenation of `parts` as one key.
     pub(crate) fn push<const N: usize>(&mut self, parts: [&[u8]; N]) {
+        self.bytes.reserve(parts.iter().map(|part| part.len()).sum());
         for part in parts {
             self.bytes.extend_from_slice(part);
         }

@@ -140,6 +140,19 @@ impl<'t> StoredField<'t> {
         }
     }
 
+    /// The ID of the only document in which this field can equal `value`, if it is the ID field.
+    pub(super) fn encode_id(&self, value: &SqlValue) -> Option<String> {
+        let has_one_form =
+            matches!(value, SqlValue::Int(_) | SqlValue::Text(_) | SqlValue::Uuid(_));
+        if self.name != ID_FIELD || self.is_date_time || !has_one_form {
+            return None;
+        }
+        match self.encode(value)? {
+            Value::String(id) if !id.contains('\0') => Some(id),
+            _ => None,
+        }
+    }
+
     /// Encodes `value` as an inclusive lower bound (`side` is -1) or upper bound (`side` is 1).
     /// `None` if stored values do not sort as SQL values do.
     fn encode_bound(&self, value: &SqlValue, side: i64) -> Option<Value> {

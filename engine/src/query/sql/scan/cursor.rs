@@ -8,11 +8,11 @@ use aerodb_sql::{ErrorKind, MemoryLease, ScanPath, ScanRequest, SqlError, SqlMet
 
 use super::ScanError;
 use super::column_tests::ColumnTest;
-use super::columns::ColumnDecoder;
+use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP};
 use super::gather::IdCollector;
 use super::key_walk::KeyWalk;
 use super::page::{PageReader, RowSelection};
-use super::planning::{ScannedTable, describe_access};
+use super::planning::{ID_LOOKUP, ScannedTable, describe_access};
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::errors::with_hint;
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
@@ -80,6 +80,13 @@ impl TableScan {
         meter: &mut SqlMeter,
     ) -> Result<Self, ScanError> {
         let ScannedTable { source, table, collection } = scanned;
+        let mut decoder = ColumnDecoder::new(table, request.columns);
+        if matches!(policies, DocumentAccess::Open)
+            && let Some(id) = scanned.find_single_id(request)
+        {
+            meter.spend(request.conditions[0].count_bytes() / DECODED_BYTES_PER_STEP)?;
+            return Ok(Self::look_up(id, decoder));
+        }
         let mut query = scanned.build_query(request, policies, meter)?;
         query.order = request.order.map(|it| scanned.translate_order(it)).unwrap_or_default();
         let order_by_len = request.order.map_or(0, |order| order.keys.len());
@@ -87,7 +94,6 @@ impl TableScan {
         if order_by_len == 0 || !query.order.keys().is_empty() {
             query.limit = request.limit.map_or(ALL, |limit| limit.min(ALL));
         }
-        let mut decoder = ColumnDecoder::new(table, request.columns);
         // Naming the needed fields lets the planner choose an index-only scan. A scan that finds
         // rows for a write (its `purpose`) always reads documents.
         let columns =
@@ -179,6 +185,28 @@ impl TableScan {
             matched: 0,
             lease,
         })
+    }
+
+    /// The scan of one document, which needs neither a filter nor the planner.
+    fn look_up(id: String, decoder: Option<ColumnDecoder>) -> Self {
+        Self {
+            keys: RemainingKeys::Ids(vec![id.into_bytes()]),
+            selection: RowSelection {
+                filter: Filter::default(),
+                residual: Filter::default(),
+                decoder,
+                changed_ids: BTreeSet::new(),
+            },
+            is_index_only: false,
+            path: ScanPath { access: ID_LOOKUP, index: None },
+            ordered_keys: 0,
+            rows_allowed: usize::MAX,
+            order: SortOrder::default(),
+            limit: ALL as u64,
+            examined: 0,
+            matched: 0,
+            lease: MemoryLease::default(),
+        }
     }
 
     /// The next rows, and whether they are the last.

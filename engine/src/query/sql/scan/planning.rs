@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 
 use aerodb_proto::Collection;
-use aerodb_sql::{ScanCondition, ScanOrder, ScanPath, ScanRequest, SqlMeter, SqlType, TableField};
+use aerodb_sql::{
+    ScanCondition, ScanOperator, ScanOrder, ScanPath, ScanRequest, SqlMeter, SqlType, TableField,
+};
 
 use super::columns::DECODED_BYTES_PER_STEP;
 use super::statistics::MeteredStatistics;
@@ -20,6 +22,9 @@ use crate::query::view::plan::{
     ALL, MergeKind, PlanReader, PlannedAccess, QueryPlanner, remove_implied,
 };
 
+/// How `EXPLAIN` shows a scan of known IDs.
+pub(super) const ID_LOOKUP: &str = "ID lookup";
+
 /// A table in the state that a scan reads.
 #[derive(Clone, Copy)]
 pub(super) struct ScannedTable<'a> {
@@ -31,6 +36,16 @@ pub(super) struct ScannedTable<'a> {
 }
 
 impl ScannedTable<'_> {
+    /// The ID in `request`, if its only condition is `id = value` and it has no order.
+    pub(super) fn find_single_id(&self, request: &ScanRequest<'_>) -> Option<String> {
+        let [ScanCondition::Test(test)] = request.conditions else { return None };
+        let is_equality = test.operator == ScanOperator::Equal && test.functions.is_empty();
+        if !is_equality || request.order.is_some() {
+            return None;
+        }
+        StoredField::new(self.table, self.collection, test.field).encode_id(&test.value)
+    }
+
     /// The query for the conditions of `request` and the policies, without an order or a limit.
     pub(super) fn build_query(
         &self,
@@ -123,7 +138,7 @@ impl ScannedTable<'_> {
 /// How `EXPLAIN` shows `access`.
 pub(crate) fn describe_access(access: &PlannedAccess) -> ScanPath {
     let kind = match access {
-        PlannedAccess::Ids(by_id) if by_id.points().is_some() => "ID lookup",
+        PlannedAccess::Ids(by_id) if by_id.points().is_some() => ID_LOOKUP,
         PlannedAccess::Ids(by_id) if by_id.bounded => "ID range scan",
         PlannedAccess::Ids(_) => "full scan",
         PlannedAccess::Index(scan) if !scan.is_narrowed() => "full index scan",

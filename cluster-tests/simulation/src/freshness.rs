@@ -3,7 +3,8 @@
 //! A *probe* is a transaction that pauses until another client has replaced an old row by a new
 //! one. Its next statement reveals which of the two it sees. Statements from a transaction's first
 //! write on have no ReadIndex round, so a deposed leader may return stale rows for them. It must
-//! not report a constraint violation, grant an advisory lock, or commit.
+//! not report a constraint violation, grant an advisory lock, or commit. Parse has no round on a
+//! recent leader, so a deposed one must soon stop regarding itself as that.
 
 use std::time::Duration;
 
@@ -11,8 +12,10 @@ use aerodb_engine::sql::interpreter::SqlState;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
 use aerodb_raft::{Handle, LeaderConnection, StatementControl};
+use futures::future::join;
 use proto::outcome::Result as CommandResult;
 use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
 
 use crate::connection::build_sql_step;
 use crate::world::SimWorld;
@@ -20,6 +23,8 @@ use crate::world::SimWorld;
 /// The table of the probes. The reference model ignores it.
 pub(crate) const PROBES: &str = "probes";
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long after its successor's election a leader may still skip the round of Parse.
+const LOCAL_PARSE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// What a probe does before its row is replaced.
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +82,21 @@ impl ProbeStatement {
     }
 }
 
+/// Checks that, some time after the row is `replaced`, only the last leader trusts its catalog.
+async fn check_parse(world: &SimWorld, handle: &Handle, mut replaced: watch::Receiver<()>) {
+    if replaced.changed().await.is_err() {
+        return;
+    }
+    let election = world.checker.lock().find_last_election();
+    sleep(LOCAL_PARSE_TIME_MAX).await;
+    let id = handle.node_id();
+    let is_deposed = election.is_some_and(|(leader, _)| leader != id)
+        && world.checker.lock().find_last_election() == election;
+    if is_deposed && handle.open_connection(1).is_on_recent_leader() {
+        world.checker.lock().violate(format!("the deposed leader n{id} parses without a round"));
+    }
+}
+
 /// One probe. No other probe uses its rows, so it waits for no row lock.
 #[derive(Clone, Debug)]
 pub struct FreshnessProbe {
@@ -93,7 +113,12 @@ pub struct FreshnessProbe {
 
 impl FreshnessProbe {
     /// Runs the transaction and reports violations. Returns `None` unless it commits.
-    pub(crate) async fn run(mut self, world: &SimWorld, handle: &Handle) -> Option<()> {
+    pub(crate) async fn run(self, world: &SimWorld, handle: &Handle) -> Option<()> {
+        let parse = check_parse(world, handle, self.replaced.clone());
+        join(self.run_transaction(world, handle), parse).await.0
+    }
+
+    async fn run_transaction(mut self, world: &SimWorld, handle: &Handle) -> Option<()> {
         let mut connection = handle.open_connection(1);
         if let Some(sql) = self.opening.build_sql(&self.name) {
             self.run_step(world, &mut connection, sql).await?;

@@ -164,6 +164,7 @@ pub const BUGS: &[PlantedBug] = &[
     locking("release-not-journaled", "a statement keeps a snapshot that is older than its lock"),
     locking("commit-unchecked", "a write passes a lock, and the commit does not notice"),
     locking("outbox-id-shared", "transactions on one snapshot give their jobs the same IDs"),
+    deposed("parse-without-round", "a deposed leader keeps describing statements from its catalog"),
     deposed("step-read-without-round", "a read before a transaction's first write is stale"),
     deposed("step-error-without-round", "a deposed leader reports a stale constraint violation"),
     deposed("empty-commit-without-round", "a deposed leader commits a stale UPDATE of no rows"),

@@ -11,6 +11,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::planted;
 use aerodb_engine::sql::HeldAdvisoryLocks;
 use aerodb_engine::sql::interpreter::LockScope;
 use aerodb_proto::command::Op;
@@ -223,7 +224,8 @@ impl LeaderConnection {
     /// Whether this node is a leader that has heard from a quorum within an election timeout.
     pub fn is_on_recent_leader(&self) -> bool {
         let node = self.handle.node();
-        node.quorum_age().is_some_and(|age| age < node.options.election_min)
+        let Some(age) = node.quorum_age() else { return false };
+        age < node.options.election_min || planted!("parse-without-round")
     }
 
     /// Whether the connection has acquired session-level locks and not released them.

@@ -261,6 +261,11 @@ impl InvariantChecker {
         self.leadership().map(|(leader, _)| leader)
     }
 
+    /// The node ID of the last leader, and its term.
+    pub(crate) fn find_last_election(&self) -> Option<(u64, u64)> {
+        self.leaders.last_key_value().map(|(term, leader)| (*leader, *term))
+    }
+
     /// The host of the last leader, and its term.
     pub fn leadership(&self) -> Option<(u64, u64)> {
         let (term, leader) = self.leaders.last_key_value()?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aerodb_api_core::caller::state_position;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
 
@@ -13,7 +14,14 @@ const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 impl DatabaseSession {
     /// Checks the login on this node. Reads and the leader check it again in their own state.
     pub(super) fn check_login(&mut self) -> SqlResult<()> {
-        let confirmed = self.state.local().and_then(|view| self.caller.confirm(&view));
+        let confirmed = self.state.local().and_then(|view| {
+            let position = Some(state_position(&view));
+            if self.login_confirmed_at != position {
+                self.caller.confirm(&view)?;
+                self.login_confirmed_at = position;
+            }
+            Ok(())
+        });
         confirmed.map_err(|problem| self.report_problem(&problem))
     }
 

@@ -84,6 +84,8 @@ pub struct SessionOptions {
 pub struct DatabaseSession {
     state: ApiState,
     caller: Caller,
+    /// The epoch and revision at which this node last found `caller` valid.
+    login_confirmed_at: Option<(u64, u64)>,
     definitions: Arc<dyn DefinitionService>,
     activity: Arc<dyn ActivitySource>,
     process_id: i32,
@@ -131,6 +133,7 @@ impl DatabaseSession {
             leader: state.handle().open_connection(process_id.cast_unsigned()),
             state,
             caller,
+            login_confirmed_at: None,
             definitions,
             activity,
             process_id,

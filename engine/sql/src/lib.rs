@@ -42,12 +42,16 @@ pub use catalog::{
     TablePartition, TriggerMode, TriggerState, ViewDefinition, is_absent_type,
 };
 pub use plan::host::{
-    AccessCounts, AccessedObject, AdvisoryKey, CascadeAction, ChannelMessage, CompiledJsonSchema,
-    CronChange, CronJobKey, FieldUse, HttpRequest, LockCall, LockMode, LockPolicy, LockScope,
-    NewJob, RetainedSnapshot, RowOperation, RowVersion, RowVisibility, ScanCondition, ScanCursor,
-    ScanFunction, ScanOperator, ScanOrder, ScanPage, ScanPath, ScanRequest, ScanSearch, ScanTest,
-    SearchKind, SecretChange, SequenceRow, SqlCaller, SqlHost, StoredRow, TableField, TableSample,
-    WriteRevision,
+    AccessCounts, AccessedObject, AdvisoryKey, CascadeAction, CatalogHost, ChannelMessage,
+    CompiledJsonSchema, CronChange, CronJobKey, CursorHost, DefinitionHost, FieldUse, HttpRequest,
+    LockCall, LockHost, LockMode, LockPolicy, LockScope, NewJob, RetainedSnapshot, RoleHost,
+    RowOperation, RowVersion, RowVisibility, ScanCondition, ScanCursor, ScanFunction, ScanHost,
+    ScanOperator, ScanOrder, ScanPage, ScanPath, ScanRequest, ScanSearch, ScanTest, SearchKind,
+    SecretChange, SequenceHost, SequenceRow, ServiceHost, SessionHost, SqlCaller, SqlHost,
+    StatementHost, StatisticsHost, StoredRow, TableField, TableSample, TransactionHost,
+    WithoutCatalog, WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutRoles,
+    WithoutSequences, WithoutServices, WithoutSession, WithoutStatements, WithoutStatistics,
+    WithoutTransactions, WithoutWrites, WriteHost, WriteRevision,
 };
 pub use run::builtins::{
     BuiltInSignature, HIDDEN_PASSWORD_HASH, STORAGE_OPERATION_SETTING, is_identity_setting,

@@ -5,6 +5,7 @@
 //! they report unknown names and type errors but read nothing.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
@@ -12,9 +13,11 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
 use aerodb_sql::catalog::system::{SystemCatalog, SystemContext};
 use aerodb_sql::{
-    CodeFacts, CodeFeature, QueryResult, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError,
-    SqlHost, SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
-    TriggerState,
+    CatalogHost, CodeFacts, CodeFeature, CompiledJsonSchema, QueryResult, RoleHost, ScanHost,
+    ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, TriggerState, WithoutCursors,
+    WithoutDefinitions, WithoutLocks, WithoutSequences, WithoutServices, WithoutSession,
+    WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
 };
 
 use super::foreign_keys::is_service_key;
@@ -367,23 +370,91 @@ impl SqlHost for EmptyHost {
         Ok(())
     }
 
-    fn open_system_catalog(&mut self) -> SqlResult<std::sync::Arc<dyn SystemCatalog>> {
-        self.is_volatile = true;
-        Ok(std::sync::Arc::new(EmptyCatalog))
-    }
-
     fn set_definer(&mut self, _is_definer: bool) {}
 
-    fn set_function_owner(&mut self, _role: Option<&str>) -> SqlResult<()> {
-        self.is_volatile = true;
-        Ok(())
+    fn allows_relative_times(&self) -> bool {
+        true
     }
 
+    fn report_notice(&mut self, _: &str, _: &str) {}
+
+    fn open_savepoint(&mut self) {}
+
+    fn close_savepoint(&mut self, _: bool) {}
+}
+
+impl ScanHost for EmptyHost {
     fn scan(&mut self, _request: &ScanRequest<'_>, _meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         self.is_volatile = true;
         Ok(ScanPage::default())
     }
 }
+
+impl RoleHost for EmptyHost {
+    fn set_function_owner(&mut self, _role: Option<&str>) -> SqlResult<()> {
+        self.is_volatile = true;
+        Ok(())
+    }
+
+    fn is_service_request(&self) -> bool {
+        false
+    }
+
+    fn can_list_definitions(&self) -> bool {
+        false
+    }
+
+    fn function_owner(&self) -> Option<&str> {
+        None
+    }
+
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        None
+    }
+
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
+        if caller.is_some() {
+            return Err(SqlError::unsupported(
+                "setting the role in this context",
+                "Set it in a statement of its own.",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl CatalogHost for EmptyHost {
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        self.is_volatile = true;
+        Ok(Arc::new(EmptyCatalog))
+    }
+
+    fn accept_inexact_definition(&mut self, _: &SqlError) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn compile_json_schema(
+        &self,
+        _: &str,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Arc<dyn CompiledJsonSchema>> {
+        Err(SqlError::unsupported(
+            "validating a JSON Schema in this context",
+            "Do it in a query or a function.",
+        ))
+    }
+}
+
+impl WithoutStatistics for EmptyHost {}
+impl WithoutSession for EmptyHost {}
+impl WithoutDefinitions for EmptyHost {}
+impl WithoutWrites for EmptyHost {}
+impl WithoutStatements for EmptyHost {}
+impl WithoutTransactions for EmptyHost {}
+impl WithoutCursors for EmptyHost {}
+impl WithoutLocks for EmptyHost {}
+impl WithoutSequences for EmptyHost {}
+impl WithoutServices for EmptyHost {}
 
 /// A catalog without rows, for queries that run only to check their names and types.
 pub(crate) struct EmptyCatalog;

@@ -165,11 +165,17 @@ impl SqlError {
 
     /// A refusal of valid PostgreSQL. `WHEN OTHERS` cannot catch it, because that would turn a
     /// missing feature into a different result.
-    pub(crate) fn unsupported(what: impl fmt::Display, alternative: &str) -> Self {
+    pub fn unsupported(what: impl fmt::Display, alternative: &str) -> Self {
         let mut error =
             Self::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"));
         error.hint = Some(alternative.to_owned());
         error.with_kind(ErrorKind::Unsupported)
+    }
+
+    /// The error of a host that cannot write.
+    pub fn read_only() -> Self {
+        const MESSAGE: &str = "cannot write in a read-only transaction";
+        Self::new(sqlstate::READ_ONLY_SQL_TRANSACTION, MESSAGE).with_template(MESSAGE)
     }
 
     pub(crate) fn limit(code: SqlState, name: &'static str, limit: impl fmt::Display) -> Self {

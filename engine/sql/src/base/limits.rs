@@ -80,7 +80,7 @@ pub(crate) const SLICE_ROWS_MAX: usize = 1_024;
 pub(crate) const SLICE_BYTES_MAX: usize = 1 << 20;
 /// A count that no call reaches, and that hosts can still add to or convert to their own units.
 const UNLIMITED: u64 = 1 << 56;
-/// Steps between two calls of [`crate::SqlHost::check_interrupt`].
+/// Steps between two calls of [`crate::SessionHost::check_interrupt`].
 pub(crate) const INTERRUPT_INTERVAL_STEPS: u64 = 50_000;
 /// Bytes that count as one step when they are read or written.
 pub(crate) const BYTES_PER_STEP: usize = 16;
@@ -175,7 +175,7 @@ impl SqlLimits {
     /// Like [`Self::DETACHED`], for a caller that may write large transactions.
     pub const LARGE: Self =
         Self { written_rows_max: 404_000, memory_bytes_max: 160 << 20, ..Self::DETACHED };
-    /// For calls that are limited only by memory and by [`crate::SqlHost::check_interrupt`].
+    /// For calls that are limited only by memory and by [`crate::SessionHost::check_interrupt`].
     /// Statements write while they read, so the host's scan cursors must survive writes. Written
     /// rows do not count as memory: the host must limit how many it holds.
     pub const STREAMING: Self = Self {
@@ -194,7 +194,7 @@ impl SqlLimits {
         is_timed: false,
     };
 
-    /// For reads that are limited only by memory and by [`crate::SqlHost::check_interrupt`].
+    /// For reads that are limited only by memory and by [`crate::SessionHost::check_interrupt`].
     pub fn timed(memory_bytes_max: usize) -> Self {
         let sort_steps = (memory_bytes_max as u64).saturating_mul(SORT_STEPS_PER_BYTE_MAX);
         Self {

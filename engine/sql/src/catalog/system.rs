@@ -3,7 +3,7 @@
 //!
 //! The [`SystemLibrary`] declares the relations and functions. Like the registry of built-in
 //! functions, it is the same for every database. A [`SystemCatalog`] has the rows for one version
-//! of the definitions, and comes from [`crate::SqlHost::open_system_catalog`].
+//! of the definitions, and comes from [`crate::CatalogHost::open_system_catalog`].
 
 use std::sync::{Arc, OnceLock};
 

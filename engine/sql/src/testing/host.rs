@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::{SqlMeter, SqlResult, sqlstate};
+use crate::base::{QueryProfile, SqlError, SqlMeter, SqlResult, sqlstate};
 use crate::catalog::{IndexKind, SqlTable};
 use crate::plan::host::{
-    CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanPage, ScanRequest,
-    ScanTest, SqlCaller, SqlHost, StoredRow, TableField,
+    CascadeAction, ChannelMessage, CronChange, HttpRequest, NewJob, RowOperation, ScanCondition,
+    ScanHost, ScanOperator, ScanPage, ScanRequest, ScanSearch, ScanTest, SecretChange,
+    SequenceHost, SequenceRow, ServiceHost, SqlCaller, SqlHost, StatementHost, StatisticsHost,
+    StoredRow, TableField, WithoutCatalog, WithoutCursors, WithoutDefinitions, WithoutLocks,
+    WithoutRoles, WithoutSession, WithoutTransactions, WriteHost,
 };
 use crate::value::{JsonValue, SqlValue};
 
@@ -219,10 +222,6 @@ impl SqlHost for MemoryHost {
         self.now_micros
     }
 
-    fn find_spool(&self) -> Option<crate::value::SpoolTarget<'_>> {
-        self.spool
-    }
-
     fn fill_random(&mut self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(32) {
             self.counter += 1;
@@ -255,50 +254,33 @@ impl SqlHost for MemoryHost {
         self.is_definer = is_definer;
     }
 
-    fn begin_statement(&mut self) {
-        self.statement_starts.push(self.log.len());
+    fn open_savepoint(&mut self) {
+        self.savepoints.push((self.log.len(), self.requests.len()));
     }
 
-    fn is_in_statement(&self) -> bool {
-        !self.statement_starts.is_empty()
+    fn close_savepoint(&mut self, is_kept: bool) {
+        if let Some((writes, requests)) = self.savepoints.pop().filter(|_| !is_kept) {
+            self.requests.truncate(requests);
+            for LoggedWrite { table, key, old, .. } in self.log.drain(writes..).rev() {
+                match old {
+                    Some(old) => self.rows.insert((table, key), old),
+                    None => self.rows.remove(&(table, key)),
+                };
+            }
+        }
+        if self.savepoints.is_empty() {
+            self.log.clear();
+        }
     }
 
-    fn end_statement(&mut self) {
-        self.statement_starts.pop();
+    fn allows_relative_times(&self) -> bool {
+        true
     }
 
-    fn estimate_rows(
-        &mut self,
-        request: &ScanRequest<'_>,
-        _: usize,
-        _: &mut SqlMeter,
-    ) -> SqlResult<Option<usize>> {
-        let rows = self.list_rows(request.table.definition.id);
-        let candidates =
-            rows.filter(|(_, row)| is_candidate(request.table, row, request.conditions));
-        let factor = self.size_factors.get(&request.table.definition.name);
-        Ok(factor.map(|factor| factor * candidates.count()))
-    }
+    fn report_notice(&mut self, _: &str, _: &str) {}
+}
 
-    fn sample_rows(
-        &mut self,
-        request: &ScanRequest<'_>,
-        _: &mut SqlMeter,
-    ) -> SqlResult<Option<crate::plan::host::TableSample>> {
-        let Some(factor) = self.size_factors.get(&request.table.definition.name) else {
-            return Ok(None);
-        };
-        let all: Vec<_> = self.list_rows(request.table.definition.id).map(|(_, row)| row).collect();
-        let drawn_rows = request.rows_wanted.min(all.len());
-        let drawn = (0..drawn_rows).map(|index| all[index * all.len() / drawn_rows]);
-        let rows = drawn.filter(|row| self.allows(request.table, None, row)).cloned().collect();
-        Ok(Some(crate::plan::host::TableSample {
-            table_rows: factor * all.len(),
-            drawn_rows,
-            rows,
-        }))
-    }
-
+impl ScanHost for MemoryHost {
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let table = request.table;
         let mut rows: Vec<_> = self
@@ -335,7 +317,59 @@ impl SqlHost for MemoryHost {
         self.examined_rows += end - start;
         Ok(page)
     }
+}
 
+impl StatisticsHost for MemoryHost {
+    fn estimate_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        _: usize,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        let rows = self.list_rows(request.table.definition.id);
+        let candidates =
+            rows.filter(|(_, row)| is_candidate(request.table, row, request.conditions));
+        let factor = self.size_factors.get(&request.table.definition.name);
+        Ok(factor.map(|factor| factor * candidates.count()))
+    }
+
+    fn sample_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<crate::plan::host::TableSample>> {
+        let Some(factor) = self.size_factors.get(&request.table.definition.name) else {
+            return Ok(None);
+        };
+        let all: Vec<_> = self.list_rows(request.table.definition.id).map(|(_, row)| row).collect();
+        let drawn_rows = request.rows_wanted.min(all.len());
+        let drawn = (0..drawn_rows).map(|index| all[index * all.len() / drawn_rows]);
+        let rows = drawn.filter(|row| self.allows(request.table, None, row)).cloned().collect();
+        Ok(Some(crate::plan::host::TableSample {
+            table_rows: factor * all.len(),
+            drawn_rows,
+            rows,
+        }))
+    }
+
+    fn count_committed_rows(&self, _: u32) -> SqlResult<Option<u64>> {
+        Ok(None)
+    }
+
+    fn measure_table(&self, _: u32) -> SqlResult<u64> {
+        refuse!("the size of a table here", "Read it in a query that writes nothing.")
+    }
+
+    fn can_search(&self, _: &SqlTable, _: &ScanSearch<'_>) -> bool {
+        false
+    }
+
+    fn profile(&mut self) -> Option<&mut QueryProfile> {
+        None
+    }
+}
+
+impl WriteHost for MemoryHost {
     fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
         Ok(self
             .rows
@@ -394,6 +428,24 @@ impl SqlHost for MemoryHost {
         };
         self.log.push(LoggedWrite { table, key, old, cascaded: Vec::new() });
         Ok(())
+    }
+}
+
+impl StatementHost for MemoryHost {
+    fn find_spool(&self) -> Option<crate::value::SpoolTarget<'_>> {
+        self.spool
+    }
+
+    fn begin_statement(&mut self) {
+        self.statement_starts.push(self.log.len());
+    }
+
+    fn is_in_statement(&self) -> bool {
+        !self.statement_starts.is_empty()
+    }
+
+    fn end_statement(&mut self) {
+        self.statement_starts.pop();
     }
 
     fn mark_writes(&self) -> usize {
@@ -489,34 +541,59 @@ impl SqlHost for MemoryHost {
         }
         Ok(())
     }
+}
 
-    fn open_savepoint(&mut self) {
-        self.savepoints.push((self.log.len(), self.requests.len()));
-    }
-
-    fn close_savepoint(&mut self, is_kept: bool) {
-        if let Some((writes, requests)) = self.savepoints.pop().filter(|_| !is_kept) {
-            self.requests.truncate(requests);
-            for LoggedWrite { table, key, old, .. } in self.log.drain(writes..).rev() {
-                match old {
-                    Some(old) => self.rows.insert((table, key), old),
-                    None => self.rows.remove(&(table, key)),
-                };
-            }
-        }
-        if self.savepoints.is_empty() {
-            self.log.clear();
-        }
-    }
-
+impl SequenceHost for MemoryHost {
     fn advance_sequence(&mut self, sequence: &str, restart: Option<(i64, bool)>) -> SqlResult<i64> {
         let restart = restart.map(|(value, is_called)| value.saturating_add(is_called.into()));
         let next = self.sequences.entry(sequence.to_owned()).or_insert(1);
         Ok(std::mem::replace(next, restart.unwrap_or(next.saturating_add(1))))
     }
 
+    fn authorize_sequence(&mut self, _: &str, _: RowOperation) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn read_sequence(&mut self, name: &str) -> SqlResult<SequenceRow> {
+        Err(error!(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            "sequence \"{name}\" cannot be read in a policy or definition"
+        )
+        .restricted())
+    }
+}
+
+impl ServiceHost for MemoryHost {
     fn enqueue_request(&mut self, request: HttpRequest) -> SqlResult<i64> {
         self.requests.push(request);
         Ok(self.requests.len() as i64)
     }
+
+    fn change_cron_job(&mut self, _: &CronChange<'_>, _: &mut SqlMeter) -> SqlResult<i64> {
+        Err(SqlError::read_only())
+    }
+
+    fn store_secret(&mut self, _: SecretChange<'_>, _: &mut SqlMeter) -> SqlResult<SqlValue> {
+        Err(SqlError::read_only())
+    }
+
+    fn schedule_job(&mut self, _: NewJob<'_>, _: &mut SqlMeter) -> SqlResult<()> {
+        Err(SqlError::read_only())
+    }
+
+    fn cancel_job(&mut self, _: &str, _: &str, _: &mut SqlMeter) -> SqlResult<bool> {
+        Err(SqlError::read_only())
+    }
+
+    fn enqueue_broadcast(&mut self, _: &ChannelMessage<'_>) -> SqlResult<()> {
+        Err(SqlError::read_only())
+    }
 }
+
+impl WithoutRoles for MemoryHost {}
+impl WithoutSession for MemoryHost {}
+impl WithoutCatalog for MemoryHost {}
+impl WithoutDefinitions for MemoryHost {}
+impl WithoutTransactions for MemoryHost {}
+impl WithoutCursors for MemoryHost {}
+impl WithoutLocks for MemoryHost {}

@@ -72,7 +72,7 @@ fn parse_json(json: &str) -> SqlResult<Value> {
     })
 }
 
-/// Implements [`aerodb_sql::SqlHost::compile_json_schema`].
+/// Implements [`aerodb_sql::CatalogHost::compile_json_schema`].
 ///
 /// # Errors
 /// When the schema is invalid, or compiling it exceeds the limits of `meter`.

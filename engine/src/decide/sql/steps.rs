@@ -5,7 +5,9 @@ use std::sync::Arc;
 use aerodb_proto::{
     RunSql, SqlResultSet, SqlResults, SqlStatementStep, SqlTruncation, SystemWrite, outcome,
 };
-use aerodb_sql::{SessionState, SqlError, SqlHost, SqlMeter, SqlState, SqlTable, TriggerMode};
+use aerodb_sql::{
+    SessionState, SqlError, SqlMeter, SqlState, SqlTable, TransactionHost, TriggerMode,
+};
 use prost::Message;
 
 use super::{run_request, stage_system_write, with_host};

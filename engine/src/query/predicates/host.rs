@@ -10,8 +10,10 @@ use std::sync::Arc;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
-    ErrorKind, FieldUse, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost,
-    SqlMeter, SqlResult,
+    CatalogHost, ErrorKind, FieldUse, QueryProfile, RoleHost, ScanHost, ScanPage, ScanRequest,
+    ScanSearch, SessionHost, SessionZone, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
+    SqlTable, StatisticsHost, TableSample, WithoutCursors, WithoutDefinitions, WithoutLocks,
+    WithoutSequences, WithoutServices, WithoutStatements, WithoutTransactions, WithoutWrites,
 };
 
 use super::session::PolicyNotification;
@@ -220,53 +222,30 @@ impl SqlHost for LookupHost<'_> {
         sql::authorize_fields(catalog, &scope.schema, self.principal(), uses)
     }
 
-    fn compile_json_schema(
-        &self,
-        source: &str,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
-        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
-    }
-
-    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
-        self.run.scans.catalog().compile_sql().open_system_catalog()
-    }
-
     fn set_definer(&mut self, is_definer: bool) {
         self.is_definer = is_definer;
     }
 
-    fn function_owner(&self) -> Option<&str> {
-        self.principal().function_owner_name()
+    fn open_savepoint(&mut self) {
+        self.savepoints.push(self.messages.get_mut().notifications.len());
     }
 
-    fn list_role_grantees(&self) -> Option<&[String]> {
-        self.principal().list_role_grantees()
+    fn close_savepoint(&mut self, is_kept: bool) {
+        if let Some(count) = self.savepoints.pop()
+            && !is_kept
+        {
+            self.messages.get_mut().notifications.truncate(count);
+        }
     }
 
-    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
-        let assume =
-            |role: &str| Principal::of_function_owner(&self.scope.schema, role, self.caller());
-        self.owner = role.map(assume).transpose()?;
-        Ok(())
+    fn report_notice(&mut self, level: &str, message: &str) {
+        if self.run.session.returns_notices {
+            self.messages.get_mut().notices.push(level, message);
+        }
     }
+}
 
-    fn set_volatile(&mut self, is_volatile: bool) -> bool {
-        std::mem::replace(&mut self.is_volatile, is_volatile)
-    }
-
-    fn estimate_rows(
-        &mut self,
-        request: &ScanRequest<'_>,
-        rows_max: usize,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<Option<usize>> {
-        let table: &MappedTable = self.scope.schema.mapped(request.table)?;
-        let (access, source) = (self.find_access(table, meter)?, self.open_source(table));
-        let rows = sql::estimate_rows(source, table, (request, rows_max), &access.widened, meter);
-        rows.map_err(|error| self.convert_error(error))
-    }
-
+impl ScanHost for LookupHost<'_> {
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         if request.purpose.is_some() {
             return Err(SqlError::new(
@@ -298,21 +277,91 @@ impl SqlHost for LookupHost<'_> {
         }
         Ok(page)
     }
+}
+
+impl StatisticsHost for LookupHost<'_> {
+    fn estimate_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        rows_max: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        let table: &MappedTable = self.scope.schema.mapped(request.table)?;
+        let (access, source) = (self.find_access(table, meter)?, self.open_source(table));
+        let rows = sql::estimate_rows(source, table, (request, rows_max), &access.widened, meter);
+        rows.map_err(|error| self.convert_error(error))
+    }
+
+    fn sample_rows(
+        &mut self,
+        _: &ScanRequest<'_>,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<TableSample>> {
+        Ok(None)
+    }
+
+    fn count_committed_rows(&self, _: u32) -> SqlResult<Option<u64>> {
+        Ok(None)
+    }
+
+    fn measure_table(&self, _: u32) -> SqlResult<u64> {
+        Err(SqlError::unsupported(
+            "the size of a table here",
+            "Read it in a query that writes nothing.",
+        ))
+    }
+
+    fn can_search(&self, _: &SqlTable, _: &ScanSearch<'_>) -> bool {
+        false
+    }
+
+    fn profile(&mut self) -> Option<&mut QueryProfile> {
+        None
+    }
+}
+
+impl RoleHost for LookupHost<'_> {
+    fn function_owner(&self) -> Option<&str> {
+        self.principal().function_owner_name()
+    }
+
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        self.principal().list_role_grantees()
+    }
+
+    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
+        let assume =
+            |role: &str| Principal::of_function_owner(&self.scope.schema, role, self.caller());
+        self.owner = role.map(assume).transpose()?;
+        Ok(())
+    }
+
+    fn is_service_request(&self) -> bool {
+        false
+    }
+
+    fn can_list_definitions(&self) -> bool {
+        false
+    }
+
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
+        if caller.is_some() {
+            return Err(SqlError::unsupported(
+                "setting the role in this context",
+                "Set it in a statement of its own.",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl SessionHost for LookupHost<'_> {
+    fn set_volatile(&mut self, is_volatile: bool) -> bool {
+        std::mem::replace(&mut self.is_volatile, is_volatile)
+    }
 
     fn set_zone(&mut self, zone: &SessionZone) {
         self.zone = zone.clone();
-    }
-
-    fn open_savepoint(&mut self) {
-        self.savepoints.push(self.messages.get_mut().notifications.len());
-    }
-
-    fn close_savepoint(&mut self, is_kept: bool) {
-        if let Some(count) = self.savepoints.pop()
-            && !is_kept
-        {
-            self.messages.get_mut().notifications.truncate(count);
-        }
     }
 
     fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
@@ -322,12 +371,6 @@ impl SqlHost for LookupHost<'_> {
             self.messages.borrow_mut().notify(notification).map_err(|cause| self.fail(cause))?;
         }
         Ok(false)
-    }
-
-    fn report_notice(&mut self, level: &str, message: &str) {
-        if self.run.session.returns_notices {
-            self.messages.get_mut().notices.push(level, message);
-        }
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {
@@ -357,4 +400,50 @@ impl SqlHost for LookupHost<'_> {
         }
         settings.filter(|_| REQUEST_SETTINGS.contains(&name))?.get(name).cloned()
     }
+
+    fn read_clock(&self) -> Option<std::time::Instant> {
+        None
+    }
+
+    fn identify_transaction(&mut self) -> SqlResult<i64> {
+        Err(SqlError::unsupported(
+            "the ID of the transaction in this context",
+            "Read it in a query or a function.",
+        ))
+    }
+
+    fn check_interrupt(&self) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn authorize_setting(&mut self, _: &str) -> SqlResult<()> {
+        Ok(())
+    }
 }
+
+impl CatalogHost for LookupHost<'_> {
+    fn compile_json_schema(
+        &self,
+        source: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
+        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        self.run.scans.catalog().compile_sql().open_system_catalog()
+    }
+
+    fn accept_inexact_definition(&mut self, _: &SqlError) -> SqlResult<()> {
+        Ok(())
+    }
+}
+
+impl WithoutDefinitions for LookupHost<'_> {}
+impl WithoutWrites for LookupHost<'_> {}
+impl WithoutStatements for LookupHost<'_> {}
+impl WithoutTransactions for LookupHost<'_> {}
+impl WithoutCursors for LookupHost<'_> {}
+impl WithoutLocks for LookupHost<'_> {}
+impl WithoutSequences for LookupHost<'_> {}
+impl WithoutServices for LookupHost<'_> {}

@@ -10,8 +10,11 @@ use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlR
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
-    ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
-    SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable,
+    CatalogHost, ErrorKind, LockHost, RoleHost, RowOperation, ScanCursor, ScanHost, ScanPage,
+    ScanPath, ScanRequest, ScanSearch, SearchKind, SequenceHost, SessionHost, SessionZone,
+    SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable, StatisticsHost,
+    WithoutCursors, WithoutDefinitions, WithoutServices, WithoutStatements, WithoutTransactions,
+    WithoutWrites,
 };
 use parking_lot::Mutex;
 
@@ -513,21 +516,8 @@ impl ReadingHost<'_> {
 }
 
 impl SqlHost for ReadingHost<'_> {
-    fn read_clock(&self) -> Option<std::time::Instant> {
-        self.view.uses.sql_observer().map(|observer| observer.read_clock())
-    }
-
     fn now_micros(&self) -> i64 {
         self.context.now_ms.cast_signed().saturating_mul(1_000)
-    }
-
-    /// Only the leader assigns IDs. Without one, the read fails, and its outcome asks for one.
-    fn identify_transaction(&mut self) -> SqlResult<i64> {
-        self.needs_transaction_id = self.run.transaction_id.is_none();
-        self.run.transaction_id.ok_or_else(|| {
-            let message = "the ID of the transaction is not supported in this context";
-            unsupported(message, "Read it in a query or a function.")
-        })
     }
 
     fn fill_random(&mut self, bytes: &mut [u8]) {
@@ -536,40 +526,6 @@ impl SqlHost for ReadingHost<'_> {
 
     fn caller(&self) -> &SqlCaller {
         &self.caller
-    }
-
-    fn read_scanned_version(
-        &mut self,
-        table: &aerodb_sql::SqlTable,
-        key: &str,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
-        let name = &self.schema.mapped(table)?.collection;
-        let Some(collection) = self.view.catalog.get(name) else { return Ok(None) };
-        let found =
-            self.view.read_settled_record(collection, key).map_err(|cause| self.fail(cause))?;
-        meter.charge_read(found.as_ref().map_or(0, |it| it.body.len()))?;
-        // Only locks need the creation time.
-        Ok(found.map(|it| aerodb_sql::RowVersion::Committed { revision: it.xmin(), created_ms: 0 }))
-    }
-
-    fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {
-        let view = self.view;
-        let layout = SequenceLayout::find(&view.catalog, self.schema, name)?;
-        if let Some(source) = self.sequences
-            && view.feature_level() >= aerodb_proto::FEATURE_LEVEL_10
-            && let Some((schema, sequence)) = name.split_once('.')
-            && let Some(row) = source.read_sequence(schema, sequence)?
-        {
-            return Ok(row);
-        }
-        let stored = view.read_stored_sequence(layout.collection, &layout.document_id);
-        Ok(layout.build_row(stored.map_err(|cause| self.fail(cause))?))
-    }
-
-    fn is_service_request(&self) -> bool {
-        let is_script = self.run.call.is_none() && !self.run.is_generated && self.assumed.is_none();
-        !is_script && !self.is_definer && matches!(self.principal(), Principal::Service)
     }
 
     fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
@@ -586,87 +542,63 @@ impl SqlHost for ReadingHost<'_> {
         sql::authorize_definer(self.context.who)
     }
 
-    fn compile_json_schema(
-        &self,
-        source: &str,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
-        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
+    fn set_definer(&mut self, is_definer: bool) {
+        self.is_definer = is_definer;
     }
 
-    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
-        let catalog = self.view.open_system_catalog()?;
-        let Some(wrap) = self.wrap_catalog else { return Ok(catalog) };
-        Ok(self.wrapped_catalog.get_or_insert_with(|| wrap(catalog)).clone())
+    fn open_savepoint(&mut self) {
+        self.notifications.open_savepoint();
     }
 
-    /// A connection runs the locks that it foresees on the leader. Others must not seem granted.
-    fn lock(&mut self, call: aerodb_sql::LockCall<'_>) -> SqlResult<bool> {
-        if self.run.connection.is_some() && self.report.is_none() {
-            let message = "a lock inside a view is not supported";
-            return Err(unsupported(message, "Lock the rows in the statement itself."));
-        }
-        // `ACCESS SHARE` is the lock of any read, which a snapshot does not need.
-        if let aerodb_sql::LockCall::Row(table, ..) | aerodb_sql::LockCall::Table(table, ..) = call
-            && !matches!(call, aerodb_sql::LockCall::Table(_, aerodb_sql::LockMode::AccessShare, _))
-            && self.report.is_none()
-            && let Ok(mapped) = self.schema.mapped(table)
-        {
-            self.locked_collections.insert(mapped.id());
-        }
-        let aerodb_sql::LockCall::Advisory(key, mode, _, policy) = call else { return Ok(true) };
-        if self.lock_use == AdvisoryLockUse::Unused {
-            self.lock_use = AdvisoryLockUse::Tested;
-        }
-        let is_free = self.held_locks.is_free(key, mode);
-        if !is_free && policy == aerodb_sql::LockPolicy::Wait {
-            // The result is discarded, even if SQL catches this error.
-            self.lock_use = AdvisoryLockUse::Blocked(key, mode);
-            let message = "could not obtain an advisory lock";
-            return Err(SqlError::new(sqlstate::LOCK_NOT_AVAILABLE, message));
-        }
-        Ok(is_free)
+    fn close_savepoint(&mut self, is_kept: bool) {
+        self.notifications.close_savepoint(is_kept);
     }
 
-    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
-        let code = aerodb_sql::base::sqlstate::INSUFFICIENT_PRIVILEGE;
-        if caller.is_some() && !self.context.who.is_developer() {
-            return Err(SqlError::new(code, "permission denied to set role"));
-        }
-        self.assumed = caller.map(|it| sql::assume_role(&self.view.catalog, it)).transpose()?;
-        self.caller = sql::describe_caller(self.assumed.as_ref().unwrap_or(self.context.who));
-        self.policies.clear();
-        Ok(())
+    fn report_notice(&mut self, level: &str, message: &str) {
+        self.notices.push(level, message);
     }
 
+    fn allows_relative_times(&self) -> bool {
+        true
+    }
+}
+
+impl ScanHost for ReadingHost<'_> {
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        self.check_interrupt()?;
+        let (view, table) = (self.view, self.schema.mapped(request.table)?);
+        let mut access = self.find_access(table, AccessOperation::Select)?;
+        // Rows that are read for a write, or with `FOR UPDATE`, must pass that write's policies
+        // too.
+        if let Some(purpose) = request.purpose {
+            let is_delete = purpose == RowOperation::Delete;
+            let operation =
+                if is_delete { AccessOperation::Delete } else { AccessOperation::Update };
+            let writable = Rc::unwrap_or_clone(self.find_access(table, operation)?);
+            access = Rc::new(Rc::unwrap_or_clone(access).and(writable));
+        }
+        if let Some(collection) = view.catalog.get(&table.collection) {
+            if collection.audit() == AuditScope::ReadsAndWrites {
+                self.audited.entry(collection.id).or_insert_with(|| collection.clone());
+            }
+            if request.search.is_some() || view.catalog.is_restoring(collection.id) {
+                let page = self.scan_by_query((table, collection), request, &access, meter);
+                return self.forward_policy_messages().and(page);
+            }
+        }
+        let page = sql::scan_page(view, table, request, &access, meter);
+        let page = page.map_err(|error| self.convert_error(error, &access));
+        self.forward_policy_messages().and(page)
+    }
+}
+
+impl StatisticsHost for ReadingHost<'_> {
     fn measure_table(&self, id: u32) -> SqlResult<u64> {
         let Some(collection) = self.view.catalog.by_id(id) else { return Ok(0) };
         let stats = self.view.stats(collection).map_err(|error| {
             SqlError::new(aerodb_sql::base::sqlstate::INTERNAL_ERROR, error.to_string())
         })?;
         Ok(stats.bytes)
-    }
-
-    fn can_list_definitions(&self) -> bool {
-        self.context.who.is_read_only_key()
-    }
-
-    fn set_definer(&mut self, is_definer: bool) {
-        self.is_definer = is_definer;
-    }
-
-    fn function_owner(&self) -> Option<&str> {
-        self.owner.as_ref()?.function_owner_name()
-    }
-
-    fn list_role_grantees(&self) -> Option<&[String]> {
-        self.principal().list_role_grantees()
-    }
-
-    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
-        let assume = |role: &str| Principal::of_function_owner(self.schema, role, self.caller());
-        self.owner = role.map(assume).transpose()?;
-        Ok(())
     }
 
     fn profile(&mut self) -> Option<&mut aerodb_sql::QueryProfile> {
@@ -709,32 +641,56 @@ impl SqlHost for ReadingHost<'_> {
             })
         })
     }
+}
 
-    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
-        self.check_interrupt()?;
-        let (view, table) = (self.view, self.schema.mapped(request.table)?);
-        let mut access = self.find_access(table, AccessOperation::Select)?;
-        // Rows that are read for a write, or with `FOR UPDATE`, must pass that write's policies
-        // too.
-        if let Some(purpose) = request.purpose {
-            let is_delete = purpose == RowOperation::Delete;
-            let operation =
-                if is_delete { AccessOperation::Delete } else { AccessOperation::Update };
-            let writable = Rc::unwrap_or_clone(self.find_access(table, operation)?);
-            access = Rc::new(Rc::unwrap_or_clone(access).and(writable));
+impl RoleHost for ReadingHost<'_> {
+    fn is_service_request(&self) -> bool {
+        let is_script = self.run.call.is_none() && !self.run.is_generated && self.assumed.is_none();
+        !is_script && !self.is_definer && matches!(self.principal(), Principal::Service)
+    }
+
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
+        let code = aerodb_sql::base::sqlstate::INSUFFICIENT_PRIVILEGE;
+        if caller.is_some() && !self.context.who.is_developer() {
+            return Err(SqlError::new(code, "permission denied to set role"));
         }
-        if let Some(collection) = view.catalog.get(&table.collection) {
-            if collection.audit() == AuditScope::ReadsAndWrites {
-                self.audited.entry(collection.id).or_insert_with(|| collection.clone());
-            }
-            if request.search.is_some() || view.catalog.is_restoring(collection.id) {
-                let page = self.scan_by_query((table, collection), request, &access, meter);
-                return self.forward_policy_messages().and(page);
-            }
-        }
-        let page = sql::scan_page(view, table, request, &access, meter);
-        let page = page.map_err(|error| self.convert_error(error, &access));
-        self.forward_policy_messages().and(page)
+        self.assumed = caller.map(|it| sql::assume_role(&self.view.catalog, it)).transpose()?;
+        self.caller = sql::describe_caller(self.assumed.as_ref().unwrap_or(self.context.who));
+        self.policies.clear();
+        Ok(())
+    }
+
+    fn can_list_definitions(&self) -> bool {
+        self.context.who.is_read_only_key()
+    }
+
+    fn function_owner(&self) -> Option<&str> {
+        self.owner.as_ref()?.function_owner_name()
+    }
+
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        self.principal().list_role_grantees()
+    }
+
+    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
+        let assume = |role: &str| Principal::of_function_owner(self.schema, role, self.caller());
+        self.owner = role.map(assume).transpose()?;
+        Ok(())
+    }
+}
+
+impl SessionHost for ReadingHost<'_> {
+    fn read_clock(&self) -> Option<std::time::Instant> {
+        self.view.uses.sql_observer().map(|observer| observer.read_clock())
+    }
+
+    /// Only the leader assigns IDs. Without one, the read fails, and its outcome asks for one.
+    fn identify_transaction(&mut self) -> SqlResult<i64> {
+        self.needs_transaction_id = self.run.transaction_id.is_none();
+        self.run.transaction_id.ok_or_else(|| {
+            let message = "the ID of the transaction is not supported in this context";
+            unsupported(message, "Read it in a query or a function.")
+        })
     }
 
     fn check_interrupt(&self) -> SqlResult<()> {
@@ -760,14 +716,6 @@ impl SqlHost for ReadingHost<'_> {
         crate::catalog::policy::record_setting_change(name)
     }
 
-    fn open_savepoint(&mut self) {
-        self.notifications.open_savepoint();
-    }
-
-    fn close_savepoint(&mut self, is_kept: bool) {
-        self.notifications.close_savepoint(is_kept);
-    }
-
     fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
         let who = self.context.who;
         if who.is_read_only_key() || (who.operator().is_some() && !who.is_developer()) {
@@ -778,7 +726,103 @@ impl SqlHost for ReadingHost<'_> {
         Ok(false)
     }
 
-    fn report_notice(&mut self, level: &str, message: &str) {
-        self.notices.push(level, message);
+    fn set_volatile(&mut self, _: bool) -> bool {
+        false
     }
 }
+
+impl CatalogHost for ReadingHost<'_> {
+    fn compile_json_schema(
+        &self,
+        source: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
+        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        let catalog = self.view.open_system_catalog()?;
+        let Some(wrap) = self.wrap_catalog else { return Ok(catalog) };
+        Ok(self.wrapped_catalog.get_or_insert_with(|| wrap(catalog)).clone())
+    }
+
+    fn accept_inexact_definition(&mut self, _: &SqlError) -> SqlResult<()> {
+        Ok(())
+    }
+}
+
+impl LockHost for ReadingHost<'_> {
+    fn read_scanned_version(
+        &mut self,
+        table: &aerodb_sql::SqlTable,
+        key: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
+        let name = &self.schema.mapped(table)?.collection;
+        let Some(collection) = self.view.catalog.get(name) else { return Ok(None) };
+        let found =
+            self.view.read_settled_record(collection, key).map_err(|cause| self.fail(cause))?;
+        meter.charge_read(found.as_ref().map_or(0, |it| it.body.len()))?;
+        // Only locks need the creation time.
+        Ok(found.map(|it| aerodb_sql::RowVersion::Committed { revision: it.xmin(), created_ms: 0 }))
+    }
+
+    /// A connection runs the locks that it foresees on the leader. Others must not seem granted.
+    fn lock(&mut self, call: aerodb_sql::LockCall<'_>) -> SqlResult<bool> {
+        if self.run.connection.is_some() && self.report.is_none() {
+            let message = "a lock inside a view is not supported";
+            return Err(unsupported(message, "Lock the rows in the statement itself."));
+        }
+        // `ACCESS SHARE` is the lock of any read, which a snapshot does not need.
+        if let aerodb_sql::LockCall::Row(table, ..) | aerodb_sql::LockCall::Table(table, ..) = call
+            && !matches!(call, aerodb_sql::LockCall::Table(_, aerodb_sql::LockMode::AccessShare, _))
+            && self.report.is_none()
+            && let Ok(mapped) = self.schema.mapped(table)
+        {
+            self.locked_collections.insert(mapped.id());
+        }
+        let aerodb_sql::LockCall::Advisory(key, mode, _, policy) = call else { return Ok(true) };
+        if self.lock_use == AdvisoryLockUse::Unused {
+            self.lock_use = AdvisoryLockUse::Tested;
+        }
+        let is_free = self.held_locks.is_free(key, mode);
+        if !is_free && policy == aerodb_sql::LockPolicy::Wait {
+            // The result is discarded, even if SQL catches this error.
+            self.lock_use = AdvisoryLockUse::Blocked(key, mode);
+            let message = "could not obtain an advisory lock";
+            return Err(SqlError::new(sqlstate::LOCK_NOT_AVAILABLE, message));
+        }
+        Ok(is_free)
+    }
+}
+
+impl SequenceHost for ReadingHost<'_> {
+    fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {
+        let view = self.view;
+        let layout = SequenceLayout::find(&view.catalog, self.schema, name)?;
+        if let Some(source) = self.sequences
+            && view.feature_level() >= aerodb_proto::FEATURE_LEVEL_10
+            && let Some((schema, sequence)) = name.split_once('.')
+            && let Some(row) = source.read_sequence(schema, sequence)?
+        {
+            return Ok(row);
+        }
+        let stored = view.read_stored_sequence(layout.collection, &layout.document_id);
+        Ok(layout.build_row(stored.map_err(|cause| self.fail(cause))?))
+    }
+
+    fn authorize_sequence(&mut self, _: &str, _: RowOperation) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn advance_sequence(&mut self, _: &str, _: Option<(i64, bool)>) -> SqlResult<i64> {
+        Err(SqlError::read_only())
+    }
+}
+
+impl WithoutDefinitions for ReadingHost<'_> {}
+impl WithoutWrites for ReadingHost<'_> {}
+impl WithoutStatements for ReadingHost<'_> {}
+impl WithoutTransactions for ReadingHost<'_> {}
+impl WithoutCursors for ReadingHost<'_> {}
+impl WithoutServices for ReadingHost<'_> {}

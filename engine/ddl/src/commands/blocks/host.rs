@@ -16,9 +16,12 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_string;
 use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
-    BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, LockCall, QualifiedName, QueryResult,
-    RowOperation, RowType, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow,
+    BlockQuery, CatalogHost, CodeFacts, CodeFeature, DefinitionHost, ErrorKind, FieldUse, LockCall,
+    LockHost, QualifiedName, QueryResult, RowOperation, RowType, RowVersion, ScanHost, ScanPage,
+    ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult,
+    SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow, WithoutCursors, WithoutRoles,
+    WithoutSequences, WithoutServices, WithoutSession, WithoutStatements, WithoutStatistics,
+    WithoutTransactions, WriteHost,
 };
 use sha2::{Digest, Sha256};
 
@@ -392,6 +395,112 @@ impl<'h> BlockHost<'h> {
 }
 
 impl SqlHost for BlockHost<'_> {
+    fn open_savepoint(&mut self) {
+        self.savepoints.push(BlockSavepoint { effect_count: self.effects.len(), state: None });
+    }
+
+    fn close_savepoint(&mut self, is_kept: bool) {
+        let Some(savepoint) = self.savepoints.pop() else { return };
+        if is_kept {
+            return;
+        }
+        self.effects.truncate(savepoint.effect_count);
+        let Some((model, saved)) = savepoint.state.map(Rc::unwrap_or_clone) else { return };
+        self.reader.model = model;
+        self.reader.has_new_routines = false;
+        self.reader.is_stale = true;
+        self.catalog = None;
+        self.system_catalog = None;
+        self.sampled_rows.clear();
+        if let Some((context, saved)) = self.context.as_mut().zip(saved) {
+            context.buckets = saved.buckets;
+        }
+    }
+
+    fn report_notice(&mut self, level: &str, message: &str) {
+        self.reader.notify(level, message.to_owned());
+    }
+
+    fn now_micros(&self) -> i64 {
+        self.is_volatile.set(true);
+        self.context.as_ref().map_or(0, |context| context.now_micros)
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) {
+        self.is_volatile.set(true);
+        let Some(context) = &mut self.context else { return };
+        for chunk in bytes.chunks_mut(context.seed.len()) {
+            let derive = |purpose: u8| Sha256::digest([&context.seed[..], &[purpose]].concat());
+            let output = derive(0);
+            let next = derive(1);
+            chunk.copy_from_slice(&output[..chunk.len()]);
+            context.seed.copy_from_slice(&next);
+        }
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.caller
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn authorize_fields(&self, _uses: &[FieldUse]) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn set_definer(&mut self, _is_definer: bool) {}
+
+    fn allows_relative_times(&self) -> bool {
+        true
+    }
+}
+
+impl ScanHost for BlockHost<'_> {
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        if is_bucket_table(request.table) {
+            return Ok(ScanPage { rows: self.list_buckets()?, ..ScanPage::default() });
+        }
+        let is_narrowed = self.assumed_scans.len() < NARROWED_SCANS_MAX;
+        let conditions = if is_narrowed { request.conditions } else { &[] };
+        self.assumed_scans.insert(render_scan(request, conditions));
+        let rows = self.sample_rows(request.table);
+        rows.iter().try_for_each(|row| meter.count_read(SqlValue::count_bytes(&row.values)))?;
+        Ok(ScanPage { rows, ..ScanPage::default() })
+    }
+}
+
+impl CatalogHost for BlockHost<'_> {
+    fn compile_json_schema(
+        &self,
+        source: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
+        aerodb_engine::sql::compile_json_schema(source, meter)
+    }
+
+    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
+        if let Some(snapshot) = &self.system_catalog {
+            return Ok(snapshot.clone());
+        }
+        self.reader.collect_routines();
+        self.reader.spend(self.reader.measure_model())?;
+        let (model, compiled) = self.reader.compile_model()?;
+        let mut snapshot = CatalogSnapshot::new(model.clone(), compiled);
+        snapshot.is_in_planner = true;
+        let snapshot = Arc::new(snapshot);
+        self.system_catalog = Some(snapshot.clone());
+        Ok(snapshot)
+    }
+
+    fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
+        self.inexact_definition = Some(reason.clone());
+        Ok(())
+    }
+}
+
+impl DefinitionHost for BlockHost<'_> {
     fn run_block_query(&mut self, query: &BlockQuery<'_>) -> SqlResult<QueryResult> {
         let source = query.source();
         let tokens = tokenize(query.source());
@@ -460,106 +569,6 @@ impl SqlHost for BlockHost<'_> {
         Ok(())
     }
 
-    /// The `LOCK` of a function that the block calls is taken later, in the strongest mode.
-    fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
-        if let LockCall::Table(table, ..) = call {
-            let key = (table.definition.schema.clone(), table.definition.name.clone());
-            self.apply_definition(&format!("lock table {}", quote_key(&key)))?;
-        }
-        Ok(true)
-    }
-
-    fn open_savepoint(&mut self) {
-        self.savepoints.push(BlockSavepoint { effect_count: self.effects.len(), state: None });
-    }
-
-    fn close_savepoint(&mut self, is_kept: bool) {
-        let Some(savepoint) = self.savepoints.pop() else { return };
-        if is_kept {
-            return;
-        }
-        self.effects.truncate(savepoint.effect_count);
-        let Some((model, saved)) = savepoint.state.map(Rc::unwrap_or_clone) else { return };
-        self.reader.model = model;
-        self.reader.has_new_routines = false;
-        self.reader.is_stale = true;
-        self.catalog = None;
-        self.system_catalog = None;
-        self.sampled_rows.clear();
-        if let Some((context, saved)) = self.context.as_mut().zip(saved) {
-            context.buckets = saved.buckets;
-        }
-    }
-
-    fn report_notice(&mut self, level: &str, message: &str) {
-        self.reader.notify(level, message.to_owned());
-    }
-
-    fn now_micros(&self) -> i64 {
-        self.is_volatile.set(true);
-        self.context.as_ref().map_or(0, |context| context.now_micros)
-    }
-
-    fn fill_random(&mut self, bytes: &mut [u8]) {
-        self.is_volatile.set(true);
-        let Some(context) = &mut self.context else { return };
-        for chunk in bytes.chunks_mut(context.seed.len()) {
-            let derive = |purpose: u8| Sha256::digest([&context.seed[..], &[purpose]].concat());
-            let output = derive(0);
-            let next = derive(1);
-            chunk.copy_from_slice(&output[..chunk.len()]);
-            context.seed.copy_from_slice(&next);
-        }
-    }
-
-    fn caller(&self) -> &SqlCaller {
-        &self.caller
-    }
-
-    fn authorize_definer(&self) -> SqlResult<()> {
-        Ok(())
-    }
-
-    fn authorize_fields(&self, _uses: &[FieldUse]) -> SqlResult<()> {
-        Ok(())
-    }
-
-    fn set_definer(&mut self, _is_definer: bool) {}
-
-    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
-        if is_bucket_table(request.table) {
-            return Ok(ScanPage { rows: self.list_buckets()?, ..ScanPage::default() });
-        }
-        let is_narrowed = self.assumed_scans.len() < NARROWED_SCANS_MAX;
-        let conditions = if is_narrowed { request.conditions } else { &[] };
-        self.assumed_scans.insert(render_scan(request, conditions));
-        let rows = self.sample_rows(request.table);
-        rows.iter().try_for_each(|row| meter.count_read(SqlValue::count_bytes(&row.values)))?;
-        Ok(ScanPage { rows, ..ScanPage::default() })
-    }
-
-    fn compile_json_schema(
-        &self,
-        source: &str,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<Arc<dyn aerodb_sql::CompiledJsonSchema>> {
-        aerodb_engine::sql::compile_json_schema(source, meter)
-    }
-
-    fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>> {
-        if let Some(snapshot) = &self.system_catalog {
-            return Ok(snapshot.clone());
-        }
-        self.reader.collect_routines();
-        self.reader.spend(self.reader.measure_model())?;
-        let (model, compiled) = self.reader.compile_model()?;
-        let mut snapshot = CatalogSnapshot::new(model.clone(), compiled);
-        snapshot.is_in_planner = true;
-        let snapshot = Arc::new(snapshot);
-        self.system_catalog = Some(snapshot.clone());
-        Ok(snapshot)
-    }
-
     fn ignores_last_values(&self) -> bool {
         let names_column = |source: &str| source.to_ascii_lowercase().contains("last_value");
         let mut parts = self.blocks.iter().flat_map(|block| block.parts.iter().flatten());
@@ -568,12 +577,9 @@ impl SqlHost for BlockHost<'_> {
             || parts.any(|part| names_column(part))
             || functions.any(|it| it.source.contains("pg_sequences") && names_column(&it.source)))
     }
+}
 
-    fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
-        self.inexact_definition = Some(reason.clone());
-        Ok(())
-    }
-
+impl WriteHost for BlockHost<'_> {
     fn read_row(&mut self, _table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
         Ok(self.list_buckets()?.into_iter().find(|row| *row.key == *key))
     }
@@ -631,3 +637,32 @@ impl SqlHost for BlockHost<'_> {
         Ok(())
     }
 }
+
+impl LockHost for BlockHost<'_> {
+    /// The `LOCK` of a function that the block calls is taken later, in the strongest mode.
+    fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
+        if let LockCall::Table(table, ..) = call {
+            let key = (table.definition.schema.clone(), table.definition.name.clone());
+            self.apply_definition(&format!("lock table {}", quote_key(&key)))?;
+        }
+        Ok(true)
+    }
+
+    fn read_scanned_version(
+        &mut self,
+        _: &SqlTable,
+        _: &str,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<RowVersion>> {
+        Ok(None)
+    }
+}
+
+impl WithoutStatistics for BlockHost<'_> {}
+impl WithoutRoles for BlockHost<'_> {}
+impl WithoutSession for BlockHost<'_> {}
+impl WithoutStatements for BlockHost<'_> {}
+impl WithoutTransactions for BlockHost<'_> {}
+impl WithoutCursors for BlockHost<'_> {}
+impl WithoutSequences for BlockHost<'_> {}
+impl WithoutServices for BlockHost<'_> {}

@@ -4,7 +4,9 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
+use crate::catalog::SqlTable;
+use crate::plan::host::RowVersion;
 
 /// The data that a statement could see, in a form that only its host knows.
 #[derive(Clone, Default)]
@@ -102,5 +104,71 @@ impl SqlError {
             "could not serialize access due to concurrent update of a cursor's rows: retry the \
              transaction"
         )
+    }
+}
+
+/// Lets a cursor read the snapshot of its opening after later writes.
+pub trait CursorHost {
+    /// The version of the row `key`. `None` if it does not exist, or cannot change.
+    fn read_row_version(
+        &mut self,
+        table: &SqlTable,
+        key: &str,
+        visibility: RowVisibility,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<RowVersion>>;
+
+    /// The latest visible commit, or 0 if the transaction never sees later ones.
+    fn snapshot_revision(&self) -> u64;
+
+    /// Keeps the snapshot of the running statement for a cursor.
+    fn retain_snapshot(&self) -> RetainedSnapshot;
+
+    /// Makes the statement that has just begun read `snapshot`. It must not write.
+    fn rewind_statement(
+        &mut self,
+        snapshot: &RetainedSnapshot,
+        visibility: RowVisibility,
+    ) -> SqlResult<()>;
+
+    /// Whether another transaction has changed a primary key of `table` after a snapshot.
+    fn has_key_changes(&self, table: &SqlTable, since: &RetainedSnapshot) -> SqlResult<bool>;
+
+    /// The transaction's accesses since the first call, except the scans of rewound statements.
+    fn count_accesses(&mut self) -> AccessCounts;
+}
+
+/// A host that keeps no earlier snapshots, so cursors read its current rows.
+pub trait WithoutCursors {}
+
+impl<Host: WithoutCursors> CursorHost for Host {
+    fn read_row_version(
+        &mut self,
+        _: &SqlTable,
+        _: &str,
+        _: RowVisibility,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<RowVersion>> {
+        Ok(None)
+    }
+
+    fn snapshot_revision(&self) -> u64 {
+        0
+    }
+
+    fn retain_snapshot(&self) -> RetainedSnapshot {
+        RetainedSnapshot::default()
+    }
+
+    fn rewind_statement(&mut self, _: &RetainedSnapshot, _: RowVisibility) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn has_key_changes(&self, _: &SqlTable, _: &RetainedSnapshot) -> SqlResult<bool> {
+        Ok(false)
+    }
+
+    fn count_accesses(&mut self) -> AccessCounts {
+        AccessCounts::default()
     }
 }

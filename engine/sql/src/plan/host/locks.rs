@@ -1,5 +1,6 @@
 //! The locks that SQL requests from its host. The host decides how long they last and how to wait.
 
+use crate::base::{SqlMeter, SqlResult};
 use crate::catalog::SqlTable;
 
 /// PostgreSQL's lock modes, from the weakest to the strongest. Row locks use four of them.
@@ -82,7 +83,7 @@ pub struct AdvisoryKey {
     pub is_pair: bool,
 }
 
-/// The argument of [`crate::SqlHost::lock`].
+/// The argument of [`crate::LockHost::lock`].
 #[derive(Clone, Copy, Debug)]
 pub enum LockCall<'a> {
     /// Tells whether the row with this key could be locked now.
@@ -116,4 +117,37 @@ pub enum RowVersion {
         /// The revision at which that happened, if it has.
         spill_revision: Option<u64>,
     },
+}
+
+/// Takes locks, and identifies the versions of rows.
+pub trait LockHost {
+    /// Takes, probes or releases a lock, and returns whether that succeeded. In order to wait, the
+    /// host ends the call and runs it again. A host that only reads a snapshot needs no locks.
+    fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool>;
+
+    /// The version of the row `key` that the statement's scans see, if the host can tell.
+    fn read_scanned_version(
+        &mut self,
+        table: &SqlTable,
+        key: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<RowVersion>>;
+}
+
+/// A host that has no concurrent writers, so it grants every lock.
+pub trait WithoutLocks {}
+
+impl<Host: WithoutLocks> LockHost for Host {
+    fn lock(&mut self, _: LockCall<'_>) -> SqlResult<bool> {
+        Ok(true)
+    }
+
+    fn read_scanned_version(
+        &mut self,
+        _: &SqlTable,
+        _: &str,
+        _: &mut SqlMeter,
+    ) -> SqlResult<Option<RowVersion>> {
+        Ok(None)
+    }
 }

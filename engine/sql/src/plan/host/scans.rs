@@ -1,4 +1,4 @@
-//! The request and response of [`crate::SqlHost::scan`], which reads a table one page at a time.
+//! The request and response of [`crate::ScanHost::scan`], which reads a table one page at a time.
 //!
 //! The interpreter describes the rows that it wants, and the host chooses the index.
 
@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use aerodb_search::text::TextSearch;
 
+use crate::base::{SqlMeter, SqlResult};
 use crate::catalog::SqlTable;
 use crate::plan::host::{RowOperation, StoredRow, TableField};
 use crate::syntax::tree::SortDirection;
@@ -160,7 +161,7 @@ pub struct ScanRequest<'a> {
     /// The preferred order. The host reports in [`ScanPage::ordered_keys`] how many of its keys the
     /// scan satisfies.
     pub order: Option<&'a ScanOrder>,
-    /// The required search. It is set only if [`crate::SqlHost::can_search`] accepted it.
+    /// The required search. It is set only if [`crate::StatisticsHost::can_search`] accepted it.
     pub search: Option<&'a ScanSearch<'a>>,
     /// For each field of the row type, whether it is read. The others can have any value.
     /// `None` asks for whole rows.
@@ -221,4 +222,11 @@ pub struct TableSample {
 impl TableSample {
     /// How many adjacent rows a host can draw together.
     pub const RUN_ROWS: usize = 4;
+}
+
+/// Reads tables. A scan sees the call's writes before its statement.
+pub trait ScanHost {
+    /// Reads rows that the policies allow. Calls [`SqlMeter::report_path`] before it reads, and
+    /// [`SqlMeter::count_read`] for each row examined.
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage>;
 }

@@ -1,7 +1,8 @@
 //! The arguments that SQL functions pass to the host's services: outgoing HTTP requests, realtime
 //! broadcasts, delayed jobs, cron jobs and Vault secrets.
 
-use crate::value::JsonValue;
+use crate::base::{SqlError, SqlMeter, SqlResult};
+use crate::value::{JsonValue, SqlValue};
 
 /// A request of `net.http_post` or a database webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,4 +95,58 @@ pub struct SecretChange<'a> {
     pub name: Option<&'a str>,
     /// The description.
     pub description: Option<&'a str>,
+}
+
+/// Stages work for other services, which commits with the transaction.
+pub trait ServiceHost {
+    /// Changes a scheduled job, and returns its ID. The interpreter has checked the privilege.
+    fn change_cron_job(&mut self, change: &CronChange<'_>, meter: &mut SqlMeter) -> SqlResult<i64>;
+
+    /// Encrypts and stores a secret, and returns its ID. The interpreter has checked the privilege.
+    fn store_secret(
+        &mut self,
+        change: SecretChange<'_>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<SqlValue>;
+
+    /// Stores a delayed job. The interpreter has checked the privilege.
+    fn schedule_job(&mut self, job: NewJob<'_>, meter: &mut SqlMeter) -> SqlResult<()>;
+
+    /// Deletes a delayed job that has not started, and returns whether there was one.
+    fn cancel_job(&mut self, target: &str, key: &str, meter: &mut SqlMeter) -> SqlResult<bool>;
+
+    /// Queues a message, to be broadcast after the commit.
+    fn enqueue_broadcast(&mut self, message: &ChannelMessage<'_>) -> SqlResult<()>;
+
+    /// Puts a request into the outbox, to be sent after the commit, and returns its id.
+    fn enqueue_request(&mut self, request: HttpRequest) -> SqlResult<i64>;
+}
+
+/// A host that refuses jobs, secrets, broadcasts and HTTP requests with `25006`.
+pub trait WithoutServices {}
+
+impl<Host: WithoutServices> ServiceHost for Host {
+    fn change_cron_job(&mut self, _: &CronChange<'_>, _: &mut SqlMeter) -> SqlResult<i64> {
+        Err(SqlError::read_only())
+    }
+
+    fn store_secret(&mut self, _: SecretChange<'_>, _: &mut SqlMeter) -> SqlResult<SqlValue> {
+        Err(SqlError::read_only())
+    }
+
+    fn schedule_job(&mut self, _: NewJob<'_>, _: &mut SqlMeter) -> SqlResult<()> {
+        Err(SqlError::read_only())
+    }
+
+    fn cancel_job(&mut self, _: &str, _: &str, _: &mut SqlMeter) -> SqlResult<bool> {
+        Err(SqlError::read_only())
+    }
+
+    fn enqueue_broadcast(&mut self, _: &ChannelMessage<'_>) -> SqlResult<()> {
+        Err(SqlError::read_only())
+    }
+
+    fn enqueue_request(&mut self, _: HttpRequest) -> SqlResult<i64> {
+        Err(SqlError::read_only())
+    }
 }

@@ -6,7 +6,11 @@ use std::sync::LazyLock;
 use crate::base::{SqlLimits, SqlMeter, SqlResult, sqlstate};
 use crate::bind::bind_query;
 use crate::catalog::SqlCatalog;
-use crate::plan::host::{FieldUse, ScanPage, ScanRequest, SqlCaller, SqlHost};
+use crate::plan::host::{
+    FieldUse, ScanHost, ScanPage, ScanRequest, SqlCaller, SqlHost, WithoutCatalog, WithoutCursors,
+    WithoutDefinitions, WithoutLocks, WithoutRoles, WithoutSequences, WithoutServices,
+    WithoutSession, WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
+};
 use crate::plan::{BoundExpr, PlanNode};
 use crate::run::{QueryFrame, SqlSession, contain_panics};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
@@ -81,7 +85,28 @@ impl SqlHost for EmptyHost {
 
     fn set_definer(&mut self, _: bool) {}
 
+    fn report_notice(&mut self, _: &str, _: &str) {}
+
+    fn open_savepoint(&mut self) {}
+
+    fn close_savepoint(&mut self, _: bool) {}
+}
+
+impl ScanHost for EmptyHost {
     fn scan(&mut self, _: &ScanRequest<'_>, _: &mut SqlMeter) -> SqlResult<ScanPage> {
         bail!(sqlstate::INTERNAL_ERROR, "a scalar expression read a table")
     }
 }
+
+impl WithoutStatistics for EmptyHost {}
+impl WithoutRoles for EmptyHost {}
+impl WithoutSession for EmptyHost {}
+impl WithoutCatalog for EmptyHost {}
+impl WithoutDefinitions for EmptyHost {}
+impl WithoutWrites for EmptyHost {}
+impl WithoutStatements for EmptyHost {}
+impl WithoutTransactions for EmptyHost {}
+impl WithoutCursors for EmptyHost {}
+impl WithoutLocks for EmptyHost {}
+impl WithoutSequences for EmptyHost {}
+impl WithoutServices for EmptyHost {}

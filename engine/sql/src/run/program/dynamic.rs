@@ -88,8 +88,8 @@ impl BlockQuery<'_> {
 
 impl SqlSession<'_> {
     /// Runs the control flow of a `DO` block. All its expressions, queries and writes go to
-    /// [`crate::SqlHost::run_block_query`], and other statements to
-    /// [`crate::SqlHost::apply_definition`].
+    /// [`crate::DefinitionHost::run_block_query`], and other statements to
+    /// [`crate::DefinitionHost::apply_definition`].
     pub fn run_delegated(&mut self, body: &str) -> SqlResult<()> {
         self.enter(|session| {
             let tokens = separate_ranges(tokenize(body)?);

@@ -1,4 +1,4 @@
-//! Implements [`SqlHost`] for the overlay.
+//! Implements [`SqlHost`] and its capabilities for the overlay.
 //!
 //! This file tracks nested statements and savepoints. It delegates the rest to modules such as
 //! `rows`, `constraints`, `sequences` and `outbox`.
@@ -8,10 +8,12 @@ use std::sync::LazyLock;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
-    AccessCounts, AccessedObject, CascadeAction, ErrorKind, HttpRequest, LockCall, LockMode,
-    LockPolicy, RetainedSnapshot, RowOperation, RowVisibility, ScanPage, ScanRequest, SqlCaller,
-    SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow, TriggerMode,
-    WriteRevision,
+    AccessCounts, AccessedObject, CascadeAction, CatalogHost, CursorHost, ErrorKind, HttpRequest,
+    LockCall, LockHost, LockMode, LockPolicy, QueryProfile, RetainedSnapshot, RoleHost,
+    RowOperation, RowVisibility, ScanHost, ScanPage, ScanRequest, ScanSearch, SequenceHost,
+    ServiceHost, SessionHost, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult, SqlTable,
+    SqlValue, StatementHost, StatisticsHost, StoredRow, TransactionHost, TriggerMode,
+    WithoutDefinitions, WriteHost, WriteRevision,
 };
 
 use super::{OverlayHost, RunningStatement, stage_system_document};
@@ -39,84 +41,6 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
-    fn read_clock(&self) -> Option<std::time::Instant> {
-        self.writer.overlay.index_usage().sql_observer().map(|observer| observer.read_clock())
-    }
-
-    fn is_constraint_deferrable(&self, table: &SqlTable, name: &str) -> bool {
-        let stored = self.schema.table(table.definition.id);
-        stored.is_some_and(|it| it.layout.deferrable.contains_key(name))
-    }
-
-    fn is_constraint_deferred(&self, table: &SqlTable, name: &str) -> bool {
-        self.is_deferred(table.definition.id, name, None)
-    }
-
-    fn find_constraint_mode(&self, name: &str) -> Option<bool> {
-        self.writer.overlay.sql.deferred.modes.find(name)
-    }
-
-    fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
-        let estimate = self.now_micros() + elapsed_micros;
-        let last = &mut self.writer.overlay.sql.clock_micros;
-        *last = estimate.max(*last + 1);
-        *last
-    }
-
-    fn identify_transaction(&mut self) -> SqlResult<i64> {
-        /// More than a leader can assign, and few enough for IDs to stay below 2^53.
-        const IDS_PER_MS: u64 = 1_000;
-
-        if let Some(id) = self.writer.overlay.sql.transaction_id {
-            return Ok(id);
-        }
-        // The counter is not stored, so a new leader continues from the time. The revision keeps
-        // it above committed IDs even while a lagging clock makes that time stand still.
-        let floor = (self.writer.stamp.time_ms + self.writer.stamp.revision) * IDS_PER_MS;
-        let id = self.writer.overlay.allocate_transaction_id(floor);
-        self.writer.overlay.sql.transaction_id = Some(id);
-        Ok(id)
-    }
-
-    fn check_interrupt(&self) -> SqlResult<()> {
-        let overlay = &*self.writer.overlay;
-        let is_cancelled = overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled());
-        // Only long work gets here, and that needs a thread.
-        if is_cancelled
-            || overlay.is_inline()
-            || overlay.locks.must_stop()
-            || self.failure.is_some()
-        {
-            return Err(SqlError::new(sqlstate::QUERY_CANCELED, "the call was cancelled")
-                .with_kind(ErrorKind::Host));
-        }
-        Ok(())
-    }
-
-    fn trigger_mode(&self) -> TriggerMode {
-        if self.writer.overlay.sql.skips_triggers {
-            self.skipping_mode
-        } else {
-            TriggerMode::Origin
-        }
-    }
-
-    fn truncate(&mut self, table: &SqlTable, meter: &mut SqlMeter) -> SqlResult<()> {
-        let table = self.schema.mapped(table)?;
-        self.begin_statement();
-        let result = self.attempt(|host| host.empty_table(table, meter));
-        self.end_statement();
-        result
-    }
-
-    fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<std::sync::Arc<SqlTable>>> {
-        let table = self.schema.mapped(table).ok().filter(|it| it.kind == TableKind::Collection)?;
-        let catalog = self.writer.overlay.catalog();
-        let by_key = table.referenced_by().iter().filter_map(|name| Some(catalog.get(name)?.id));
-        let by_reference = catalog.referrers(table.id()).iter().map(|(id, _)| *id);
-        by_key.chain(by_reference).map(|id| Some(self.schema.table(id)?.table.clone())).collect()
-    }
-
     fn fill_random(&mut self, bytes: &mut [u8]) {
         match &self.writer.overlay.sql.random {
             Some(random) => random.borrow_mut().fill(bytes),
@@ -134,17 +58,6 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
-    fn is_service_request(&self) -> bool {
-        let Some(principal @ Principal::Service) = self.principal() else {
-            return false;
-        };
-        let has_set_role = self
-            .assumed
-            .is_some_and(|slots| slots.original.is_none_or(|it| !std::ptr::eq(it, principal)));
-        let is_script = self.request.is_some_and(|request| is_script(request, principal));
-        !self.is_definer && !self.has_auth_role && (has_set_role || !is_script)
-    }
-
     fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
         if self.is_service_request() {
             return sql::authorize_service_uses(self.writer.overlay.catalog(), self.schema, uses);
@@ -156,84 +69,73 @@ impl SqlHost for OverlayHost<'_, '_> {
         sql::authorize_fields(self.writer.overlay.catalog(), self.schema, principal, uses)
     }
 
-    fn read_scanned_version(
-        &mut self,
-        table: &SqlTable,
-        key: &str,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
-        let visibility = self.statement.cursor_rows.unwrap_or(RowVisibility::Snapshot);
-        self.attempt(|host| host.find_exact_version(table, key, visibility, meter))
-    }
-
-    fn assign_xmin(&mut self) -> SqlResult<Option<u64>> {
-        self.attempt(|host| Ok(Some(host.writer.assign_xmin()?)))
-    }
-
-    fn predict_revision(&mut self) -> Option<WriteRevision> {
-        let revision = self.writer.stamp.revision;
-        let overlay = &mut *self.writer.overlay;
-        Some(if overlay.detached.is_some() {
-            WriteRevision::Expected(*overlay.sql.expected_revision.get_or_insert(revision))
-        } else {
-            WriteRevision::Final(revision)
-        })
-    }
-
-    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
-        self.switch_caller(caller)
-    }
-
     fn authorize_definer(&self) -> SqlResult<()> {
         self.writer.principal.map_or(Ok(()), sql::authorize_definer)
-    }
-
-    fn compile_json_schema(
-        &self,
-        source: &str,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<std::sync::Arc<dyn aerodb_sql::CompiledJsonSchema>> {
-        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
-    }
-
-    fn open_system_catalog(&mut self) -> SqlResult<std::sync::Arc<dyn SystemCatalog>> {
-        self.writer.overlay.catalog().compile_sql().open_system_catalog()
-    }
-
-    /// Any script can be a step of a migration.
-    fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
-        let is_script = self
-            .request
-            .is_some_and(|run| run.call.is_none() && run.connection.is_none() && !run.is_generated);
-        if is_script { Err(reason.clone()) } else { Ok(()) }
     }
 
     fn set_definer(&mut self, is_definer: bool) {
         self.is_definer = is_definer;
     }
 
-    fn function_owner(&self) -> Option<&str> {
-        self.owner_guard.as_ref()?.principal().function_owner_name()
+    fn report_notice(&mut self, level: &str, message: &str) {
+        if self.request.is_some() {
+            self.notices.push(level, message);
+        }
     }
 
-    fn list_role_grantees(&self) -> Option<&[String]> {
-        self.principal()?.list_role_grantees()
+    fn open_savepoint(&mut self) {
+        self.spill_before_nesting();
+        let modes = self.writer.overlay.sql.deferred.modes.clone();
+        self.savepoints.push(super::BlockSavepoint {
+            overlay: self.writer.overlay.create_savepoint(),
+            request_count: self.requests.len(),
+            modes,
+            sequences: self.writer.overlay.locks.sequences.used.clone(),
+        });
     }
 
-    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
-        let assume = |role: &str| Principal::of_function_owner(self.schema, role, self.caller());
-        let owner = role.map(assume).transpose()?;
-        let now_ms = self.writer.stamp.time_ms;
-        let meter = self.writer.meter;
-        self.owner_guard =
-            owner.map(|owner| Box::new(PolicyGuard::of_function_owner(owner, now_ms, meter)));
-        Ok(())
+    fn close_savepoint(&mut self, is_kept: bool) {
+        let Some(savepoint) = self.savepoints.pop() else { return };
+        if !is_kept {
+            let undone =
+                self.writer.overlay.roll_back_block(savepoint.overlay, &savepoint.sequences);
+            if let Err(failure) = undone.and_then(|()| self.read_own_steps()) {
+                self.fail(failure);
+            }
+            if let Some(guard) = self.guard()
+                && guard.principal().function_owner().is_some()
+            {
+                guard.forget_access();
+            }
+            self.requests.truncate(savepoint.request_count);
+            self.writer.overlay.sql.deferred.modes = savepoint.modes;
+        }
     }
 
-    fn set_outer_trigger(&mut self, table: Option<&SqlTable>) {
-        self.has_auth_role = table.is_some_and(|table| self.is_written_by_auth_service(table));
+    fn allows_relative_times(&self) -> bool {
+        true
     }
+}
 
+impl ScanHost for OverlayHost<'_, '_> {
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        // A query such as `count(*)` uses no field.
+        if request.purpose.is_none() && self.is_service_request() {
+            let collection = &self.schema.mapped(request.table)?.collection;
+            let select = AccessOperation::Select;
+            sql::check_service_scan(self.writer.overlay.catalog(), collection, select)?;
+        }
+        self.lock_for_scan(request);
+        if let Some(accesses) = &mut self.writer.overlay.sql.accesses
+            && self.statement.cursor_rows.is_none()
+        {
+            accesses.add_read(AccessedObject::Table(request.table.definition.id));
+        }
+        self.attempt_read(meter, |host, meter| host.scan_rows(request, meter))
+    }
+}
+
+impl StatisticsHost for OverlayHost<'_, '_> {
     fn sample_rows(
         &mut self,
         request: &ScanRequest<'_>,
@@ -267,20 +169,94 @@ impl SqlHost for OverlayHost<'_, '_> {
         })
     }
 
-    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
-        // A query such as `count(*)` uses no field.
-        if request.purpose.is_none() && self.is_service_request() {
-            let collection = &self.schema.mapped(request.table)?.collection;
-            let select = AccessOperation::Select;
-            sql::check_service_scan(self.writer.overlay.catalog(), collection, select)?;
+    fn measure_table(&self, _: u32) -> SqlResult<u64> {
+        Err(SqlError::unsupported(
+            "the size of a table here",
+            "Read it in a query that writes nothing.",
+        ))
+    }
+
+    fn can_search(&self, _: &SqlTable, _: &ScanSearch<'_>) -> bool {
+        false
+    }
+
+    fn profile(&mut self) -> Option<&mut QueryProfile> {
+        None
+    }
+}
+
+impl RoleHost for OverlayHost<'_, '_> {
+    fn is_service_request(&self) -> bool {
+        let Some(principal @ Principal::Service) = self.principal() else {
+            return false;
+        };
+        let has_set_role = self
+            .assumed
+            .is_some_and(|slots| slots.original.is_none_or(|it| !std::ptr::eq(it, principal)));
+        let is_script = self.request.is_some_and(|request| is_script(request, principal));
+        !self.is_definer && !self.has_auth_role && (has_set_role || !is_script)
+    }
+
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
+        self.switch_caller(caller)
+    }
+
+    fn function_owner(&self) -> Option<&str> {
+        self.owner_guard.as_ref()?.principal().function_owner_name()
+    }
+
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        self.principal()?.list_role_grantees()
+    }
+
+    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
+        let assume = |role: &str| Principal::of_function_owner(self.schema, role, self.caller());
+        let owner = role.map(assume).transpose()?;
+        let now_ms = self.writer.stamp.time_ms;
+        let meter = self.writer.meter;
+        self.owner_guard =
+            owner.map(|owner| Box::new(PolicyGuard::of_function_owner(owner, now_ms, meter)));
+        Ok(())
+    }
+
+    fn can_list_definitions(&self) -> bool {
+        false
+    }
+}
+
+impl SessionHost for OverlayHost<'_, '_> {
+    fn read_clock(&self) -> Option<std::time::Instant> {
+        self.writer.overlay.index_usage().sql_observer().map(|observer| observer.read_clock())
+    }
+
+    fn identify_transaction(&mut self) -> SqlResult<i64> {
+        /// More than a leader can assign, and few enough for IDs to stay below 2^53.
+        const IDS_PER_MS: u64 = 1_000;
+
+        if let Some(id) = self.writer.overlay.sql.transaction_id {
+            return Ok(id);
         }
-        self.lock_for_scan(request);
-        if let Some(accesses) = &mut self.writer.overlay.sql.accesses
-            && self.statement.cursor_rows.is_none()
+        // The counter is not stored, so a new leader continues from the time. The revision keeps
+        // it above committed IDs even while a lagging clock makes that time stand still.
+        let floor = (self.writer.stamp.time_ms + self.writer.stamp.revision) * IDS_PER_MS;
+        let id = self.writer.overlay.allocate_transaction_id(floor);
+        self.writer.overlay.sql.transaction_id = Some(id);
+        Ok(id)
+    }
+
+    fn check_interrupt(&self) -> SqlResult<()> {
+        let overlay = &*self.writer.overlay;
+        let is_cancelled = overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled());
+        // Only long work gets here, and that needs a thread.
+        if is_cancelled
+            || overlay.is_inline()
+            || overlay.locks.must_stop()
+            || self.failure.is_some()
         {
-            accesses.add_read(AccessedObject::Table(request.table.definition.id));
+            return Err(SqlError::new(sqlstate::QUERY_CANCELED, "the call was cancelled")
+                .with_kind(ErrorKind::Host));
         }
-        self.attempt_read(meter, |host, meter| host.scan_rows(request, meter))
+        Ok(())
     }
 
     fn set_zone(&mut self, zone: &aerodb_sql::SessionZone) {
@@ -295,24 +271,38 @@ impl SqlHost for OverlayHost<'_, '_> {
         crate::catalog::policy::record_setting_change(name)
     }
 
-    fn report_notice(&mut self, level: &str, message: &str) {
-        if self.request.is_some() {
-            self.notices.push(level, message);
-        }
+    fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
+        self.attempt(|host| host.stage_notification(channel, payload)).map(|()| true)
     }
 
-    fn expect_several_writers(&mut self) {
-        self.statement.constraints.has_several_writers = true;
+    fn set_volatile(&mut self, _: bool) -> bool {
+        false
+    }
+}
+
+impl CatalogHost for OverlayHost<'_, '_> {
+    fn compile_json_schema(
+        &self,
+        source: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<std::sync::Arc<dyn aerodb_sql::CompiledJsonSchema>> {
+        crate::catalog::schema::sql_functions::compile_json_schema(source, meter)
     }
 
-    fn prefetch_rows(&mut self, table: &SqlTable, keys: Vec<&str>) -> SqlResult<()> {
-        let table = self.schema.mapped(table)?;
-        if table.kind != TableKind::Collection {
-            return Ok(());
-        }
-        self.attempt(|host| Ok(host.writer.overlay.prefetch_rows(table.id(), keys)?))
+    fn open_system_catalog(&mut self) -> SqlResult<std::sync::Arc<dyn SystemCatalog>> {
+        self.writer.overlay.catalog().compile_sql().open_system_catalog()
     }
 
+    /// Any script can be a step of a migration.
+    fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
+        let is_script = self
+            .request
+            .is_some_and(|run| run.call.is_none() && run.connection.is_none() && !run.is_generated);
+        if is_script { Err(reason.clone()) } else { Ok(()) }
+    }
+}
+
+impl WriteHost for OverlayHost<'_, '_> {
     fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
         let table = self.schema.mapped(table)?;
         if let Some(row) = &self.statement.service_row {
@@ -320,26 +310,6 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
         // The call has already been charged for reading or writing this row.
         self.attempt(|host| host.fetch_row(table, key, &mut |_| Ok(())))
-    }
-
-    fn prepare_insert(
-        &mut self,
-        table: &SqlTable,
-        values: Option<&mut [SqlValue]>,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<()> {
-        let table = self.schema.mapped(table)?;
-        // The writer has checked the permission of a native request, and assigned its ID.
-        if self.statement.constraints.is_native {
-            return Ok(());
-        }
-        if self.is_service_request()
-            && let Some(values) = values.as_deref()
-            && table.id_column().is_some_and(|at| values[at].is_null())
-        {
-            sql::check_service_id_sequence(self.writer.overlay.catalog(), table)?;
-        }
-        self.attempt(|host| host.begin_insert(table, values, meter))
     }
 
     fn find_conflict(
@@ -410,7 +380,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
         Ok(())
     }
+}
 
+impl StatementHost for OverlayHost<'_, '_> {
     fn begin_statement(&mut self) {
         self.spill_before_nesting();
         let outer_start = self.writer.overlay.begin_statement();
@@ -458,6 +430,106 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.check_last_keys(meter))
     }
 
+    fn find_spool(&self) -> Option<aerodb_sql::SpoolTarget<'_>> {
+        self.writer.overlay.find_spool()
+    }
+}
+
+impl TransactionHost for OverlayHost<'_, '_> {
+    fn is_constraint_deferrable(&self, table: &SqlTable, name: &str) -> bool {
+        let stored = self.schema.table(table.definition.id);
+        stored.is_some_and(|it| it.layout.deferrable.contains_key(name))
+    }
+
+    fn is_constraint_deferred(&self, table: &SqlTable, name: &str) -> bool {
+        self.is_deferred(table.definition.id, name, None)
+    }
+
+    fn find_constraint_mode(&self, name: &str) -> Option<bool> {
+        self.writer.overlay.sql.deferred.modes.find(name)
+    }
+
+    fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
+        let estimate = self.now_micros() + elapsed_micros;
+        let last = &mut self.writer.overlay.sql.clock_micros;
+        *last = estimate.max(*last + 1);
+        *last
+    }
+
+    fn trigger_mode(&self) -> TriggerMode {
+        if self.writer.overlay.sql.skips_triggers {
+            self.skipping_mode
+        } else {
+            TriggerMode::Origin
+        }
+    }
+
+    fn truncate(&mut self, table: &SqlTable, meter: &mut SqlMeter) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        self.begin_statement();
+        let result = self.attempt(|host| host.empty_table(table, meter));
+        self.end_statement();
+        result
+    }
+
+    fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<std::sync::Arc<SqlTable>>> {
+        let table = self.schema.mapped(table).ok().filter(|it| it.kind == TableKind::Collection)?;
+        let catalog = self.writer.overlay.catalog();
+        let by_key = table.referenced_by().iter().filter_map(|name| Some(catalog.get(name)?.id));
+        let by_reference = catalog.referrers(table.id()).iter().map(|(id, _)| *id);
+        by_key.chain(by_reference).map(|id| Some(self.schema.table(id)?.table.clone())).collect()
+    }
+
+    fn assign_xmin(&mut self) -> SqlResult<Option<u64>> {
+        self.attempt(|host| Ok(Some(host.writer.assign_xmin()?)))
+    }
+
+    fn predict_revision(&mut self) -> Option<WriteRevision> {
+        let revision = self.writer.stamp.revision;
+        let overlay = &mut *self.writer.overlay;
+        Some(if overlay.detached.is_some() {
+            WriteRevision::Expected(*overlay.sql.expected_revision.get_or_insert(revision))
+        } else {
+            WriteRevision::Final(revision)
+        })
+    }
+
+    fn set_outer_trigger(&mut self, table: Option<&SqlTable>) {
+        self.has_auth_role = table.is_some_and(|table| self.is_written_by_auth_service(table));
+    }
+
+    fn expect_several_writers(&mut self) {
+        self.statement.constraints.has_several_writers = true;
+    }
+
+    fn prefetch_rows(&mut self, table: &SqlTable, keys: Vec<&str>) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        if table.kind != TableKind::Collection {
+            return Ok(());
+        }
+        self.attempt(|host| Ok(host.writer.overlay.prefetch_rows(table.id(), keys)?))
+    }
+
+    fn prepare_insert(
+        &mut self,
+        table: &SqlTable,
+        values: Option<&mut [SqlValue]>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        // The writer has checked the permission of a native request, and assigned its ID.
+        if self.statement.constraints.is_native {
+            return Ok(());
+        }
+        if self.is_service_request()
+            && let Some(values) = values.as_deref()
+            && table.id_column().is_some_and(|at| values[at].is_null())
+        {
+            sql::check_service_id_sequence(self.writer.overlay.catalog(), table)?;
+        }
+        self.attempt(|host| host.begin_insert(table, values, meter))
+    }
+
     fn set_constraints(
         &mut self,
         names: &[String],
@@ -480,10 +552,18 @@ impl SqlHost for OverlayHost<'_, '_> {
         })
     }
 
-    fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
-        self.attempt(|host| Ok(host.run_lock_call(call)? && host.check_cursor_lock(call)?))
+    fn is_interactive(&self) -> bool {
+        self.is_connection_transaction()
     }
 
+    fn set_searched_constraint(&mut self, name: Option<&str>) {
+        if self.writer.overlay.locks.is_tracked() {
+            self.searched_constraint = name.map(str::to_owned);
+        }
+    }
+}
+
+impl CursorHost for OverlayHost<'_, '_> {
     fn read_row_version(
         &mut self,
         table: &SqlTable,
@@ -520,50 +600,25 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn count_accesses(&mut self) -> AccessCounts {
         self.writer.overlay.sql.accesses.get_or_insert_default().clone()
     }
+}
 
-    fn is_interactive(&self) -> bool {
-        self.is_connection_transaction()
+impl LockHost for OverlayHost<'_, '_> {
+    fn read_scanned_version(
+        &mut self,
+        table: &SqlTable,
+        key: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
+        let visibility = self.statement.cursor_rows.unwrap_or(RowVisibility::Snapshot);
+        self.attempt(|host| host.find_exact_version(table, key, visibility, meter))
     }
 
-    fn set_searched_constraint(&mut self, name: Option<&str>) {
-        if self.writer.overlay.locks.is_tracked() {
-            self.searched_constraint = name.map(str::to_owned);
-        }
+    fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
+        self.attempt(|host| Ok(host.run_lock_call(call)? && host.check_cursor_lock(call)?))
     }
+}
 
-    fn find_spool(&self) -> Option<aerodb_sql::SpoolTarget<'_>> {
-        self.writer.overlay.find_spool()
-    }
-
-    fn open_savepoint(&mut self) {
-        self.spill_before_nesting();
-        let modes = self.writer.overlay.sql.deferred.modes.clone();
-        self.savepoints.push(super::BlockSavepoint {
-            overlay: self.writer.overlay.create_savepoint(),
-            request_count: self.requests.len(),
-            modes,
-            sequences: self.writer.overlay.locks.sequences.used.clone(),
-        });
-    }
-
-    fn close_savepoint(&mut self, is_kept: bool) {
-        let Some(savepoint) = self.savepoints.pop() else { return };
-        if !is_kept {
-            let undone =
-                self.writer.overlay.roll_back_block(savepoint.overlay, &savepoint.sequences);
-            if let Err(failure) = undone.and_then(|()| self.read_own_steps()) {
-                self.fail(failure);
-            }
-            if let Some(guard) = self.guard()
-                && guard.principal().function_owner().is_some()
-            {
-                guard.forget_access();
-            }
-            self.requests.truncate(savepoint.request_count);
-            self.writer.overlay.sql.deferred.modes = savepoint.modes;
-        }
-    }
-
+impl SequenceHost for OverlayHost<'_, '_> {
     fn authorize_sequence(&mut self, name: &str, operation: RowOperation) -> SqlResult<()> {
         self.check_sequence_scope(name, operation)
     }
@@ -581,7 +636,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
         self.attempt(|host| host.read_sequence_row(name))
     }
+}
 
+impl ServiceHost for OverlayHost<'_, '_> {
     fn change_cron_job(
         &mut self,
         change: &aerodb_sql::CronChange<'_>,
@@ -606,10 +663,6 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.stage_job_cancellation((target, key), meter))
     }
 
-    fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
-        self.attempt(|host| host.stage_notification(channel, payload)).map(|()| true)
-    }
-
     fn enqueue_broadcast(&mut self, message: &aerodb_sql::ChannelMessage<'_>) -> SqlResult<()> {
         self.attempt(|host| host.queue_broadcast(message))
     }
@@ -618,3 +671,5 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.queue_request(request))
     }
 }
+
+impl WithoutDefinitions for OverlayHost<'_, '_> {}

@@ -4,7 +4,7 @@
 //! is staged, within the caller's limits.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{AccessedObject, LockMode, RowOperation, SqlError, SqlHost, SqlMeter};
+use aerodb_sql::{AccessedObject, LockMode, RoleHost, RowOperation, SqlError, SqlMeter};
 
 use super::{HostError, OverlayHost};
 use crate::catalog::credential::AccessOperation;

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{RowOperation, SpoolTarget, SpooledList, SqlError, SqlHost, SqlMeter, SqlResult};
+use aerodb_sql::{
+    RowOperation, SpoolTarget, SpooledList, SqlError, SqlMeter, SqlResult, StatementHost,
+};
 
 use super::changes::DocumentChange;
 use crate::decide::DecideError;

@@ -1,7 +1,7 @@
 //! Stages the notifications of `NOTIFY` as short-lived documents. They commit and roll back with
 //! their transaction, and reach the listeners on all nodes in commit order.
 
-use aerodb_sql::SqlHost;
+use aerodb_sql::{SqlHost, TransactionHost};
 
 use crate::base::time::rfc3339;
 use crate::catalog::sql::SQL_NOTIFICATIONS;

@@ -1,0 +1,62 @@
+//! [`RoleHost`], and the behavior of a host that lacks it.
+
+use crate::base::SqlResult;
+use crate::plan::host::SqlCaller;
+
+/// Runs code as a role other than the caller.
+pub trait RoleHost {
+    /// Whether the running code has the privileges of `service_role`, and not the owner's rights
+    /// that the service key has in scripts.
+    fn is_service_request(&self) -> bool;
+
+    /// Whether the caller can read redacted definitions without having the owner's rights.
+    fn can_list_definitions(&self) -> bool;
+
+    /// The custom role whose privileges and policies replace the caller's, because one of its
+    /// `security definer` functions is running. [`super::SqlHost::set_definer`] takes precedence.
+    fn function_owner(&self) -> Option<&str>;
+
+    /// The grantees whose privileges apply, for a function's owner or a role that no client has.
+    fn list_role_grantees(&self) -> Option<&[String]>;
+
+    /// Changes [`Self::function_owner`].
+    fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()>;
+
+    /// Switches to the role and JWT claims of `caller`. `None` restores the original caller.
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()>;
+}
+
+/// A host that has only its caller, and refuses to switch roles.
+pub trait WithoutRoles {}
+
+impl<Host: WithoutRoles> RoleHost for Host {
+    fn is_service_request(&self) -> bool {
+        false
+    }
+
+    fn can_list_definitions(&self) -> bool {
+        false
+    }
+
+    fn function_owner(&self) -> Option<&str> {
+        None
+    }
+
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        None
+    }
+
+    fn set_function_owner(&mut self, _: Option<&str>) -> SqlResult<()> {
+        refuse!(
+            "calling a security definer function of a custom role while definitions are planned",
+            "Call it in a separate statement."
+        )
+    }
+
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
+        if caller.is_some() {
+            refuse!("setting the role in this context", "Set it in a statement of its own.");
+        }
+        Ok(())
+    }
+}

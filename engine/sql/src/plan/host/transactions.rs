@@ -1,0 +1,166 @@
+//! [`TransactionHost`], and the behavior of a host that lacks it.
+
+use std::sync::Arc;
+
+use crate::base::{SqlError, SqlMeter, SqlResult};
+use crate::catalog::{SqlTable, TriggerMode};
+use crate::value::SqlValue;
+
+/// Keeps a transaction that commits: its revision, deferred constraints and trigger mode.
+pub trait TransactionHost {
+    /// The value of `clock_timestamp()` once a session has worked for about `elapsed_micros`. A
+    /// host that writes returns a later time from every call, even in another session.
+    fn advance_clock(&mut self, elapsed_micros: i64) -> i64;
+
+    /// Whether the unique or exclusion constraint `name` of `table` is `DEFERRABLE`.
+    fn is_constraint_deferrable(&self, table: &SqlTable, name: &str) -> bool;
+
+    /// Whether the unique or exclusion constraint `name` of `table` is currently deferred.
+    fn is_constraint_deferred(&self, table: &SqlTable, name: &str) -> bool;
+
+    /// Whether `SET CONSTRAINTS` has deferred the constraint `name`, if it has named it.
+    fn find_constraint_mode(&self, name: &str) -> Option<bool>;
+
+    /// Called with the table when an outermost trigger function starts, and with `None` when it
+    /// ends. In between, [`super::SqlHost::caller`] may return a different caller.
+    fn set_outer_trigger(&mut self, table: Option<&SqlTable>);
+
+    /// The revision that identifies the transaction's rows, before and after its commit.
+    fn assign_xmin(&mut self) -> SqlResult<Option<u64>>;
+
+    /// The revision of the transaction's writes, if it can write. All its calls have one result.
+    fn predict_revision(&mut self) -> Option<WriteRevision>;
+
+    /// Which triggers writes fire.
+    fn trigger_mode(&self) -> TriggerMode;
+
+    /// Deletes all rows of `table`, without triggers or foreign key checks. The caller must also
+    /// truncate the tables of [`Self::list_truncated_with`].
+    fn truncate(&mut self, table: &SqlTable, meter: &mut SqlMeter) -> SqlResult<()>;
+
+    /// The tables whose foreign keys reference `table`, or `None` if it cannot be truncated.
+    fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<Arc<SqlTable>>>;
+
+    /// Receives a new row with its defaults, before its BEFORE triggers. Fails with `42501` if the
+    /// caller cannot insert into the table at all. Fills in an ID that the host assigns. The row
+    /// is `None` if the statement gives its serial key a value, even `NULL`.
+    fn prepare_insert(
+        &mut self,
+        table: &SqlTable,
+        values: Option<&mut [SqlValue]>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()>;
+
+    /// Announces that the running statement has several parts that write, such as CTEs.
+    fn expect_several_writers(&mut self);
+
+    /// Announces that the rows with these keys are about to be updated or deleted.
+    fn prefetch_rows(&mut self, table: &SqlTable, keys: Vec<&str>) -> SqlResult<()>;
+
+    /// Defers the constraints `names`, or all deferrable ones if there are none. Making them
+    /// immediate runs their pending checks.
+    fn set_constraints(
+        &mut self,
+        names: &[String],
+        is_deferred: bool,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()>;
+
+    /// Whether the last refresh of a materialized view had data. `None` before the first.
+    fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>>;
+
+    /// Records whether a materialized view can be read.
+    fn set_populated(&mut self, view: &SqlTable, is_populated: bool) -> SqlResult<()>;
+
+    /// Whether the transaction stays open after this call, concurrently with other writes.
+    fn is_interactive(&self) -> bool;
+
+    /// Names the constraint whose trigger is about to search its table for a conflicting row.
+    /// `None` follows the search.
+    fn set_searched_constraint(&mut self, name: Option<&str>);
+}
+
+/// A host that commits nothing, so it assigns no IDs or revisions and defers no constraints.
+pub trait WithoutTransactions {}
+
+impl<Host: WithoutTransactions> TransactionHost for Host {
+    fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
+        self.now_micros() + elapsed_micros
+    }
+
+    fn is_constraint_deferrable(&self, _: &SqlTable, _: &str) -> bool {
+        false
+    }
+
+    fn is_constraint_deferred(&self, _: &SqlTable, _: &str) -> bool {
+        false
+    }
+
+    fn find_constraint_mode(&self, _: &str) -> Option<bool> {
+        None
+    }
+
+    fn set_outer_trigger(&mut self, _: Option<&SqlTable>) {}
+
+    fn assign_xmin(&mut self) -> SqlResult<Option<u64>> {
+        Ok(None)
+    }
+
+    fn predict_revision(&mut self) -> Option<WriteRevision> {
+        None
+    }
+
+    fn trigger_mode(&self) -> TriggerMode {
+        TriggerMode::Origin
+    }
+
+    fn truncate(&mut self, _: &SqlTable, _: &mut SqlMeter) -> SqlResult<()> {
+        Err(SqlError::read_only())
+    }
+
+    fn list_truncated_with(&self, _: &SqlTable) -> Option<Vec<Arc<SqlTable>>> {
+        None
+    }
+
+    fn prepare_insert(
+        &mut self,
+        _: &SqlTable,
+        _: Option<&mut [SqlValue]>,
+        _: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn expect_several_writers(&mut self) {}
+
+    fn prefetch_rows(&mut self, _: &SqlTable, _: Vec<&str>) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn set_constraints(&mut self, _: &[String], _: bool, _: &mut SqlMeter) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn is_populated(&mut self, _: &SqlTable) -> SqlResult<Option<bool>> {
+        Ok(None)
+    }
+
+    fn set_populated(&mut self, _: &SqlTable, _: bool) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn is_interactive(&self) -> bool {
+        false
+    }
+
+    fn set_searched_constraint(&mut self, _: Option<&str>) {}
+}
+
+/// The revision at which a transaction commits.
+#[derive(Clone, Copy, Debug)]
+pub enum WriteRevision {
+    /// No other write can come first.
+    Final(u64),
+    /// It holds only if no other write commits first.
+    Expected(u64),
+}

@@ -2,12 +2,14 @@
 //! `pg_stat_activity`. They wait for other nodes, so they are available only on query threads.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
 
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::CatalogExtension;
 use aerodb_api_core::state::ApiState;
+use aerodb_engine::StateView;
 use aerodb_proto as proto;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::system::{
@@ -25,7 +27,7 @@ use super::registry::{
     ActivityState, ConnectionActivity, ConnectionSignal, NamedValues, SharedConnection,
 };
 use crate::logins::DATABASE_NAME;
-use crate::session::{ActivitySource, convert_problem};
+use crate::session::{ActivitySource, ExportedSnapshots, TransactionCounts, convert_problem};
 
 /// The OID in `pg_database`.
 const DATABASE_OID: u32 = 5;
@@ -42,10 +44,15 @@ pub(crate) struct ActivityViewer {
 }
 
 impl ActivitySource for ActivityViewer {
-    fn wrap_catalog(&self, inner: Arc<dyn SystemCatalog>) -> Arc<dyn SystemCatalog> {
+    fn wrap_catalog(
+        &self,
+        inner: Arc<dyn SystemCatalog>,
+        snapshot: Option<Weak<StateView>>,
+    ) -> Arc<dyn SystemCatalog> {
         Arc::new(ActivityCatalog {
             inner,
             viewer: self.clone(),
+            snapshot,
             connections: OnceLock::new(),
             transactions: OnceLock::new(),
         })
@@ -68,7 +75,7 @@ impl CatalogExtension for ActivityExtension {
             connection: None,
             runtime: self.0.clone(),
         };
-        viewer.wrap_catalog(inner)
+        viewer.wrap_catalog(inner, None)
     }
 }
 
@@ -77,6 +84,7 @@ impl CatalogExtension for ActivityExtension {
 struct ActivityCatalog {
     inner: Arc<dyn SystemCatalog>,
     viewer: ActivityViewer,
+    snapshot: Option<Weak<StateView>>,
     connections: OnceLock<Vec<ConnectionActivity>>,
     transactions: OnceLock<SqlResult<proto::ConnectionResponse>>,
 }
@@ -203,6 +211,20 @@ impl ActivityCatalog {
         Ok(rows)
     }
 
+    /// Adds the counters to the row of `pg_stat_database`.
+    fn add_database_counters(&self, table: &SqlTable, row: &mut StoredRow) {
+        let transactions = self.viewer.state.service::<TransactionCounts>();
+        let connections = self.connections.get_or_init(|| self.fetch_connections());
+        for (name, count) in [
+            ("numbackends", connections.len() as u64),
+            ("xact_commit", transactions.committed.load(Ordering::Relaxed)),
+            ("xact_rollback", transactions.rolled_back.load(Ordering::Relaxed)),
+        ] {
+            let position = table.row_type.find(name).expect("a declared column");
+            row.values[position] = convert_count(Some(count));
+        }
+    }
+
     /// Returns this connection's rows of `pg_cursors` or `pg_prepared_statements`.
     fn list_own_rows(&self, relation: &str) -> Vec<NamedValues> {
         let Some(connection) = &self.viewer.connection else { return Vec::new() };
@@ -247,6 +269,11 @@ impl SystemCatalog for ActivityCatalog {
             "pg_stat_activity" => self.describe_connections(context)?,
             "pg_locks" => self.describe_locks(context)?,
             "pg_cursors" | "pg_prepared_statements" => self.list_own_rows(relation),
+            "pg_stat_database" if context.source_access() != SourceAccess::Denied => {
+                let mut page = self.inner.scan(request, context)?;
+                page.rows.iter_mut().for_each(|row| self.add_database_counters(request.table, row));
+                return Ok(page);
+            }
             _ => return self.inner.scan(request, context),
         };
         let row_type = &request.table.row_type;
@@ -289,7 +316,11 @@ impl SystemCatalog for ActivityCatalog {
         result: &SqlType,
         context: &mut SystemContext<'_, '_>,
     ) -> SqlResult<SqlValue> {
-        // Each function that is handled here takes a process ID. No connection has the ID 0.
+        if let ("pg_export_snapshot", Some(snapshot)) = (name, &self.snapshot) {
+            let exported = self.viewer.state.service::<ExportedSnapshots>();
+            return Ok(SqlValue::text(exported.export(snapshot)));
+        }
+        // Each function below takes a process ID. No connection has the ID 0.
         let process_id =
             if let Some(SqlValue::Int(id)) = arguments.first() { *id as i32 } else { 0 };
         let signal = match name {

@@ -238,6 +238,7 @@ impl DatabaseSession {
             }
             SessionCommand::Transaction(command) => self.control_transaction(command).await?,
             SessionCommand::Set(changes) => self.run_set(changes).await.map(|()| "SET")?,
+            SessionCommand::ImportSnapshot(id) => self.import_snapshot(id).map(|()| "SET")?,
             SessionCommand::Reset(name) => {
                 self.run_reset(name.as_deref()).await.map(|()| "RESET")?
             }

@@ -25,12 +25,13 @@ mod reads;
 mod result_parts;
 mod settings;
 mod sleep;
+mod snapshots;
 mod statement;
 mod transaction;
 mod transaction_id;
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::definitions::DefinitionService;
@@ -52,14 +53,21 @@ use interrupt::StatementInterrupt;
 pub use notifications::ChannelNotification;
 use notifications::NotificationListener;
 pub use parameter_parts::CopyInput;
+pub(crate) use snapshots::ExportedSnapshots;
 pub use statement::SessionStatement;
 use transaction::SessionTransaction;
+pub(crate) use transaction::TransactionCounts;
 pub use transaction::TransactionStatus;
 
 /// Provides the relations and functions about connections, such as `pg_stat_activity`.
 pub trait ActivitySource: Send + Sync {
     /// Adds them to the catalog of one statement. It runs on a thread that can block.
-    fn wrap_catalog(&self, inner: Arc<dyn SystemCatalog>) -> Arc<dyn SystemCatalog>;
+    /// `snapshot` is the transaction's own, if it has one that it can export.
+    fn wrap_catalog(
+        &self,
+        inner: Arc<dyn SystemCatalog>,
+        snapshot: Option<Weak<StateView>>,
+    ) -> Arc<dyn SystemCatalog>;
 }
 
 /// The input of [`DatabaseSession::open`].
@@ -101,6 +109,7 @@ pub struct DatabaseSession {
     reported_settings: Option<ConnectionSettings>,
     transaction: SessionTransaction,
     ended_transactions: u64,
+    node_transactions: Arc<TransactionCounts>,
     was_rolled_back: bool,
     created_savepoints: u64,
     /// The savepoint that `ROLLBACK TO` has restored. The connection takes this number, and closes
@@ -131,6 +140,7 @@ impl DatabaseSession {
             options;
         let mut session = Self {
             leader: state.handle().open_connection(process_id.cast_unsigned()),
+            node_transactions: state.service(),
             state,
             caller,
             login_confirmed_at: None,

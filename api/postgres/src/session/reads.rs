@@ -105,6 +105,7 @@ impl DatabaseSession {
         let state = self.state.clone();
         let caller = self.caller.clone();
         let activity = self.activity.clone();
+        let snapshot = self.transaction.snapshot.as_ref().map(Arc::downgrade);
         let sequences = Some(open_leader_sequences(&self.state, Some(&self.caller)));
 
         // The outcome is `None` if the query times out.
@@ -117,7 +118,7 @@ impl DatabaseSession {
             let mut read = ConnectionRead {
                 sink: Some(&mut forwarder),
                 prepared: None,
-                wrap_catalog: &|inner| activity.wrap_catalog(inner),
+                wrap_catalog: &|inner| activity.wrap_catalog(inner, snapshot.clone()),
                 audited: Vec::new(),
             };
             let outcome = view.stream_sql(&request, &context, &inspection, Some(&mut read));

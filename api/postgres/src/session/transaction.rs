@@ -5,7 +5,7 @@
 //! usually for its first write or lock.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aerodb_api_core::sql::definitions::StagedDefinitions;
@@ -39,6 +39,13 @@ pub enum TransactionStatus {
     InBlock,
     /// The open block has failed.
     Failed,
+}
+
+/// How many transactions the connections of this node have ended, for `pg_stat_database`.
+#[derive(Default)]
+pub(crate) struct TransactionCounts {
+    pub(crate) committed: AtomicU64,
+    pub(crate) rolled_back: AtomicU64,
 }
 
 /// The current transaction. The default value means that none is open.
@@ -416,6 +423,7 @@ impl DatabaseSession {
         }
         self.ended_transactions += 1;
         self.was_rolled_back = false;
+        self.node_transactions.committed.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
@@ -424,6 +432,7 @@ impl DatabaseSession {
         if let Some(start) = std::mem::take(&mut self.transaction).start {
             self.variables.settings = start.settings;
             self.variables.temporary_tables = start.temporary_tables;
+            self.node_transactions.rolled_back.fetch_add(1, Ordering::Relaxed);
         }
         self.ended_transactions += 1;
         self.was_rolled_back = true;

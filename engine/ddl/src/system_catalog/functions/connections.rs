@@ -21,6 +21,11 @@ pub(crate) fn refuse_connection_state() -> SqlError {
 
 pub(super) fn register(table: &mut FunctionTable) {
     let placeholder: FunctionBody = |_| Err(refuse_connection_state());
+    let refuse_export: FunctionBody = |_| {
+        let hint = "Call it on a connection, in a REPEATABLE READ, READ ONLY transaction.";
+        Err(refuse("exporting the snapshot of this transaction", hint))
+    };
+    table.add("pg_export_snapshot", "-> text", refuse_export).reads_definitions = false;
     for (name, signature) in [
         ("pg_blocking_pids", "int4 -> int4[]"),
         ("pg_cancel_backend", "int4 -> bool"),

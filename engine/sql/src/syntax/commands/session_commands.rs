@@ -65,8 +65,10 @@ pub enum SessionCommand {
     Protocol,
     /// Transaction control.
     Transaction(TransactionCommand),
-    /// Any form of `SET`.
+    /// Any form of `SET` that changes parameters.
     Set(Vec<SettingChange>),
+    /// `SET TRANSACTION SNAPSHOT`.
+    ImportSnapshot(String),
     /// `RESET` of one parameter, or of all.
     Reset(Option<String>),
     /// `SHOW` of one parameter, or of all.
@@ -202,6 +204,9 @@ fn read_command(cursor: &mut TokenCursor<'_>, text: &str) -> SqlResult<SessionCo
     }
     let verbs = ["set", "reset", "show", "discard", "listen", "unlisten", "checkpoint"];
     let command = match cursor.eat_any(&verbs) {
+        Some("set") if cursor.eat("transaction snapshot") => {
+            SessionCommand::ImportSnapshot(cursor.read_string()?)
+        }
         Some("set") => SessionCommand::Set(read_set(cursor)?),
         Some("reset") => SessionCommand::Reset(read_parameter_or_all(cursor)?),
         Some("show") => SessionCommand::Show(read_parameter_or_all(cursor)?),
@@ -289,9 +294,6 @@ fn read_set(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<SettingChange>> {
             lifetime,
         };
         return Ok(read_modes(cursor).into_iter().map(to_default).collect());
-    }
-    if cursor.is_at("transaction snapshot") {
-        refuse!("SET TRANSACTION SNAPSHOT", "Read in one REPEATABLE READ transaction.");
     }
     if cursor.eat("transaction") {
         return Ok(read_modes(cursor));

@@ -2,20 +2,23 @@
 //! that never change.
 //!
 //! The declarations are parsed from `relations.txt`, whose header describes the format.
-//! `unsupported_relations.txt` names the relations that are known but cannot be queried.
+//! `empty_relations.txt` declares those that never have rows, and `unsupported_relations.txt` names
+//! the relations that are known but cannot be queried.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use aerodb_sql::{
-    ColumnDefinition, ColumnSource, DeclaredType, IndexDefinition, IndexKind, ScalarExpression,
-    SqlTable, SqlType, SqlValue, StringType, TableDefinition, TableField,
+    ColumnDefinition, ColumnSource, DeclaredType, IndexDefinition, IndexKind, ObjectClass,
+    ScalarExpression, SqlTable, SqlType, SqlValue, StringType, TableDefinition, TableField,
 };
 
 pub(super) type Oid = u32;
 
 pub(crate) const PG_CATALOG: &str = "pg_catalog";
 pub(super) const INFORMATION_SCHEMA: &str = "information_schema";
+pub(super) const DATABASE_OID: Oid = 5;
+pub(super) const DATABASE_NAME: &str = "postgres";
 /// System views are numbered from this OID. They have no fixed OIDs in PostgreSQL either.
 const FIRST_VIEW_OID: Oid = 12_000;
 /// Added to an OID to give a table ID that no collection or view has.
@@ -63,13 +66,22 @@ pub(super) struct SystemColumn {
 }
 
 static RELATIONS: LazyLock<BTreeMap<&str, SystemRelation>> = LazyLock::new(|| {
-    // Both files start with a comment, which is skipped.
+    // Each file starts with a comment, which is skipped.
     let supported = include_str!("relations.txt").split("\n\n").skip(1);
     let lines = include_str!("unsupported_relations.txt").lines().skip(1);
-    let entries = supported.chain(lines.flat_map(str::split_whitespace));
+    let entries =
+        supported.chain(list_empty_entries()).chain(lines.flat_map(str::split_whitespace));
     let relations = entries.zip(FIRST_VIEW_OID..).map(|(entry, oid)| parse_relation(entry, oid));
     relations.map(|relation| (relation.name, relation)).collect()
 });
+
+fn list_empty_entries() -> impl Iterator<Item = &'static str> {
+    include_str!("empty_relations.txt").split("\n\n").skip(1)
+}
+
+pub(super) fn is_always_empty(name: &str) -> bool {
+    list_empty_entries().any(|entry| entry.split(['=', '\n']).next() == Some(name))
+}
 
 pub(super) fn list_declarations() -> impl Iterator<Item = &'static SystemRelation> {
     RELATIONS.values()
@@ -106,6 +118,12 @@ fn parse_relation(entry: &'static str, view_oid: Oid) -> SystemRelation {
 /// Returns the type that stores a column's values, and the type that clients see. For example,
 /// `name` is stored as `text`, and `oidvector` as `oid[]`.
 fn parse_type(name: &str) -> (SqlType, DeclaredType) {
+    if name == "xid" {
+        return (
+            SqlType::Int8,
+            DeclaredType { is_transaction_id: true, ..DeclaredType::default() },
+        );
+    }
     let element = name.trim_end_matches("[]");
     let mut strings = [StringType::Char, StringType::Name, StringType::Varchar].into_iter();
     let string_type = strings.find(|it| it.catalog_name() == element);
@@ -130,6 +148,7 @@ fn parse_column(word: &'static str) -> SystemColumn {
     let default = match (parts.next(), type_name) {
         (Some(text), _) => SqlValue::parse(text, &column_type).expect("a valid default"),
         (None, "oid") => SqlValue::oid(0),
+        (None, "regproc") => SqlValue::object_name(ObjectClass::Function, 0, "-".to_owned()),
         (None, "bool") => SqlValue::Bool(false),
         (None, _) => SqlValue::Null,
     };

@@ -8,6 +8,7 @@
 pub(crate) mod declarations;
 mod feature_level;
 pub(crate) mod functions;
+mod live_columns;
 mod objects;
 mod printing;
 mod quoting;

@@ -7,6 +7,7 @@ mod annotations;
 mod columns;
 mod comments;
 mod constraints;
+mod extensions;
 mod indexes;
 mod namespaces;
 mod privileges;
@@ -26,15 +27,17 @@ use sha2::{Digest, Sha256};
 
 pub(super) use columns::ColumnEntry;
 pub(super) use constraints::{ConstraintEntry, ConstraintKind};
+pub(super) use extensions::{CORE_EXTENSION, find_extension_oid, find_provider};
 pub(super) use indexes::{KeyOptions, OperatorClass};
 pub(super) use namespaces::{
-    OWNER, SearchPath, find_bundled_version, find_event_trigger_oid, find_extension_oid,
-    find_extension_version, find_publication_oid, list_search_schemas, print_name,
+    OWNER, SearchPath, find_bundled_version, find_event_trigger_oid, find_extension_version,
+    find_publication_oid, list_search_schemas, print_name,
 };
 pub(super) use privileges::{Grant, PRIVILEGE_LETTERS, is_superuser, print_acl};
 pub(super) use relations::{RelationEntry, RelationKind};
 pub(super) use routine_headers::{ParameterMode, RoutineHeader};
-pub(super) use routines::RoutineEntry;
+pub(super) use routines::{RoutineEntry, name_internal_function};
+pub(super) use statistics::StatisticsEntry;
 pub(super) use triggers::TriggerEntry;
 pub(super) use types::{TypeEntry, TypeUse};
 

@@ -22,18 +22,21 @@ mod database;
 mod dependencies;
 mod indexes;
 mod inert_publications;
+mod initial_privileges;
 mod parameter_defaults;
 mod relations;
 mod routines;
 mod sequences;
 mod servers;
+mod statistics;
 mod triggers;
 mod types;
+mod usage;
 
 use aerodb_sql::SqlResult;
 use aerodb_sql::catalog::system::SystemContext;
 
-use super::declarations::{SETTINGS, SystemRelation};
+use super::declarations::{SETTINGS, SystemRelation, is_always_empty};
 use super::functions::connections::CONNECTION_RELATIONS;
 use super::objects::RelationEntry;
 use super::row_set::{RowSet, RowSubject};
@@ -68,6 +71,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_index" => PerRelation(indexes::add_indexes),
         "pg_indexes" => PerRelation(indexes::add_index_definitions),
         "pg_inherits" => PerRelation(relations::add_inheritance),
+        "pg_init_privs" => Whole(initial_privileges::add_initial_privileges),
         "pg_language" => Whole(routines::add_languages),
         "pg_matviews" => PerRelation(relations::add_materialized_view),
         "pg_namespace" => Whole(database::add_namespaces),
@@ -83,21 +87,40 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_range" => Whole(types::add_ranges),
         "pg_rewrite" => PerRelation(triggers::add_rules),
         "pg_roles" => Whole(access::add_roles),
+        "pg_rules" => PerRelation(triggers::add_named_rules),
         "pg_sequence" => PerRelation(sequences::add_sequence),
         "pg_sequences" => PerRelation(sequences::add_named_sequence),
         "pg_shdescription" => Whole(database::add_role_comments),
-        "pg_stat_user_indexes" => PerRelation(indexes::add_index_names),
+        "pg_stat_all_indexes"
+        | "pg_stat_user_indexes"
+        | "pg_statio_all_indexes"
+        | "pg_statio_user_indexes" => PerRelation(statistics::add_indexes),
+        "pg_stat_all_tables"
+        | "pg_stat_user_tables"
+        | "pg_statio_all_tables"
+        | "pg_statio_user_tables" => PerRelation(statistics::add_table),
+        "pg_stat_archiver" | "pg_stat_bgwriter" | "pg_stat_database" => {
+            Whole(statistics::add_totals)
+        }
         "pg_tables" => PerRelation(relations::add_table),
-        "pg_tablespace" => Whole(|_, rows| rows.add_defaults()),
+        "pg_tablespace"
+        | "pg_stat_database_conflicts"
+        | "character_sets"
+        | "information_schema_catalog_name" => Whole(|_, rows| rows.add_defaults()),
         "pg_timezone_names" => Whole(database::add_time_zones),
         "pg_trigger" => PerRelation(triggers::add_triggers),
         "pg_type" => Whole(types::add_types),
         "pg_user" => Whole(access::add_users),
         "pg_views" => PerRelation(relations::add_view),
         "check_constraints" => Whole(constraints::add_checks),
+        "collations" => Whole(types::add_standard_collations),
+        "column_domain_usage" => PerRelation(usage::add_column_domains),
+        "column_udt_usage" => PerRelation(usage::add_column_types),
         "column_privileges" | "role_column_grants" => PerRelation(access::add_column_grants),
         "columns" => PerRelation(columns::add_standard_columns),
         "constraint_column_usage" => PerRelation(constraints::add_used_columns),
+        "constraint_table_usage" => PerRelation(constraints::add_used_tables),
+        "domain_constraints" => Whole(usage::add_domain_constraints),
         "domains" => Whole(types::add_domains),
         "key_column_usage" => PerRelation(constraints::add_key_columns),
         "parameters" => Whole(routines::add_parameters),
@@ -110,6 +133,9 @@ fn find_builder(name: &str) -> RowBuilder {
         "table_privileges" | "role_table_grants" => PerRelation(access::add_table_grants),
         "tables" => PerRelation(relations::add_standard_table),
         "triggers" => PerRelation(triggers::add_standard_triggers),
+        "triggered_update_columns" => PerRelation(usage::add_trigger_columns),
+        "view_column_usage" => PerRelation(usage::add_view_columns),
+        "view_table_usage" => PerRelation(usage::add_view_tables),
         "views" => PerRelation(relations::add_standard_view),
         "pg_foreign_data_wrapper" => Whole(servers::add_wrappers),
         "pg_foreign_server" => Whole(servers::add_servers),
@@ -118,7 +144,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_statistic_ext" => Whole(relations::add_statistics),
         // Each scan calls `build_settings` instead.
         "pg_settings" => Whole(|_, _| {}),
-        _ if CONNECTION_RELATIONS.contains(&name) => Whole(|_, _| {}),
+        _ if CONNECTION_RELATIONS.contains(&name) || is_always_empty(name) => Whole(|_, _| {}),
         other => unreachable!("the system relation {other} has no rows"),
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError};
 
-use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess, SystemContext};
+use aerodb_sql::catalog::system::{SourceAccess, SystemContext};
 use aerodb_sql::{
     ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest, SqlResult, SqlValue,
     StoredRow, TableField,
@@ -17,6 +17,7 @@ use aerodb_sql::{
 
 use super::declarations::{INFORMATION_SCHEMA, SystemRelation, find_declaration};
 use super::functions::connections::{CONNECTION_RELATIONS, refuse_connection_state};
+use super::live_columns::LiveColumn;
 use super::objects::RelationEntry;
 use super::printing::REDACTED_MARK;
 use super::row_set::{CatalogRow, RowSet};
@@ -34,12 +35,6 @@ const REDACTED_BYTES_PER_STEP: usize = 2;
 const TIME_ZONES: &str = "pg_timezone_names";
 /// The steps for computing those columns of one row.
 const TIME_ZONE_STEPS: usize = 64;
-/// The column of `pg_sequences` that is not cached.
-const LAST_VALUE: &str = "last_value";
-/// The column of `pg_class` that depends on the stored rows, and is not cached.
-const ROW_COUNT: &str = "reltuples";
-/// The steps for reading it for one relation.
-const ROW_COUNT_STEPS: usize = 64;
 /// The source columns of publications. They are usually null, which any caller may read.
 const ROW_FILTERS: [&str; 2] = ["prqual", "rowfilter"];
 
@@ -95,9 +90,10 @@ fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
         let is_key = |value: &&SqlValue| {
             matches!(value, SqlValue::Text(_) | SqlValue::Int(_) | SqlValue::Structured(_))
         };
-        // Of a time zone, only the name in column 0 is cached and can be looked up.
-        let is_cached = (relation.name != TIME_ZONES || *column == 0)
-            && ![ROW_COUNT, LAST_VALUE].contains(&relation.columns[*column].name);
+        // Of these relations, only the key in column 0 is cached and can be looked up.
+        let is_cached = (![TIME_ZONES, "pg_stat_database"].contains(&relation.name)
+            || *column == 0)
+            && LiveColumn::find(relation.columns[*column].name).is_none();
         if is_cached && !relation.columns[*column].is_source && values.iter().all(is_key) {
             tests.push(KeyTest { column: *column, values });
         }
@@ -263,51 +259,6 @@ pub(super) fn read_page(
     Ok(page)
 }
 
-/// The number of committed rows in the table or index that a row of `pg_class` describes. It is
-/// unknown to a client for which privileges or policies can hide rows.
-fn count_rows(
-    catalog: &CatalogSnapshot,
-    row: &CatalogRow,
-    context: &mut SystemContext<'_, '_>,
-) -> SqlResult<Option<u64>> {
-    let described = row.values[0].as_oid().and_then(|oid| catalog.relations().get(oid));
-    let Some(mut relation) = described else { return Ok(None) };
-    if relation.index.as_ref().is_some_and(|index| index.condition.is_none()) {
-        relation = catalog.find_root(relation);
-    }
-    if relation.is_system || relation.is_partition() || relation.is_temporary() {
-        return Ok(None);
-    }
-    let Some(table) = catalog.compiled.table(relation.schema(), relation.name()) else {
-        return Ok(None);
-    };
-    context.meter().spend(ROW_COUNT_STEPS)?;
-    let is_visible = context.source_access() != SourceAccess::Denied
-        || (catalog.find_table(relation).is_some_and(|it| !it.has_row_security)
-            && catalog
-                .list_held(context.role(), &catalog.list_covering_grants(relation, None))
-                .contains(&"select"));
-    if is_visible { context.count_committed_rows(table.definition.id) } else { Ok(None) }
-}
-
-/// The last value of the sequence that a row of `pg_sequences` describes.
-fn read_last_value(
-    catalog: &CatalogSnapshot,
-    row: &CatalogRow,
-    context: &mut SystemContext<'_, '_>,
-) -> SqlResult<SqlValue> {
-    let key = (row.values[0].to_string(), row.values[1].to_string());
-    if key.0 == LISTED_TEMPORARY_SCHEMA
-        && let Some(sequence) = catalog.model.sequences.get(&key)
-        && let Some(((_, table), column)) = &sequence.owner
-    {
-        return Ok(context
-            .read_temporary_serial(table, column)
-            .map_or(SqlValue::Null, SqlValue::Int));
-    }
-    context.read_last_value(&format!("{}.{}", key.0, key.1))
-}
-
 /// Copies the columns that the query reads, and redacts SQL source unless the caller has full
 /// access. Unread columns stay null, because `authorize_scan` has not checked them.
 fn copy_row(
@@ -337,12 +288,8 @@ fn copy_row(
             let bytes = SqlValue::count_bytes(std::slice::from_ref(value));
             context.meter().spend(bytes / REDACTED_BYTES_PER_STEP)?;
             redact_value(column.name, value)
-        } else if column.name == LAST_VALUE {
-            read_last_value(catalog, row, context)?
-        } else if column.name == ROW_COUNT
-            && let Some(count) = count_rows(catalog, row, context)?
-        {
-            SqlValue::Real(count as f32)
+        } else if let Some(live) = LiveColumn::find(column.name) {
+            live.read(catalog, row, context)?.unwrap_or_else(|| value.clone())
         } else {
             value.clone()
         };

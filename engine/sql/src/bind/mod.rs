@@ -305,7 +305,12 @@ impl BoundRelation {
         let row_type = self.table.as_ref().map_or(&self.row_type, |table| &table.row_type);
         let result = SqlType::Row(row_type.clone());
         let fields = self.list_columns().into_iter().map(|(_, column)| column).collect();
-        let row = BoundExpr::new(ExprKind::Row(row_type.clone()), fields, result.clone());
+        self.null_if_missing(BoundExpr::new(ExprKind::Row(row_type.clone()), fields, result))
+    }
+
+    /// Returns `value`, or null where an outer join has found no row of this relation.
+    fn null_if_missing(&self, value: BoundExpr) -> BoundExpr {
+        let result = value.result.clone();
         let null = BoundExpr::constant(SqlValue::Null, result.clone());
         let is_same = ExprKind::Compare(ValueComparison {
             nulls: NullHandling::Comparable,
@@ -316,7 +321,7 @@ impl BoundRelation {
             vec![BoundExpr::slot(self.marker, SqlType::Text), null.clone()],
             SqlType::Bool,
         );
-        BoundExpr::new(ExprKind::Case, vec![is_missing, null, row], result)
+        BoundExpr::new(ExprKind::Case, vec![is_missing, null, value], result)
     }
 }
 

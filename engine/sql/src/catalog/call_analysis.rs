@@ -10,13 +10,14 @@ use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::value::SqlType;
 
 /// The relations and functions that only the node of a connection can serve.
-const CONNECTION_OBJECTS: [&str; 7] = [
+const CONNECTION_OBJECTS: [&str; 8] = [
     "pg_blocking_pids",
     "pg_cancel_backend",
     "pg_cursors",
     "pg_locks",
     "pg_prepared_statements",
     "pg_stat_activity",
+    "pg_stat_database",
     "pg_terminate_backend",
 ];
 

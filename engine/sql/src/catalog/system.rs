@@ -168,6 +168,11 @@ impl SystemContext<'_, '_> {
         self.session.host.count_committed_rows(id)
     }
 
+    /// Whether a materialized view can be read, which it cannot after `WITH NO DATA`.
+    pub fn is_populated(&mut self, view: &SqlTable) -> SqlResult<bool> {
+        Ok(self.session.host.is_populated(view)? != Some(false))
+    }
+
     /// The last value of the sequence `schema.name`, or null if it is unused or hidden.
     pub fn read_last_value(&mut self, name: &str) -> SqlResult<SqlValue> {
         self.session.read_last_sequence_value(name)

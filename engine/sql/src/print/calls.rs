@@ -199,10 +199,12 @@ impl DefinitionPrinter<'_> {
             && built_in
                 .iter()
                 .any(|it| it.key.0 == "pg_catalog" && arguments.list_parameters(it) == parameters);
-        let name = if is_hidden {
-            format!("{}.{}", quote_printed(&key.0), quote_printed(&key.1))
+        let is_on_path =
+            key.0 == "pg_catalog" || self.schema.is_visible(ObjectClass::Function, key);
+        let name = if is_on_path && !is_hidden {
+            quote_printed(&key.1)
         } else {
-            self.print_name(ObjectClass::Function, key)
+            format!("{}.{}", self.print_schema(chosen.overload), quote_printed(&key.1))
         };
         arguments.values = self.convert_all(arguments.values, &chosen.targets)?;
         // Variadic arguments are printed as one array: `f(VARIADIC ARRAY[1, 2])`.

@@ -70,7 +70,7 @@ impl DefinitionPrinter<'_> {
         if schema == "pg_catalog" || self.schema.is_visible(ObjectClass::Function, key) {
             symbol.clone()
         } else {
-            format!("OPERATOR({schema}.{symbol})")
+            format!("OPERATOR({}.{symbol})", self.print_schema(chosen.overload))
         }
     }
 

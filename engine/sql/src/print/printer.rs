@@ -10,6 +10,7 @@ use sqlparser::ast;
 use super::printed::PrintedExpr;
 use super::schema::DefinitionSchema;
 use super::scopes::QueryLevel;
+use super::signatures::TypedOverload;
 use super::types::TypedField;
 use crate::base::limits::{BYTES_PER_STEP, too_complex};
 use crate::base::{SqlError, SqlResult};
@@ -169,7 +170,17 @@ impl<'p> DefinitionPrinter<'p> {
         if key.0 == "pg_catalog" || self.schema.is_visible(class, key) {
             quote_printed(&key.1)
         } else {
-            format!("{}.{}", quote_printed(&key.0), quote_printed(&key.1))
+            let (schema, name) = match class {
+                ObjectClass::Relation => key.clone(),
+                _ => self.schema.locate(key, None),
+            };
+            format!("{}.{}", quote_printed(&schema), quote_printed(&name))
         }
+    }
+
+    /// The schema that qualifies a function or an operator.
+    pub(super) fn print_schema(&self, overload: &TypedOverload) -> String {
+        let operand = overload.inputs.first().map(|input| &input.field_type.key);
+        quote_printed(&self.schema.locate(&overload.key, operand).0)
     }
 }

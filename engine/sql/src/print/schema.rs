@@ -19,6 +19,10 @@ pub trait DefinitionSchema {
     /// The columns of a relation or a composite type.
     fn describe_relation(&self, key: &ObjectKey) -> Option<RelationShape<'_>>;
 
+    /// The qualified name of a type, function or operator. For a member of an extension, it has the
+    /// schema in which that is installed. `operand` is the type of the first input.
+    fn locate(&self, key: &ObjectKey, operand: Option<&ObjectKey>) -> ObjectKey;
+
     /// Whether the reader's search path finds an object without its schema.
     fn is_visible(&self, class: ObjectClass, key: &ObjectKey) -> bool;
 }

@@ -320,6 +320,10 @@ impl ScanHost for MemoryHost {
 }
 
 impl StatisticsHost for MemoryHost {
+    fn is_populated(&mut self, _: &SqlTable) -> SqlResult<Option<bool>> {
+        Ok(None)
+    }
+
     fn estimate_rows(
         &mut self,
         request: &ScanRequest<'_>,

@@ -280,6 +280,10 @@ impl ScanHost for LookupHost<'_> {
 }
 
 impl StatisticsHost for LookupHost<'_> {
+    fn is_populated(&mut self, _: &SqlTable) -> SqlResult<Option<bool>> {
+        Ok(None)
+    }
+
     fn estimate_rows(
         &mut self,
         request: &ScanRequest<'_>,

@@ -616,6 +616,13 @@ impl StatisticsHost for ReadingHost<'_> {
         sample.map_err(|error| self.convert_error(error, &access))
     }
 
+    fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>> {
+        sql::population::is_populated(self.view, view.definition.id).map_err(|error| match error {
+            ScanError::Sql(error) => error,
+            ScanError::Storage(cause) => self.fail(cause.into()),
+        })
+    }
+
     fn count_committed_rows(&self, id: u32) -> SqlResult<Option<u64>> {
         sql::count_applied_rows(self.view, id)
     }

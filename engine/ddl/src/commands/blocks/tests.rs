@@ -157,9 +157,9 @@ fn handlers_undo_definitions_and_never_hide_missing_features() {
          end $$",
     );
     assert_eq!(statements, ["create schema handled"]);
-    let script = "do $$ begin perform relfilenode from pg_class; exception when others then end $$";
+    let script = "do $$ begin perform ev_qual from pg_rewrite; exception when others then end $$";
     assert_eq!(cluster.migrate(script).unwrap_err().code, "0A000");
-    let unrecorded = script.replace("relfilenode from pg_class", "extversion from pg_extension");
+    let unrecorded = script.replace("ev_qual from pg_rewrite", "extversion from pg_extension");
     assert_eq!(cluster.migrate(&unrecorded).unwrap_err().code, "0A000");
 }
 

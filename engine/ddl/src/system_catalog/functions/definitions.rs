@@ -6,9 +6,11 @@ use aerodb_sql::print::TextStyle;
 use aerodb_sql::{ObjectClass, SqlResult, SqlValue};
 
 use super::{FunctionBody, FunctionCall, FunctionTable};
-use crate::system_catalog::objects::{ObjectAddress, RelationKind};
-use crate::system_catalog::printing::{ArgumentList, CatalogPrinter, REDACTED_MARK, TextReference};
-use crate::system_catalog::quoting::quote_name;
+use crate::system_catalog::objects::{ObjectAddress, RelationKind, StatisticsEntry};
+use crate::system_catalog::printing::{
+    ArgumentList, CatalogPrinter, REDACTED_MARK, TextKind, TextReference,
+};
+use crate::system_catalog::quoting::{quote_key, quote_name};
 use crate::system_catalog::row_set::CatalogCell;
 use crate::system_catalog::source_access::{COMMENT_COLUMN, redact_value};
 
@@ -53,14 +55,42 @@ fn print_index(call: &FunctionCall<'_>, printer: &mut CatalogPrinter<'_>) -> Opt
 }
 
 /// Prints the columns of extended statistics, followed by their expressions.
-fn print_statistics_targets(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+fn print_statistics_targets(
+    printer: &mut CatalogPrinter<'_>,
+    entry: &StatisticsEntry<'_>,
+) -> String {
+    let mut targets: Vec<_> = entry.columns.iter().map(|it| quote_name(&it.name)).collect();
+    for target in entry.definition.targets.iter().filter(|it| it.is_expression) {
+        targets.push(printer.print_index_key(entry.table, target));
+    }
+    targets.join(", ")
+}
+
+/// Prints `CREATE STATISTICS`. It lists the kinds only if some are missing.
+fn print_statistics_statement(
+    printer: &mut CatalogPrinter<'_>,
+    entry: &StatisticsEntry<'_>,
+) -> String {
+    const KINDS: [(&str, &str); 3] = [("d", "ndistinct"), ("f", "dependencies"), ("m", "mcv")];
+    let definition = &entry.definition;
+    let kinds =
+        KINDS.into_iter().filter(|(letter, _)| definition.kinds.iter().any(|it| it == letter));
+    let names: Vec<_> = kinds.map(|(_, name)| name).collect();
+    let mut text = format!("CREATE STATISTICS {}", quote_key(&definition.key));
+    if names.len() < KINDS.len() && definition.targets.len() > 1 {
+        text += &format!(" ({})", names.join(", "));
+    }
+    let table = printer.catalog.print_relation(&entry.table.key, printer.path);
+    format!("{text} ON {} FROM {table}", print_statistics_targets(printer, entry))
+}
+
+fn print_statistics(
+    call: &FunctionCall<'_>,
+    print: fn(&mut CatalogPrinter<'_>, &StatisticsEntry<'_>) -> String,
+) -> SqlResult<CatalogCell> {
     let printed = call.print_in_style(TextStyle::Pretty, |printer| {
         let entry = call.catalog.list_statistics().into_iter().find(|it| it.oid == call.oid(0))?;
-        let mut targets: Vec<_> = entry.columns.iter().map(|it| quote_name(&it.name)).collect();
-        for target in entry.definition.targets.iter().filter(|it| it.is_expression) {
-            targets.push(printer.print_index_key(entry.table, target));
-        }
-        Some(targets.join(", "))
+        Some(print(printer, &entry))
     });
     // The search has visited every relation.
     call.printer_steps.set(call.printer_steps.get() + call.catalog.relations().iter().len());
@@ -75,14 +105,6 @@ fn print_view(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 fn print_arguments(call: &FunctionCall<'_>, list: ArgumentList) -> SqlResult<CatalogCell> {
     let routine = call.catalog.routines().get(call.oid(0));
     call.print(|printer| Some(printer.print_arguments(routine?, list)))
-}
-
-fn print_standard_body(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
-    call.print(|printer| {
-        let routine = call.catalog.routines().get(call.oid(0))?;
-        let body = call.catalog.read_header(routine).standard_body.as_ref()?;
-        Some(printer.print_standard_body(routine, body))
-    })
 }
 
 /// Implements `obj_description(oid, catalog_name)`. Without the second argument, it returns the
@@ -143,8 +165,15 @@ fn register_sources(table: &mut FunctionTable) {
         "oid -> text; oid, bool -> text; text -> text; text, bool -> text",
         print_view,
     );
-    add("pg_get_statisticsobjdef_columns", BY_OID, print_statistics_targets);
-    add("pg_get_function_sqlbody", BY_OID, print_standard_body);
+    add("pg_get_statisticsobjdef_columns", BY_OID, |call| {
+        print_statistics(call, print_statistics_targets)
+    });
+    add("pg_get_statisticsobjdef", BY_OID, |call| {
+        print_statistics(call, print_statistics_statement)
+    });
+    add("pg_get_function_sqlbody", BY_OID, |call| {
+        call.print(|printer| printer.print_reference(TextKind::StandardBody.of(call.oid(0))))
+    });
     add("pg_get_functiondef", BY_OID, |call| {
         let routine = call.catalog.routines().get(call.oid(0));
         call.print(|printer| Some(printer.print_routine(routine?)))

@@ -8,7 +8,7 @@ use super::{FunctionCall, FunctionTable};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::tokens::tokenize;
-use crate::system_catalog::declarations::Oid;
+use crate::system_catalog::declarations::{DATABASE_NAME, DATABASE_OID, Oid};
 use crate::system_catalog::objects::{TypeUse, print_name};
 use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::CatalogCell;
@@ -36,12 +36,37 @@ pub(super) fn report_missing(class: ObjectClass, written: &str) -> SqlError {
     SqlError::new(code, format!("{kind} \"{written}\" does not exist"))
 }
 
+/// Skips the first part of `database.schema.name` if it names this database.
+fn skip_database(cursor: &mut StatementCursor<'_>) {
+    let mut ahead = *cursor;
+    if ahead.read_name().is_ok_and(|name| name == DATABASE_NAME) && ahead.eat(".") {
+        let at_schema = ahead;
+        if ahead.read_name().is_ok() && ahead.is_at(".") {
+            *cursor = at_schema;
+        }
+    }
+}
+
 impl FunctionCall<'_> {
+    /// Whether an argument identifies this database. Another name, unlike another OID, is an error.
+    pub(super) fn find_database(&self, position: usize) -> SqlResult<bool> {
+        match (self.arguments[position].as_oid(), self.text(position)) {
+            (Some(oid), _) => Ok(oid == DATABASE_OID),
+            (None, DATABASE_NAME) => Ok(true),
+            (None, name) => {
+                let message = format!("database \"{name}\" does not exist");
+                Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, message))
+            }
+        }
+    }
+
     /// The objects that `written` can mean. Only a function's name can be ambiguous.
     fn look_up(&self, class: ObjectClass, written: &str) -> SqlResult<Vec<Oid>> {
         let catalog = self.catalog;
         let tokens = tokenize(written);
         let mut cursor = StatementCursor::new(written, &tokens);
+        skip_database(&mut cursor);
+        let written = &written[cursor.offset()..];
         let Ok(mut name) = cursor.read_name() else { return Ok(Vec::new()) };
         let mut schema = None;
         if cursor.eat(".") {
@@ -49,7 +74,7 @@ impl FunctionCall<'_> {
             schema = Some(std::mem::replace(&mut name, cursor.read_name().unwrap_or_default()));
         }
         if cursor.is_at(".") {
-            return Err(refuse("a name with a database", "Write schema.name."));
+            return Err(refuse("a name in another database", "Write schema.name."));
         }
         let found = match (class, schema.as_deref()) {
             (ObjectClass::Type, _) => catalog.parse_type(written, self.path).map(|it| it.oid),

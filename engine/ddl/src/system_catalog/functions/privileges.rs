@@ -12,6 +12,7 @@ use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlValue};
 use super::names::report_missing;
 use super::{FunctionCall, FunctionTable};
 use crate::model::roles::READ_ONLY_ROLE;
+use crate::model::{AnnotationKind, ObjectName};
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{Grant, OWNER, PRIVILEGE_LETTERS, is_superuser};
 use crate::system_catalog::row_set::CatalogCell;
@@ -189,6 +190,21 @@ fn test_schema(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     call.test_grants(position, SCHEMA_PRIVILEGES, object)
 }
 
+fn test_database(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+    let position = call.arguments.len() - 2;
+    let database = ObjectName::of_database();
+    let mut grants =
+        call.catalog.list_annotated_grants(&database, AnnotationKind::DatabasePrivileges);
+    if grants.is_empty() {
+        grants.extend(["connect", "temporary"].map(|privilege| ("public".to_owned(), privilege)));
+    }
+    // `TEMP` is another spelling of `TEMPORARY`.
+    let temporary = grants.clone().into_iter().filter(|(_, privilege)| *privilege == "temporary");
+    grants.extend(temporary.map(|(role, _)| (role, "temp")));
+    let object = call.find_database(position)?.then_some(TestedObject { schema: "", grants });
+    call.test_grants(position, &["connect", "create", "temp", "temporary"], object)
+}
+
 /// Implements `pg_has_role`. `USAGE` requires inherited privileges, while `MEMBER` and `SET` accept
 /// any chain of memberships.
 fn test_membership(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -250,7 +266,14 @@ fn build_default_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
         "s" => vec![format!("{owner}=rwU/{owner}")],
         "n" => vec![format!("{owner}=UC/{owner}")],
         "f" => vec![format!("=X/{owner}"), format!("{owner}=X/{owner}")],
-        _ => return Err(refuse("acldefault for this kind of object", "Use r, s, n or f.")),
+        "T" | "l" => vec![format!("=U/{owner}"), format!("{owner}=U/{owner}")],
+        "d" => vec![format!("=Tc/{owner}"), format!("{owner}=CTc/{owner}")],
+        "F" | "S" => vec![format!("{owner}=U/{owner}")],
+        "L" => vec![format!("{owner}=rw/{owner}")],
+        "p" => vec![format!("{owner}=sA/{owner}")],
+        "t" => vec![format!("{owner}=C/{owner}")],
+        "c" => return Ok(SqlValue::array(Vec::new()).into()),
+        _ => return Err(refuse("acldefault for this kind of object", "Use a letter such as r.")),
     };
     Ok(items.into())
 }
@@ -262,6 +285,7 @@ pub(super) fn register(table: &mut FunctionTable) {
     table.add("has_column_privilege", COLUMN_SIGNATURES, test_column);
     table.add("has_function_privilege", OBJECT_SIGNATURES, test_function);
     table.add("has_schema_privilege", OBJECT_SIGNATURES, test_schema);
+    table.add("has_database_privilege", OBJECT_SIGNATURES, test_database);
     table.add("pg_has_role", OBJECT_SIGNATURES, test_membership);
     table.add("aclexplode", ACLEXPLODE_SIGNATURE, explode_acl);
     table.add("acldefault", "text, oid -> text[]", build_default_acl);

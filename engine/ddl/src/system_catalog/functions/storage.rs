@@ -1,8 +1,10 @@
 //! The functions that describe what is installed and stored: extensions and the sizes of tables.
 
-use aerodb_sql::{SqlResult, SqlValue};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult, SqlValue};
 
-use super::{FunctionCall, FunctionTable};
+use super::{CALL_STEPS, FunctionCall, FunctionTable};
+use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{RelationEntry, RelationKind, find_extension_version};
 use crate::system_catalog::row_set::CatalogCell;
 
@@ -44,22 +46,77 @@ fn estimate_index(call: &FunctionCall<'_>, entry: &RelationEntry) -> SqlResult<u
     Ok(PAGE_BYTES + measure_rows(call, table)? * key_count / column_count)
 }
 
-/// Implements `pg_table_size`, which is null only for an unknown OID.
-fn measure_table(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
-    let Some(relation) = call.catalog.relations().get(call.oid(0)) else {
+/// The size of a relation without its indexes.
+fn measure_relation(call: &FunctionCall<'_>, relation: &RelationEntry) -> SqlResult<u64> {
+    match relation.kind {
+        RelationKind::View | RelationKind::PartitionedTable | RelationKind::CompositeType => Ok(0),
+        RelationKind::Sequence => Ok(PAGE_BYTES),
+        RelationKind::Index => estimate_index(call, relation),
+        RelationKind::Table | RelationKind::MaterializedView => measure_rows(call, relation),
+    }
+}
+
+fn measure_indexes(call: &FunctionCall<'_>, table: &RelationEntry) -> SqlResult<u64> {
+    let indexes = table.index_oids.iter().filter_map(|oid| call.catalog.relations().get(*oid));
+    indexes.map(|index| estimate_index(call, index)).sum()
+}
+
+/// Implements `pg_relation_size(relation, fork)`. Only PostgreSQL has forks besides `main`.
+fn measure_fork(call: &FunctionCall<'_>, relation: &RelationEntry) -> SqlResult<u64> {
+    let fork = if call.arguments.len() > 1 { call.text(1) } else { "main" };
+    match fork {
+        "main" => measure_relation(call, relation),
+        "fsm" | "init" | "vm" => Ok(0),
+        _ => {
+            let message = format!("invalid fork name \"{fork}\": expected main, fsm, vm or init");
+            Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message))
+        }
+    }
+}
+
+/// Measures the relation in the first argument. The result is null only for an unknown OID.
+fn report_size(
+    call: &FunctionCall<'_>,
+    measure: fn(&FunctionCall<'_>, &RelationEntry) -> SqlResult<u64>,
+) -> SqlResult<CatalogCell> {
+    let relation = call.catalog.relations().get(call.oid(0));
+    Ok(relation.map(|it| measure(call, it)).transpose()?.map(u64::cast_signed).into())
+}
+
+fn measure_database(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+    if !call.find_database(0)? {
         return Ok(CatalogCell::default());
-    };
-    let bytes = match relation.kind {
-        RelationKind::View | RelationKind::PartitionedTable | RelationKind::CompositeType => 0,
-        RelationKind::Sequence => PAGE_BYTES,
-        RelationKind::Index => estimate_index(call, relation)?,
-        RelationKind::Table | RelationKind::MaterializedView => measure_rows(call, relation)?,
-    };
+    }
+    let mut bytes = 0_u64;
+    for relation in call.catalog.relations().iter().filter(|it| !it.is_system && !it.is_temporary())
+    {
+        bytes += measure_relation(call, relation)?;
+        call.printer_steps.set(call.printer_steps.get() + CALL_STEPS);
+    }
     Ok(bytes.cast_signed().into())
 }
 
 pub(super) fn register(table: &mut FunctionTable) {
     let extensions = "-> setof row name:text default_version:text comment:text";
     table.add("pg_available_extensions", extensions, list_available_extensions);
-    table.add("pg_table_size", "regclass -> int8", measure_table);
+    table.add("pg_table_size", "regclass -> int8", |call| report_size(call, measure_relation));
+    table.add("pg_indexes_size", "regclass -> int8", |call| report_size(call, measure_indexes));
+    table.add("pg_relation_size", "regclass -> int8; regclass, text -> int8", |call| {
+        report_size(call, measure_fork)
+    });
+    table.add("pg_total_relation_size", "regclass -> int8", |call| {
+        report_size(call, |call, it| Ok(measure_relation(call, it)? + measure_indexes(call, it)?))
+    });
+    table.add("pg_database_size", "text -> int8; oid -> int8", measure_database);
+    // The only tablespace is the default one, for which PostgreSQL reports no path.
+    table.add("pg_tablespace_location", "oid -> text", |_| Ok("".into()));
+    // Exporters call these for each row of `pg_stat_replication`, which has none.
+    for (name, signature) in [
+        ("pg_current_wal_lsn", "-> text"),
+        ("pg_last_wal_receive_lsn", "-> text"),
+        ("pg_lsn", "text -> text"),
+        ("pg_wal_lsn_diff", "text, text -> numeric"),
+    ] {
+        table.add(name, signature, |_| Err(refuse("a WAL location", "Read the node's metrics.")));
+    }
 }

@@ -12,7 +12,8 @@ impl CatalogSnapshot {
     /// Returns all comments by the address of their object. The map is built on first use.
     pub(crate) fn comments(&self) -> &BTreeMap<ObjectAddress, String> {
         self.comments.get_or_init(|| {
-            let mut comments = BTreeMap::new();
+            let public = ObjectAddress::new("pg_namespace", self.find_schema_oid("public"));
+            let mut comments = BTreeMap::from([(public, "standard public schema".to_owned())]);
             for (object, identity) in &self.identities.objects {
                 for (part, part_identity) in
                     identity.parts.iter().filter(|it| !it.1.comment.is_empty())

@@ -109,6 +109,13 @@ impl CatalogSnapshot {
         entries.filter_map(|entry| Some((entry.oid, entry.index.as_ref()?))).collect()
     }
 
+    /// The index of a partitioned table from which a partition has inherited `index`.
+    pub(crate) fn find_parent_index(&self, index: &RelationEntry) -> Option<Oid> {
+        let table = self.find_root(index);
+        let position = table.index_oids.iter().position(|oid| *oid == index.oid)?;
+        self.relations().get(table.parent?)?.index_oids.get(position).copied()
+    }
+
     /// Returns the recorded values of the clause `kind` of `index`. A partition's index takes them
     /// from the index at the same position in the parent table.
     fn find_index_clause(

@@ -6,6 +6,7 @@ use aerodb_sql::MATERIALIZED_SCHEMA;
 use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 
 use super::derive_oid;
+use super::types::EXTENSION_TYPES;
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::publications::PUBLICATION;
 use crate::model::{AnnotationKind, ObjectName};
@@ -28,7 +29,7 @@ pub(super) const OPEN_SCHEMAS: [&str; 6] =
 /// The schemas that every project has, but that clients cannot use.
 pub(super) const CLOSED_SCHEMAS: [&str; 2] = ["supabase_migrations", "vault"];
 /// Extensions, with the schemas that they create.
-const EXTENSION_SCHEMAS: [(&str, &str); 2] = [("pg_cron", "cron"), ("pg_net", "net")];
+pub(super) const EXTENSION_SCHEMAS: [(&str, &str); 2] = [("pg_cron", "cron"), ("pg_net", "net")];
 const SERVICE_ROLES: &str = "anon authenticated service_role authenticator supabase_admin \
                              supabase_auth_admin supabase_storage_admin supabase_realtime_admin \
                              supabase_read_only_user dashboard_user";
@@ -90,10 +91,6 @@ pub(crate) fn list_search_schemas(path: SearchPath<'_>) -> Vec<&str> {
 /// A name, with its schema unless the search path finds the object.
 pub(crate) fn print_name(key: &ObjectKey, is_visible: bool) -> String {
     if is_visible { quote_name(&key.1) } else { quote_key(key) }
-}
-
-pub(crate) fn find_extension_oid(name: &str) -> Oid {
-    derive_oid(&["extension", name])
 }
 
 pub(crate) fn find_event_trigger_oid(name: &str) -> Oid {
@@ -168,11 +165,13 @@ impl CatalogSnapshot {
     }
 
     pub(crate) fn list_extensions(&self) -> BTreeSet<&str> {
-        let created = self.model.extensions.iter().map(String::as_str);
-        created
-            .chain(DEFAULT_EXTENSIONS)
-            .chain(self.model.has_queues().then_some(QUEUE_EXTENSION))
-            .collect()
+        let mut names: BTreeSet<&str> = self.model.extensions.iter().map(String::as_str).collect();
+        names.extend(DEFAULT_EXTENSIONS);
+        names.extend(self.model.has_queues().then_some(QUEUE_EXTENSION));
+        for name in EXTENSION_TYPES {
+            names.extend(self.has_extension_type(name).then_some(name));
+        }
+        names
     }
 
     /// The version that a statement has requested for an extension, or else its default.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use aerodb_sql::{BuiltInSignature, SqlFunction, list_built_in_signatures};
+use aerodb_sql::{BuiltInSignature, ObjectClass, SqlFunction, SqlValue, list_built_in_signatures};
 
 use super::namespaces::{SearchPath, list_search_schemas};
 use super::routine_headers::{RoutineHeader, RoutineParameter};
@@ -17,13 +17,16 @@ use crate::syntax::tokens::tokenize;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
-/// The functions that only triggers and `pg_type` refer to, with their schemas and results.
-const IMPLIED_FUNCTIONS: [(&str, &str, &str); 5] = [
-    (EXTENSIONS_SCHEMA, "moddatetime", "trigger"),
-    ("supabase_functions", "http_request", "trigger"),
-    (PG_CATALOG, "tsvector_update_trigger", "trigger"),
-    (PG_CATALOG, "tsvector_update_trigger_column", "trigger"),
-    (PG_CATALOG, "array_in", "anyarray"),
+/// The functions that only triggers and `pg_type` refer to: schema, name, inputs and result.
+const IMPLIED_FUNCTIONS: [(&str, &str, &[&str], &str); 8] = [
+    (EXTENSIONS_SCHEMA, "moddatetime", &[], "trigger"),
+    ("supabase_functions", "http_request", &[], "trigger"),
+    (PG_CATALOG, "tsvector_update_trigger", &[], "trigger"),
+    (PG_CATALOG, "tsvector_update_trigger_column", &[], "trigger"),
+    (PG_CATALOG, "array_in", &["cstring", "oid", "int4"], "anyarray"),
+    (PG_CATALOG, "array_out", &["anyarray"], "cstring"),
+    (PG_CATALOG, "array_recv", &["internal", "oid", "int4"], "anyarray"),
+    (PG_CATALOG, "array_send", &["anyarray"], "bytea"),
 ];
 
 static BUILT_IN_ROUTINES: LazyLock<BTreeMap<Oid, BuiltInSignature>> = LazyLock::new(|| {
@@ -34,11 +37,11 @@ static BUILT_IN_ROUTINES: LazyLock<BTreeMap<Oid, BuiltInSignature>> = LazyLock::
         let oid = derive_oid(&names);
         routines.insert(oid, signature);
     }
-    for (schema, name, result) in IMPLIED_FUNCTIONS {
+    for (schema, name, inputs, result) in IMPLIED_FUNCTIONS {
         let signature = BuiltInSignature {
             schema,
             name,
-            parameters: Vec::new(),
+            parameters: inputs.iter().map(|input| ("", (*input).to_owned())).collect(),
             result: result.to_owned(),
             returns_set: false,
             kind: "f",
@@ -49,6 +52,36 @@ static BUILT_IN_ROUTINES: LazyLock<BTreeMap<Oid, BuiltInSignature>> = LazyLock::
     }
     routines
 });
+
+/// The `regproc` value for one of PostgreSQL's support functions, such as `int4in`.
+pub(crate) fn name_internal_function(name: &str) -> SqlValue {
+    SqlValue::object_name(ObjectClass::Function, derive_oid(&["function", name]), name.to_owned())
+}
+
+/// The SQL body with which a built-in function of Supabase is listed. Defaults and policies call
+/// these functions, so a dump must define them.
+pub(super) fn find_equivalent_body(schema: &str, name: &str) -> Option<String> {
+    const CLAIMS: &str = "nullif(current_setting('request.jwt.claims', true), '')::jsonb";
+    let expression: &str = match (schema, name) {
+        ("auth", "jwt") => CLAIMS,
+        ("auth", "uid") => &format!("({CLAIMS} ->> 'sub')::uuid"),
+        ("auth", "email" | "role") => &format!("{CLAIMS} ->> '{name}'"),
+        ("realtime", "topic") => "nullif(current_setting('realtime.topic', true), '')",
+        ("storage", "foldername") => "trim_array(string_to_array($1, '/'), least(length($1), 1))",
+        ("storage", "filename") => "split_part($1, '/', -1)",
+        ("storage", "extension") => "split_part(split_part($1, '/', -1), '.', -1)",
+        ("storage", "operation") => "current_setting('storage.operation', true)",
+        ("storage", "allow_only_operation") => {
+            "(nullif(regexp_replace(storage.operation(), '^storage[.]', ''), '') \
+             = regexp_replace($1, '^storage[.]', '')) is true"
+        }
+        ("storage", "allow_any_operation") => {
+            "exists (select from unnest($1) name where storage.allow_only_operation(name))"
+        }
+        _ => return None,
+    };
+    Some(format!("select {expression}"))
+}
 
 enum RoutineSource {
     Defined(Arc<SqlFunction>),
@@ -77,25 +110,6 @@ impl RoutineEntry {
 
     pub(crate) fn owner(&self) -> &str {
         self.function().and_then(SqlFunction::owner).unwrap_or(super::namespaces::OWNER)
-    }
-
-    /// The extension to which it belongs.
-    pub(crate) fn find_extension(&self) -> Option<&'static str> {
-        let RoutineSource::BuiltIn(signature) = self.source else { return None };
-        Some(match (signature.schema, signature.name) {
-            ("cron", _) => "pg_cron",
-            ("net", _) => "pg_net",
-            ("vault", _) => "supabase_vault",
-            (schema, _) if schema != EXTENSIONS_SCHEMA => return None,
-            (_, name) if name.starts_with("uuid_") => "uuid-ossp",
-            (_, name @ ("moddatetime" | "unaccent")) => name,
-            (_, "similarity" | "word_similarity") => "pg_trgm",
-            (_, "levenshtein") => "fuzzystrmatch",
-            (_, "id_encode") => "pg_hashids",
-            (_, "json_matches_schema" | "jsonb_matches_schema") => "pg_jsonschema",
-            (_, "cosine_distance" | "inner_product" | "l2_distance" | "vector_dims") => "vector",
-            _ => "pgcrypto",
-        })
     }
 }
 
@@ -192,14 +206,18 @@ impl CatalogSnapshot {
             type_oid: self.resolve_type(type_name).oid,
             ..RoutineParameter::default()
         });
+        let (language, body) = match find_equivalent_body(signature.schema, signature.name) {
+            Some(body) => ("sql", body),
+            None => ("internal", signature.name.to_owned()),
+        };
         RoutineHeader {
             parameters: parameters.collect(),
             result: self.resolve_type(&signature.result).oid,
             returns_set: signature.returns_set,
             is_strict: signature.is_strict,
             volatility: if signature.is_volatile { "volatile" } else { "stable" },
-            body: signature.name.to_owned(),
-            ..RoutineHeader::new(signature.kind, "internal")
+            body,
+            ..RoutineHeader::new(signature.kind, language)
         }
     }
 

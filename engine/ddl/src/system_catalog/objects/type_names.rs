@@ -132,10 +132,11 @@ impl CatalogSnapshot {
         }
     }
 
-    /// Whether the type can be named without its schema. Under the default path, this includes the
-    /// base types (kind `b`) of extensions, such as `vector`.
+    /// Whether the type can be named without its schema. A base type (kind `b`) such as `vector`
+    /// can under the default path, and under one that has the schema of its extension.
     pub(crate) fn is_type_visible(&self, entry: &TypeEntry, path: SearchPath<'_>) -> bool {
-        (entry.key.0 == EXTENSIONS_SCHEMA && entry.kind == "b" && path.is_none())
+        let has_extension = |path: &[String]| path.contains(&self.locate(&entry.key, None).0);
+        (entry.key.0 == EXTENSIONS_SCHEMA && entry.kind == "b" && path.is_none_or(has_extension))
             || self.types().search(&entry.key.1, path).is_some_and(|it| it.oid == entry.oid)
     }
 
@@ -157,7 +158,7 @@ impl CatalogSnapshot {
             let standard = STANDARD_TYPE_NAMES.into_iter().find(|it| it.1 == entry.key.1);
             standard.map_or(entry.key.1.as_str(), |it| it.0).to_owned()
         } else {
-            print_name(&entry.key, self.is_type_visible(entry, path))
+            print_name(&self.locate(&entry.key, None), self.is_type_visible(entry, path))
         };
         let numbers: Vec<_> =
             entry.decode_modifier(used.modifier).iter().map(i32::to_string).collect();

@@ -49,6 +49,8 @@ pub(crate) struct TypeEntry {
     pub(crate) collation: Oid,
     /// `typinput`: the name of PostgreSQL's input function.
     pub(crate) input: &'static str,
+    /// `typalign`: `c`, `s`, `i` or `d` for 1, 2, 4 or 8 bytes.
+    pub(crate) alignment: &'static str,
 }
 
 impl TypeEntry {
@@ -66,7 +68,13 @@ impl TypeEntry {
             storage: "x",
             collation: 0,
             input,
+            alignment: "i",
         }
+    }
+
+    /// `typbyval`: whether a value is one aligned machine word.
+    pub(crate) fn is_by_value(&self) -> bool {
+        matches!((self.length, self.alignment), (1 | 2 | 4, _) | (8, "d"))
     }
 
     /// Parses a line of `built_in_types.txt`. Returns `None` for a comment.
@@ -84,6 +92,7 @@ impl TypeEntry {
             storage: words.next()?,
             collation: words.next()?.parse().ok()?,
             input: words.next()?,
+            alignment: words.next()?,
         })
     }
 
@@ -103,6 +112,7 @@ impl TypeEntry {
             element: self.oid,
             category: "A",
             collation: self.collation,
+            alignment: if self.alignment == "d" { "d" } else { "i" },
             ..Self::new(self.array, key, "array_in")
         }
     }
@@ -164,6 +174,7 @@ impl CatalogSnapshot {
                     relation: relation.oid,
                     kind: "c",
                     category: "C",
+                    alignment: "d",
                     ..entry
                 });
             }
@@ -179,7 +190,7 @@ impl CatalogSnapshot {
 
     /// Whether to list the extension type `name`: either its extension was created, or a column or
     /// function signature uses the type, which AeroDB allows without `CREATE EXTENSION`.
-    fn has_extension_type(&self, name: &str) -> bool {
+    pub(super) fn has_extension_type(&self, name: &str) -> bool {
         let mut columns = self.model.tables.values().flat_map(|table| &table.columns);
         let mut inputs = self.compiled.functions().flat_map(|function| function.inputs());
         self.model.extensions.contains(name)

@@ -4,7 +4,7 @@ use super::CatalogPrinter;
 use super::schema::is_on_path;
 use crate::model::{IndexKey, ModelIndex};
 use crate::rendering::quote_string;
-use crate::system_catalog::objects::{KeyOptions, RelationEntry, RelationKind};
+use crate::system_catalog::objects::{KeyOptions, RelationEntry, RelationKind, print_name};
 use crate::system_catalog::quoting::{list_names, quote_name};
 
 /// Prints `name=value` pairs in parentheses.
@@ -47,11 +47,8 @@ impl CatalogPrinter<'_> {
         }
         let class = &options.class;
         if !class.is_default || !options.class_options.is_empty() {
-            text.push(' ');
-            if !is_on_path(class.schema(), self.path) {
-                text.extend([class.schema(), "."]);
-            }
-            text += &quote_name(&class.name);
+            let key = self.catalog.locate(&(class.schema().to_owned(), class.name.clone()), None);
+            text += &format!(" {}", print_name(&key, is_on_path(&key.0, self.path)));
         }
         if !options.class_options.is_empty() {
             text += &format!(" {}", print_options(options.class_options.split(',')));

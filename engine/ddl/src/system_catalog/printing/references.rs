@@ -34,6 +34,9 @@ pub(crate) enum TextKind {
     TriggerAction,
     TriggerCondition,
     ViewQuery,
+    ParameterDefaults,
+    RuleDefinition,
+    StandardBody,
 }
 
 /// Identifies one piece of SQL, such as the default of a column or the query of a view.
@@ -46,7 +49,7 @@ pub(crate) struct TextReference {
 }
 
 impl TextKind {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 18] = [
         Self::CheckCondition,
         Self::ColumnExpression,
         Self::ColumnNotNull,
@@ -62,6 +65,9 @@ impl TextKind {
         Self::TriggerAction,
         Self::TriggerCondition,
         Self::ViewQuery,
+        Self::ParameterDefaults,
+        Self::RuleDefinition,
+        Self::StandardBody,
     ];
 
     /// Returns a reference to this kind of text in `object`.
@@ -124,6 +130,12 @@ impl CatalogPrinter<'_> {
                 let type_name = catalog.print_type(parameter.type_oid, EMPTY_PATH);
                 self.sql.print_inline_default(parameter.default.as_ref()?, &type_name)
             }
+            TextKind::ParameterDefaults => {
+                let count = catalog.read_header(catalog.routines().get(object)?).parameters.len();
+                let each =
+                    (0..count as u32).map(|at| TextKind::ParameterDefault.of_part(object, at));
+                each.filter_map(|it| self.print_reference(it)).collect::<Vec<_>>().join(", ")
+            }
             TextKind::PartitionBound => self.print_partition_bound(relation?)?,
             TextKind::PolicyCheck | TextKind::PolicyUsing => {
                 self.print_policy(relation?, reference)?
@@ -133,6 +145,12 @@ impl CatalogPrinter<'_> {
                 let all = catalog.identities.list_memberships(&ObjectName::Relation(table.clone()));
                 let found = all.iter().find(|it| find_publication_oid(&it.publication) == part)?;
                 self.print_condition(table, &found.filter)
+            }
+            TextKind::RuleDefinition => self.print_rule(object)?,
+            TextKind::StandardBody => {
+                let routine = catalog.routines().get(object)?;
+                let body = catalog.read_header(routine).standard_body.as_ref()?;
+                self.print_standard_body(routine, body)
             }
             TextKind::TriggerAction => self.print_trigger_action(catalog.triggers().get(&object)?),
             TextKind::TriggerCondition => {

@@ -96,6 +96,10 @@ impl DefinitionSchema for VisibleSchema<'_> {
         Some(RelationShape::Table(fields.collect()))
     }
 
+    fn locate(&self, key: &ObjectKey, operand: Option<&ObjectKey>) -> ObjectKey {
+        self.catalog.locate(key, operand)
+    }
+
     fn is_visible(&self, class: ObjectClass, key: &ObjectKey) -> bool {
         let catalog = self.catalog;
         let (schema, name) = key;

@@ -16,7 +16,11 @@ impl CatalogPrinter<'_> {
 
     pub(super) fn print_trigger_action(&self, trigger: &TriggerEntry) -> String {
         let arguments: Vec<_> = trigger.arguments.iter().map(|it| quote_string(it)).collect();
-        let function = print_name(&trigger.function, is_on_path(&trigger.function.0, self.path));
+        // The statement can omit the schema of a built-in function, such as `moddatetime`.
+        let catalog = self.catalog;
+        let routine = catalog.routines().get(catalog.find_trigger_function(&trigger.function));
+        let key = catalog.locate(routine.map_or(&trigger.function, |it| &it.key), None);
+        let function = print_name(&key, is_on_path(&key.0, self.path));
         format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))
     }
 

@@ -9,13 +9,28 @@ use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
+/// Adds the row that PostgreSQL keeps for a dropped column. `pg_dump` rejects a gap in the numbers.
+fn add_dropped_attribute(relation: &RelationEntry, number: i32, rows: &mut RowSet) {
+    add_row!(rows, {
+        attrelid: relation.oid,
+        attname: format!("........pg.dropped.{number}........"),
+        attnum: number,
+        attisdropped: true,
+    });
+}
+
 /// Fills `pg_attribute`.
 pub(super) fn add_attributes(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
+    let mut previous_number = 0;
     for column in catalog.list_columns(relation) {
+        for number in previous_number + 1..column.number {
+            add_dropped_attribute(relation, number, rows);
+        }
+        previous_number = column.number;
         let base = catalog.describe_base_type(column.column_type);
         let part = ObjectPart::new(PartKind::Column, &column.name);
         let read_clause = |kind| catalog.read_annotation(&relation.key, &part, kind);
@@ -39,6 +54,8 @@ pub(super) fn add_attributes(
             attname: &column.name,
             atttypid: column.column_type.oid,
             attlen: base.length,
+            attbyval: base.is_by_value(),
+            attalign: base.alignment,
             attnum: column.number,
             attndims: i32::from(base.element != 0 && relation.kind.is_table()),
             atttypmod: column.column_type.modifier,

@@ -196,6 +196,22 @@ pub(super) fn add_used_columns(
     }
 }
 
+/// Fills `information_schema.constraint_table_usage`.
+pub(super) fn add_used_tables(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    rows.subject = RowSubject::OwnerOnly;
+    for constraint in list_standard(catalog, relation) {
+        match &constraint.kind {
+            ConstraintKind::Key { .. } => add_named(catalog, &constraint, &relation.key, rows),
+            ConstraintKind::Foreign(key) => add_named(catalog, &constraint, &key.table, rows),
+            ConstraintKind::Check(_) => {}
+        }
+    }
+}
+
 /// Fills `information_schema.referential_constraints`.
 pub(super) fn add_references(
     catalog: &CatalogSnapshot,

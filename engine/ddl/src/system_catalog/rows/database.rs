@@ -4,7 +4,7 @@ use super::inert_publications;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::publications::PUBLICATION;
 use crate::model::{AnnotationKind, ObjectName};
-use crate::system_catalog::declarations::{PG_CATALOG, find_class_oid};
+use crate::system_catalog::declarations::find_class_oid;
 use crate::system_catalog::objects::{
     RelationEntry, derive_oid, find_bundled_version, find_extension_oid, find_extension_version,
     find_publication_oid, print_acl,
@@ -49,20 +49,12 @@ fn is_relocatable(extension: &str) -> Option<bool> {
 /// Fills `pg_extension`.
 pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for name in catalog.list_extensions() {
-        let object = ObjectName::Extension(name.to_owned());
-        let recorded = catalog.identities.list_values(&object, AnnotationKind::Schemas).first();
-        let schema = match name {
-            "plpgsql" | "pg_cron" => PG_CATALOG,
-            "supabase_vault" => "vault",
-            QUEUE_EXTENSION => QUEUE_EXTENSION,
-            _ => recorded.map_or("extensions", String::as_str),
-        };
         add_row!(rows, {
             oid: find_extension_oid(name),
             extname: name,
             extrelocatable: is_relocatable(name),
             extversion: catalog.find_installed_version(name),
-            extnamespace: catalog.find_schema_oid(schema),
+            extnamespace: catalog.find_schema_oid(catalog.find_extension_schema(name)),
         });
     }
 }
@@ -124,6 +116,7 @@ pub(super) fn add_publication(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         pubinsert: !publication.withheld.contains(&"insert"),
         pubupdate: !publication.withheld.contains(&"update"),
         pubdelete: !publication.withheld.contains(&"delete"),
+        pubtruncate: publication.withheld.is_empty(),
     });
     inert_publications::add_publications(catalog, rows);
 }

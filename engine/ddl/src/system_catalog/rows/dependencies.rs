@@ -8,13 +8,15 @@ use std::collections::BTreeSet;
 use aerodb_sql::catalog::names::{BoundNames, CatalogObject};
 use aerodb_sql::{ExpressionContext, SqlResult};
 
+use super::build_rows;
+use super::indexes::list_operator_classes;
 use super::sequences::describe_sequence;
 use crate::model::{ObjectName, ObjectPart, PartKind, ValueSource};
 use crate::rendering::render_type;
-use crate::system_catalog::declarations::{Oid, PG_CATALOG};
+use crate::system_catalog::declarations::{Oid, PG_CATALOG, find_declaration};
 use crate::system_catalog::objects::{
-    ConstraintEntry, ConstraintKind, ObjectAddress, RelationEntry, RelationKind, RoutineEntry,
-    TypeEntry, TypeUse, find_extension_oid,
+    CORE_EXTENSION, ConstraintEntry, ConstraintKind, ObjectAddress, RelationEntry, RelationKind,
+    RoutineEntry, TypeEntry, TypeUse, find_extension_oid, find_provider,
 };
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -28,6 +30,8 @@ const AUTOMATIC: &str = "a";
 const INTERNAL: &str = "i";
 /// The dependent object is a member of an extension.
 const EXTENSION: &str = "e";
+/// The dependent object is a partition's copy of the needed one.
+const PARTITION: &str = "P";
 
 struct DependencyGraph<'c> {
     catalog: &'c CatalogSnapshot,
@@ -46,6 +50,8 @@ pub(super) fn add_dependencies(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for entry in catalog.types().iter().filter(|entry| entry.key.0 != PG_CATALOG) {
         graph.add_type(entry);
     }
+    graph.add_extension_members();
+    graph.add_publication_members();
     for (dependent, needed, kind) in graph.edges {
         add_row!(rows, {
             classid: dependent.class,
@@ -57,6 +63,35 @@ pub(super) fn add_dependencies(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             deptype: kind,
         });
     }
+}
+
+/// The objects that the binder resolved, or none if binding failed.
+pub(super) fn list_needed(
+    catalog: &CatalogSnapshot,
+    names: &SqlResult<BoundNames>,
+) -> BTreeSet<ObjectAddress> {
+    let mut needed = BTreeSet::new();
+    for object in names.iter().flat_map(BoundNames::dependencies) {
+        let part = match object {
+            CatalogObject::Column { name, .. } => ObjectPart::new(PartKind::Column, name),
+            _ => ObjectPart::WHOLE,
+        };
+        needed.extend(catalog.find_address(&ObjectName::from(object.clone()), &part));
+    }
+    // A dependency on a column replaces the one on its whole relation, which has column 0.
+    let relations_with_columns: BTreeSet<_> =
+        needed.iter().filter(|it| it.column != 0).map(|it| it.oid).collect();
+    needed.retain(|it| it.column != 0 || !relations_with_columns.contains(&it.oid));
+    // `GROUP BY id` admits the other columns only once the table has its primary key.
+    for key in names.iter().flat_map(|names| &names.grouped_by_key) {
+        let constraints = catalog.find_relation(key).map(|it| catalog.list_constraints(it));
+        let primary = constraints
+            .iter()
+            .flatten()
+            .find(|it| matches!(&it.kind, ConstraintKind::Key { index, .. } if index.is_primary));
+        needed.extend(primary.map(|it| ObjectAddress::new("pg_constraint", it.oid)));
+    }
+    needed
 }
 
 impl DependencyGraph<'_> {
@@ -89,18 +124,9 @@ impl DependencyGraph<'_> {
 
     /// Adds a dependency on each object that the binder resolved, or none if binding failed.
     fn link_names(&mut self, dependent: ObjectAddress, names: SqlResult<BoundNames>) {
-        let mut needed = BTreeSet::new();
-        for object in names.iter().flat_map(BoundNames::dependencies) {
-            let part = match object {
-                CatalogObject::Column { name, .. } => ObjectPart::new(PartKind::Column, name),
-                _ => ObjectPart::WHOLE,
-            };
-            needed.extend(self.catalog.find_address(&ObjectName::from(object.clone()), &part));
-        }
-        // A dependency on a column replaces the one on its whole relation, which has column 0.
-        let relations_with_columns: BTreeSet<_> =
-            needed.iter().filter(|it| it.column != 0).map(|it| it.oid).collect();
-        needed.retain(|it| it.column != 0 || !relations_with_columns.contains(&it.oid));
+        let mut needed = list_needed(self.catalog, &names);
+        // The names in a function's source include its own.
+        needed.remove(&dependent);
         self.edges.extend(needed.into_iter().map(|object| (dependent, object, NORMAL)));
     }
 
@@ -120,6 +146,9 @@ impl DependencyGraph<'_> {
             // The index of a constraint depends on that constraint instead; see `add_constraint`.
             if !index.is_constraint {
                 self.link_columns(address, table, &names, AUTOMATIC);
+            }
+            if let Some(parent) = catalog.find_parent_index(relation) {
+                self.link(address, "pg_class", parent, PARTITION);
             }
             let expressions = index.keys.iter().filter(|key| key.is_expression);
             for source in expressions.map(|key| &key.source).chain(&index.condition) {
@@ -209,6 +238,13 @@ impl DependencyGraph<'_> {
             && domain.relation == 0
         {
             self.link(address, "pg_type", domain.oid, AUTOMATIC);
+            if let ConstraintKind::Check(check) = &constraint.kind {
+                let value_type =
+                    catalog.model.domains.get(&domain.key).map(|it| render_type(&it.base));
+                let context = ExpressionContext { value_type, ..ExpressionContext::default() };
+                let names = catalog.compiled.bind_expression_names(&check.expression, &context);
+                self.link_names(address, names);
+            }
         }
         let Some(table) = catalog.find_relation(&constraint.parent) else { return };
         self.link_columns(address, table, &catalog.list_constrained(constraint), AUTOMATIC);
@@ -230,19 +266,65 @@ impl DependencyGraph<'_> {
 
     fn add_routine(&mut self, routine: &RoutineEntry) {
         let address = ObjectAddress::new("pg_proc", routine.oid);
-        if let Some(extension) = routine.find_extension() {
-            self.link(address, "pg_extension", find_extension_oid(extension), EXTENSION);
-        }
         let Some(function) = routine.function() else { return };
         let header = self.catalog.read_header(routine);
         self.link_schema(address, &routine.key.0);
         for oid in header.parameters.iter().map(|it| it.type_oid).chain([header.result]) {
             self.link_type(address, oid);
         }
-        // PostgreSQL tracks a `RETURN` or `BEGIN ATOMIC` body, but not a body in a string.
-        if header.standard_body.is_some() {
+        // PostgreSQL tracks defaults and a `RETURN` or `BEGIN ATOMIC` body, but no quoted body.
+        if header.standard_body.is_some() || header.parameters.iter().any(|it| it.default.is_some())
+        {
             self.link_names(address, self.catalog.compiled.bind_function_names(function));
         }
+    }
+
+    fn add_extension_members(&mut self) {
+        let catalog = self.catalog;
+        let installed = catalog.list_extensions();
+        let mut add = |class: &str, oid: Oid, extension: Option<&str>| {
+            let Some(name) = extension else { return };
+            let owner =
+                find_extension_oid(if installed.contains(name) { name } else { CORE_EXTENSION });
+            self.link(ObjectAddress::new(class, oid), "pg_extension", owner, EXTENSION);
+        };
+        for (name, oid) in catalog.schemas() {
+            add("pg_namespace", *oid, catalog.find_schema_extension(name));
+        }
+        for relation in catalog.relations().iter() {
+            add("pg_class", relation.oid, catalog.find_relation_extension(relation));
+        }
+        for routine in catalog.routines().iter() {
+            add("pg_proc", routine.oid, catalog.find_routine_extension(routine));
+        }
+        for class in list_operator_classes(catalog).iter().filter(|it| it.schema() != PG_CATALOG) {
+            add("pg_opclass", class.oid(), find_provider(&class.name).or(Some(CORE_EXTENSION)));
+        }
+    }
+
+    /// The first columns of both relations are the OIDs of the row, its publication and its member.
+    fn add_publication_members(&mut self) {
+        for (class, member_class) in
+            [("pg_publication_rel", "pg_class"), ("pg_publication_namespace", "pg_namespace")]
+        {
+            let relation = find_declaration(class).expect("a declared relation");
+            for row in build_rows(self.catalog, relation, None).rows {
+                let read_oid = |position: usize| row.values[position].as_oid().unwrap_or(0);
+                let address = ObjectAddress::new(class, read_oid(0));
+                self.link(address, "pg_publication", read_oid(1), AUTOMATIC);
+                self.link(address, member_class, read_oid(2), AUTOMATIC);
+            }
+        }
+    }
+
+    fn add_domain_default(&mut self, entry: &TypeEntry) {
+        let catalog = self.catalog;
+        let Some(domain) = catalog.model.domains.get(&entry.key) else { return };
+        let Some(source) = &domain.default else { return };
+        let result_type = Some(render_type(&domain.base));
+        let context = ExpressionContext { result_type, ..ExpressionContext::default() };
+        let names = catalog.compiled.bind_expression_names(source, &context);
+        self.link_names(ObjectAddress::new("pg_type", entry.oid), names);
     }
 
     fn add_type(&mut self, entry: &TypeEntry) {
@@ -273,6 +355,7 @@ impl DependencyGraph<'_> {
                 let base = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });
                 if base.oid != entry.oid {
                     self.link_type(address, base.oid);
+                    self.add_domain_default(entry);
                 }
             }
         }

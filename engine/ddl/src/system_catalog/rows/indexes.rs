@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::system_catalog::declarations::Oid;
-use crate::system_catalog::objects::{OperatorClass, RelationEntry, RelationKind};
+use crate::system_catalog::objects::{OperatorClass, RelationEntry, name_internal_function};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -40,11 +40,18 @@ pub(super) fn find_method_oid(name: &str) -> Oid {
 pub(super) fn add_access_methods(_: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in ACCESS_METHODS {
         add_row!(rows, { oid: oid, amname: name, amtype: if name == "heap" { "t" } else { "i" } });
+        let prefix = match name {
+            "heap" => "heap_tableam_",
+            "btree" => "bt",
+            "spgist" => "spg",
+            other => other,
+        };
+        set_columns!(rows, { amhandler: name_internal_function(&format!("{prefix}handler")) });
     }
 }
 
-/// Fills `pg_opclass` with the classes of installed extensions and those that an index uses.
-pub(super) fn add_operator_classes(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+/// The operator classes of installed extensions, and those that an index uses.
+pub(super) fn list_operator_classes(catalog: &CatalogSnapshot) -> BTreeSet<OperatorClass> {
     let mut classes = BTreeSet::new();
     for (extension, method, name) in EXTENSION_CLASSES {
         if catalog.model.extensions.contains(extension) {
@@ -62,7 +69,12 @@ pub(super) fn add_operator_classes(catalog: &CatalogSnapshot, rows: &mut RowSet)
             );
         }
     }
-    for class in classes {
+    classes
+}
+
+/// Fills `pg_opclass`.
+pub(super) fn add_operator_classes(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for class in list_operator_classes(catalog) {
         add_row!(rows, {
             oid: class.oid(),
             opcmethod: find_method_oid(&class.method),
@@ -128,27 +140,6 @@ pub(super) fn add_index_definitions(
             tablename: relation.name(),
             indexname: &index.name,
             indexdef: TextKind::IndexDefinition.of(oid),
-        });
-    }
-}
-
-/// Fills `pg_stat_user_indexes`, which drizzle-kit reads. It has no usage counters here, and as in
-/// PostgreSQL it omits partitioned tables.
-pub(super) fn add_index_names(
-    catalog: &CatalogSnapshot,
-    relation: &RelationEntry,
-    rows: &mut RowSet,
-) {
-    if relation.is_system || relation.kind == RelationKind::PartitionedTable {
-        return;
-    }
-    for (oid, index) in catalog.list_indexes(relation) {
-        add_row!(rows, {
-            relid: relation.oid,
-            indexrelid: oid,
-            schemaname: relation.schema(),
-            relname: relation.name(),
-            indexrelname: &index.name,
         });
     }
 }

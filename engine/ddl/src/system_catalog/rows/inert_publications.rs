@@ -46,6 +46,7 @@ pub(super) fn add_publications(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             pubinsert: publishes("insert"),
             pubupdate: publishes("update"),
             pubdelete: publishes("delete"),
+            pubtruncate: publishes("truncate"),
             pubviaroot: is_via_root(catalog, object),
         });
     }

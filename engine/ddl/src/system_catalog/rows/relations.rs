@@ -3,7 +3,10 @@
 use aerodb_sql::SqlStatement;
 
 use super::indexes::find_method_oid;
+use crate::model::inert_parts::decode_key;
+use crate::model::partitions::PartitionBound;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
+use crate::rendering::partitions::split_list;
 use crate::rendering::quote_key;
 use crate::system_catalog::objects::{ConstraintKind, RelationEntry, RelationKind, print_acl};
 use crate::system_catalog::printing::TextKind;
@@ -72,13 +75,9 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
     );
     let is_partitioned_index = relation.index.is_some()
         && catalog.find_root(relation).kind == RelationKind::PartitionedTable;
-    let root = catalog.find_root(relation);
-    let is_inherited_index = root.is_partition()
-        && !catalog.has_annotation(
-            &root.key,
-            &ObjectPart::new(PartKind::Index, relation.name()),
-            AnnotationKind::Properties,
-        );
+    let has_file = is_stored
+        || relation.kind == RelationKind::Sequence
+        || (relation.index.is_some() && !is_partitioned_index);
     let constraints = catalog.list_constraints(relation);
     let checks = constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check(_)));
     let acl =
@@ -99,6 +98,7 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         reltype: relation.row_type,
         relowner: catalog.find_role_oid(catalog.find_relation_owner(relation)),
         relam: method,
+        relfilenode: if has_file { relation.oid } else { 0 },
         relhasindex: !relation.index_oids.is_empty(),
         relkind: if is_partitioned_index { "I" } else { relation.kind.letter() },
         relnatts: catalog.list_columns(relation).last().map_or(0, |column| column.number),
@@ -108,7 +108,7 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         relhassubclass: partitioning.is_some_and(|it| !it.bounds.is_empty()),
         relrowsecurity: relation.has_row_security,
         relreplident: encode_replica_identity(catalog, relation),
-        relispartition: relation.is_partition() || is_inherited_index,
+        relispartition: relation.is_partition() || catalog.find_parent_index(relation).is_some(),
         relacl: acl,
         reloptions: catalog.list_options(relation),
         relpersistence: persistence,
@@ -118,9 +118,15 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
 }
 
 /// Fills `pg_inherits`.
-pub(super) fn add_inheritance(_: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+pub(super) fn add_inheritance(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
     if relation.is_partition() {
         add_row!(rows, { inhrelid: relation.oid, inhparent: relation.parent });
+    } else if let Some(parent) = catalog.find_parent_index(relation) {
+        add_row!(rows, { inhrelid: relation.oid, inhparent: parent });
     }
 }
 
@@ -134,6 +140,16 @@ pub(super) fn add_partitioning(
     {
         // The strategy is the first letter of `range`, `list` or `hash`.
         add_row!(rows, { partrelid: relation.oid, partstrat: &partitioning.method[..1] });
+        let keys = split_list(&partitioning.key).unwrap_or_default();
+        let names: Vec<_> = keys.iter().map(|key| decode_key(key).source).collect();
+        let mut bounds = partitioning.bounds.iter();
+        let default = bounds.find(|(_, bound)| matches!(bound, PartitionBound::Default));
+        let default = default.and_then(|(key, _)| catalog.find_relation(key));
+        set_columns!(rows, {
+            partnatts: names.len(),
+            partattrs: build_vector(catalog.list_numbers(relation, &names)),
+            partdefid: default.map_or(0, |partition| partition.oid),
+        });
     }
 }
 

@@ -1,8 +1,10 @@
 //! The rows that describe functions and procedures.
 
+use aerodb_sql::SqlValue;
+
 use super::access::add_grant;
 use super::types::name_data_type;
-use crate::system_catalog::declarations::Oid;
+use crate::system_catalog::declarations::{DATABASE_NAME, Oid};
 use crate::system_catalog::objects::{ParameterMode, RoutineEntry, print_acl};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject, build_vector};
@@ -22,6 +24,11 @@ pub(super) fn add_languages(_: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// The number after `COST` or `ROWS`.
+fn read_estimate(written: Option<&str>, default: f32) -> SqlValue {
+    SqlValue::Real(written.and_then(|it| it.trim().parse().ok()).unwrap_or(default))
+}
+
 /// Fills `pg_proc`.
 pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for routine in catalog.routines().iter() {
@@ -30,6 +37,8 @@ pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         let inputs = header.list_input_types();
         let variadic = parameters.iter().find(|it| it.mode == ParameterMode::Variadic);
         let language = LANGUAGES.into_iter().find(|(name, _)| *name == header.language);
+        let default_cost = if header.language == "internal" { 1.0 } else { 100.0 };
+        let default_rows = if header.returns_set { 1_000.0 } else { 0.0 };
         add_row!(rows, {
             oid: routine.oid,
             proname: &routine.key.1,
@@ -37,6 +46,8 @@ pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             proowner: catalog.find_role_oid(routine.owner()),
             prolang: language.map(|(_, oid)| oid),
             provariadic: variadic.map_or(0, |it| catalog.describe_type(it.type_oid).element),
+            procost: read_estimate(header.cost.as_deref(), default_cost),
+            prorows: read_estimate(header.rows.as_deref(), default_rows),
             prokind: header.kind,
             prosecdef: header.is_definer,
             proleakproof: header.is_leakproof,
@@ -52,6 +63,12 @@ pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             proconfig: header.print_settings(),
             proacl: print_acl(&catalog.list_routine_grants(routine)),
         });
+        if parameters.iter().any(|parameter| parameter.default.is_some()) {
+            set_columns!(rows, { proargdefaults: TextKind::ParameterDefaults.of(routine.oid) });
+        }
+        if header.standard_body.is_some() {
+            set_columns!(rows, { prosqlbody: TextKind::StandardBody.of(routine.oid) });
+        }
         if parameters.iter().any(|parameter| parameter.mode != ParameterMode::In) {
             set_columns!(rows, {
                 proallargtypes: parameters.iter().map(|it| it.type_oid).collect::<Vec<_>>(),
@@ -97,6 +114,9 @@ pub(super) fn add_standard_routines(catalog: &CatalogSnapshot, rows: &mut RowSet
             let result = catalog.describe_type(header.result);
             set_columns!(rows, {
                 data_type: name_data_type(catalog, result),
+                dtd_identifier: "0",
+                is_null_call: header.is_strict,
+                type_udt_catalog: DATABASE_NAME,
                 type_udt_schema: &result.key.0,
                 type_udt_name: &result.key.1,
             });
@@ -118,6 +138,7 @@ pub(super) fn add_parameters(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             };
             add_row!(rows, {
                 ordinal_position: position + 1,
+                dtd_identifier: position + 1,
                 parameter_mode: mode,
                 parameter_name: (!parameter.name.is_empty()).then_some(&parameter.name),
                 data_type: name_data_type(catalog, entry),

@@ -31,6 +31,7 @@ pub(super) fn add_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry, 
             tgfoid: catalog.find_trigger_function(&trigger.function),
             tgtype: trigger.type_bits(),
             tgenabled: encode_state(trigger.state),
+            tgconstraint: if trigger.is_constraint { trigger.oid } else { 0 },
             tgdeferrable: trigger.is_deferrable,
             tginitdeferred: trigger.is_deferred,
             tgnargs: trigger.arguments.len(),
@@ -113,6 +114,22 @@ pub(super) fn add_rules(catalog: &CatalogSnapshot, relation: &RelationEntry, row
             ev_class: relation.oid,
             ev_type: event,
             ev_enabled: encode_state(rule.state),
+        });
+    }
+}
+
+/// Fills `pg_rules`.
+pub(super) fn add_named_rules(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    for rule in catalog.list_rules(relation) {
+        add_row!(rows, {
+            schemaname: relation.schema(),
+            tablename: relation.name(),
+            rulename: rule.name.trim_start_matches(RULE_PREFIX),
+            definition: TextKind::RuleDefinition.of(rule.oid),
         });
     }
 }

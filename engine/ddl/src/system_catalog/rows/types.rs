@@ -1,11 +1,13 @@
 //! The rows that describe types.
 
-use aerodb_sql::{ObjectClass, SqlValue};
+use aerodb_sql::SqlValue;
 
 use crate::model::AnnotationKind;
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
-use crate::system_catalog::objects::{TypeEntry, TypeUse, derive_oid, print_acl};
+use crate::system_catalog::objects::{
+    TypeEntry, TypeUse, derive_oid, name_internal_function, print_acl,
+};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -31,6 +33,57 @@ const COLLATIONS: [(Oid, &str, &str); 7] = [
 ];
 /// What PostgreSQL reports as the size of a string without a length.
 const UNBOUNDED_STRING_BYTES: i32 = 1 << 30;
+/// The types that overload resolution prefers within their categories.
+const PREFERRED_TYPES: [&str; 8] =
+    ["bool", "float8", "inet", "interval", "oid", "text", "timestamptz", "varbit"];
+/// The types that take a length or a precision.
+const MODIFIABLE_TYPES: &str =
+    "bit bpchar interval numeric time timestamp timestamptz timetz varbit varchar";
+
+/// The name of a type in `pg_catalog`, or an empty string for any other.
+fn name_built_in(entry: &TypeEntry) -> &str {
+    if entry.key.0 == PG_CATALOG { &entry.key.1 } else { "" }
+}
+
+/// Sets the functions that read and write a type, by whose names some drivers choose a codec. A
+/// domain is written like its `base` type.
+fn set_conversions(entry: &TypeEntry, base: &TypeEntry, rows: &mut RowSet) {
+    let name = |prefix: &str, suffix: &str| name_internal_function(&format!("{prefix}{suffix}"));
+    let reader = entry.input.strip_suffix("in").unwrap_or_default();
+    let writer = base.input.strip_suffix("in").unwrap_or_default();
+    set_columns!(rows, { typinput: name(reader, "in"), typoutput: name(writer, "out") });
+    let has_binary_format = match name_built_in(entry) {
+        "aclitem" => false,
+        "anyarray" | "cstring" | "record" | "unknown" | "void" => true,
+        _ => entry.kind != "p",
+    };
+    if has_binary_format {
+        set_columns!(rows, { typreceive: name(reader, "recv"), typsend: name(writer, "send") });
+    }
+    let element = name_built_in(entry).trim_start_matches('_');
+    if MODIFIABLE_TYPES.split(' ').any(|it| it == element) {
+        set_columns!(rows, {
+            typmodin: name(element, "typmodin"),
+            typmodout: name(element, "typmodout"),
+        });
+    }
+}
+
+/// Sets the element type, which some types besides arrays have, such as `int2vector`.
+fn set_subscripting(entry: &TypeEntry, rows: &mut RowSet) {
+    let (element, handler): (Oid, &str) = match name_built_in(entry) {
+        _ if entry.element != 0 => (entry.element, "array"),
+        "int2vector" => (21, "array"),
+        "oidvector" => (26, "array"),
+        "name" => (18, "raw_array"),
+        "box" | "lseg" => (600, "raw_array"),
+        "line" | "point" => (701, "raw_array"),
+        "jsonb" => (0, "jsonb"),
+        _ => return,
+    };
+    let handler = name_internal_function(&format!("{handler}_subscript_handler"));
+    set_columns!(rows, { typelem: element, typsubscript: handler });
+}
 
 /// Fills `pg_type`.
 pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
@@ -38,7 +91,6 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         // A domain is stored like its base type. The modifier -1 means that there is none.
         let resolved = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });
         let base = catalog.describe_type(resolved.oid);
-        let input = derive_oid(&["function", entry.input]);
         // A `box` value contains commas, so its arrays (`_box`) use another delimiter.
         let is_box = entry.key.0 == PG_CATALOG && entry.key.1.ends_with("box");
         add_row!(rows, {
@@ -48,25 +100,30 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             typlen: base.length,
             typtype: entry.kind,
             typcategory: base.category,
+            typispreferred: PREFERRED_TYPES.contains(&name_built_in(entry)),
             typdelim: if is_box { ";" } else { "," },
             typrelid: entry.relation,
-            typelem: entry.element,
+            typbyval: base.is_by_value(),
+            typalign: base.alignment,
             typarray: entry.array,
-            typinput: SqlValue::object_name(ObjectClass::Function, input, entry.input.to_owned()),
             typstorage: base.storage,
             typcollation: base.collation,
         });
+        set_conversions(entry, base, rows);
+        set_subscripting(entry, rows);
         if let Some(object) = catalog.model.find_type_object(&entry.key) {
             let grants = catalog.list_annotated_grants(&object, AnnotationKind::TypePrivileges);
             set_columns!(rows, { typacl: print_acl(&grants) });
         }
         if let Some(domain) = catalog.model.domains.get(&entry.key) {
+            let default = domain.default.is_some().then(|| TextKind::DomainDefault.of(entry.oid));
             set_columns!(rows, {
                 typnotnull: domain.is_not_null,
                 typbasetype: resolved.oid,
                 typtypmod: resolved.modifier,
                 typndims: i32::from(base.element != 0),
-                typdefault: domain.default.is_some().then(|| TextKind::DomainDefault.of(entry.oid)),
+                typdefaultbin: default,
+                typdefault: default,
             });
         }
     }
@@ -94,7 +151,12 @@ pub(super) fn add_ranges(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             rngtypid: catalog.resolve_type(&format!("{prefix}range")).oid,
             rngsubtype: catalog.resolve_type(bound).oid,
             rngmultitypid: catalog.resolve_type(&format!("{prefix}multirange")).oid,
+            rngsubdiff: name_internal_function(&format!("{prefix}range_subdiff")),
         });
+        if matches!(bound, "int4" | "int8" | "date") {
+            let canonical = name_internal_function(&format!("{prefix}range_canonical"));
+            set_columns!(rows, { rngcanonical: canonical });
+        }
     }
 }
 
@@ -102,6 +164,19 @@ pub(super) fn add_ranges(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 pub(super) fn add_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
     for (oid, name, provider) in COLLATIONS {
         add_row!(rows, { oid: oid, collname: name, collprovider: provider });
+        if provider == "c" {
+            let locale = if name == "POSIX" { name } else { "C" };
+            set_columns!(rows, { collcollate: locale, collctype: locale });
+        } else {
+            set_columns!(rows, { colliculocale: name.strip_suffix("-x-icu") });
+        }
+    }
+}
+
+/// Fills `information_schema.collations`.
+pub(super) fn add_standard_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
+    for (_, name, _) in COLLATIONS {
+        add_row!(rows, { collation_name: name, pad_attribute: "NO PAD" });
     }
 }
 

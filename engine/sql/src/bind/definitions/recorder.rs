@@ -170,6 +170,13 @@ impl QueryBinder<'_> {
         }
     }
 
+    pub(in crate::bind) fn note_grouping_by_key(&mut self, table: &SqlTable) {
+        if let Some(recorder) = &mut self.recorder {
+            let key = (table.definition.schema.clone(), table.definition.name.clone());
+            recorder.names.grouped_by_key.insert(key);
+        }
+    }
+
     pub(in crate::bind) fn note_system_catalog(&mut self) {
         if let Some(recorder) = &mut self.recorder {
             recorder.names.needs_system_catalog = true;

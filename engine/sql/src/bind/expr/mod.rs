@@ -25,7 +25,7 @@ use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::tree::{COLLATE_OPERATOR, QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
 use crate::value::datetime::relative_times::has_relative_word;
 use crate::value::types::TypeCategory;
-use crate::value::{RowType, SqlType, SqlValue, TextOrder, UNDECLARED_FIELDS};
+use crate::value::{RowType, SqlType, SqlValue, StringType, TextOrder, UNDECLARED_FIELDS};
 use casts::{assign, convert, unify};
 use comparisons::{bind_in_list, choose_comparison, compare, fold_long_list};
 use name_order::{truncate_branch, truncate_compared};
@@ -501,6 +501,15 @@ impl QueryBinder<'_> {
                     to_conditions(operands)?.remove(0),
                     BoundExpr::constant(value, SqlType::Bool),
                 )
+            }
+            // A `name` is an array of characters that starts at 0.
+            "[]" if operands[0].result == SqlType::Text
+                && operands[0].declared.string_type == Some(StringType::Name) =>
+            {
+                let one = BoundExpr::constant(SqlValue::Int(1), SqlType::Int4);
+                let index = assign(operands.remove(1), &SqlType::Int4, "a subscript")?;
+                let start = self.bind_built_in_operator("+", vec![index, one.clone()])?;
+                self.call_built_in("substr", vec![operands.remove(0), start, one])
             }
             "[row]" if operands[0].result.element().is_none() => {
                 self.bind_built_in_operator("[]", operands)

@@ -178,7 +178,7 @@ impl QueryBinder<'_> {
 
     /// Fails if the aggregation reads what is computed after it, or `tail` an ungrouped column.
     fn check_aggregation(
-        &self,
+        &mut self,
         grouping: &BoundGrouping,
         aggregates: &[AggregateCall],
         scope: &NameScope,
@@ -207,8 +207,23 @@ impl QueryBinder<'_> {
             }
         }
         tail.list_exprs().try_for_each(|expr| check_grouping(expr, &grouping.keys, &ungrouped))?;
+        if self.recorder.is_some() {
+            self.note_needed_keys(&grouping.keys, scope, tail);
+        }
         tail.sets.splice(0..0, key_sets);
         Ok(())
+    }
+
+    /// Records each table without whose primary key `tail` would read an ungrouped column.
+    fn note_needed_keys(&mut self, keys: &[BoundExpr], scope: &NameScope, tail: &mut SelectTail) {
+        for relation in &scope.relations {
+            let Some(table) = &relation.table else { continue };
+            let mut slots: Vec<_> = (relation.base..relation.base + table.width()).collect();
+            slots.retain(|slot| keys.iter().all(|key| key.as_slot() != Some(*slot)));
+            if tail.list_exprs().any(|expr| check_grouping(expr, keys, &slots).is_err()) {
+                self.note_grouping_by_key(table);
+            }
+        }
     }
 
     /// Adds the aggregation and `HAVING`, and appends the slots that it writes to `available`.

@@ -33,6 +33,8 @@ pub(in crate::bind) enum SystemColumn {
 
 /// The position of the row's key in a call for `ctid` or `xmin`, after the schema and the table.
 const KEY_OPERAND: usize = 2;
+/// The `xmin` of catalog rows, which no transaction writes. PostgreSQL's initial rows have it too.
+const BOOTSTRAP_TRANSACTION_ID: i64 = 1;
 
 /// The key of the row whose `ctid` is `expression`. A scan sees one version of each row, so both
 /// form the same groups.
@@ -179,11 +181,40 @@ impl QueryBinder<'_> {
         self.call_built_in(RELATION_OID_FUNCTION, arguments).map(Some)
     }
 
+    /// Binds `path` if it is `tableoid` or `xmin`, and the nearest table is a system relation.
+    fn bind_catalog_column(&mut self, path: &[String]) -> SqlResult<Option<BoundExpr>> {
+        let [qualifier @ .., name] = path else { return Ok(None) };
+        if name != "tableoid" && name != "xmin" {
+            return Ok(None);
+        }
+        let mut relations = self.scopes.iter().rev().flat_map(|scope| &scope.relations);
+        let relation = relations.find(|relation| {
+            relation.table.is_some() && qualifier.last().is_none_or(|it| *it == relation.name)
+        });
+        let Some(relation) = relation.cloned() else { return Ok(None) };
+        let Some(table) = relation.table.as_ref().filter(|it| it.is_system) else {
+            return Ok(None);
+        };
+        let mut declared = DeclaredType::default();
+        let value = if name == "xmin" {
+            declared.is_transaction_id = true;
+            BoundExpr::constant(SqlValue::Int(BOOTSTRAP_TRANSACTION_ID), SqlType::Int8)
+        } else {
+            let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
+            let names = vec![text(&table.definition.schema), text(&table.definition.name)];
+            self.call_built_in(RELATION_OID_FUNCTION, names)?
+        };
+        self.record_use(relation.null_if_missing(value).declared_as(declared)).map(Some)
+    }
+
     /// Binds `path` if it names a system column of the nearest table that has it.
     pub(in crate::bind) fn bind_system_column(
         &mut self,
         path: &[String],
     ) -> SqlResult<Option<BoundExpr>> {
+        if let Some(column) = self.bind_catalog_column(path)? {
+            return Ok(Some(column));
+        }
         let (column, result, qualifier) = match path {
             [rest @ .., name] if ["ctid", "xmin", DOCUMENT_ID_COLUMN].contains(&name.as_str()) => {
                 (SystemColumn::RowKey, SqlType::Text, rest)

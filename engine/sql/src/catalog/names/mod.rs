@@ -44,6 +44,8 @@ pub struct BoundNames {
     pub(crate) other_calls: BTreeSet<ObjectKey>,
     /// Whether it uses more of the system catalog than `regclass` and `to_regclass`.
     pub needs_system_catalog: bool,
+    /// The tables whose ungrouped columns it can read because it groups by their primary keys.
+    pub grouped_by_key: BTreeSet<ObjectKey>,
     /// The string literals whose type is or contains `timestamptz`, `timetz` or `tstzrange`.
     pub instant_literals: Vec<(String, crate::value::SqlType)>,
 }

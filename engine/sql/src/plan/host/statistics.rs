@@ -6,6 +6,9 @@ use crate::plan::host::{ScanRequest, ScanSearch, TableSample};
 
 /// Describes tables and indexes to the planner, and collects profiles for `EXPLAIN`.
 pub trait StatisticsHost {
+    /// Whether the last refresh of a materialized view had data. `None` before the first.
+    fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>>;
+
     /// About how many rows a scan for `request` would examine under the caller's policies, or
     /// `None` if that is unknown or the scan would be refused. Counting can stop at `rows_max`.
     fn estimate_rows(
@@ -40,6 +43,10 @@ pub trait StatisticsHost {
 pub trait WithoutStatistics {}
 
 impl<Host: WithoutStatistics> StatisticsHost for Host {
+    fn is_populated(&mut self, _: &SqlTable) -> SqlResult<Option<bool>> {
+        Ok(None)
+    }
+
     fn estimate_rows(
         &mut self,
         _: &ScanRequest<'_>,

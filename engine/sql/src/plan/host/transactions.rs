@@ -66,9 +66,6 @@ pub trait TransactionHost {
         meter: &mut SqlMeter,
     ) -> SqlResult<()>;
 
-    /// Whether the last refresh of a materialized view had data. `None` before the first.
-    fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>>;
-
     /// Records whether a materialized view can be read.
     fn set_populated(&mut self, view: &SqlTable, is_populated: bool) -> SqlResult<()>;
 
@@ -139,10 +136,6 @@ impl<Host: WithoutTransactions> TransactionHost for Host {
 
     fn set_constraints(&mut self, _: &[String], _: bool, _: &mut SqlMeter) -> SqlResult<()> {
         Ok(())
-    }
-
-    fn is_populated(&mut self, _: &SqlTable) -> SqlResult<Option<bool>> {
-        Ok(None)
     }
 
     fn set_populated(&mut self, _: &SqlTable, _: bool) -> SqlResult<()> {

@@ -150,6 +150,10 @@ impl StatisticsHost for OverlayHost<'_, '_> {
         })
     }
 
+    fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>> {
+        self.attempt(|host| Ok(population::is_populated(&host.source(), view.definition.id)?))
+    }
+
     fn count_committed_rows(&self, id: u32) -> SqlResult<Option<u64>> {
         self.read_statistics(|source| sql::count_applied_rows(source, id))
     }
@@ -537,10 +541,6 @@ impl TransactionHost for OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         self.attempt(|host| host.change_modes(names, is_deferred, meter))
-    }
-
-    fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>> {
-        self.attempt(|host| Ok(population::is_populated(&host.source(), view.definition.id)?))
     }
 
     fn set_populated(&mut self, view: &SqlTable, is_populated: bool) -> SqlResult<()> {

@@ -1,0 +1,110 @@
+//! The columns of system relations that depend on stored data, and are read anew by each scan.
+
+use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess, SystemContext};
+use aerodb_sql::{SqlResult, SqlValue};
+
+use super::objects::RelationKind;
+use super::row_set::{CatalogRow, RowSubject};
+use super::snapshot::CatalogSnapshot;
+
+/// The steps for counting the rows of one relation.
+const ROW_COUNT_STEPS: usize = 64;
+
+#[derive(Clone, Copy)]
+pub(super) enum LiveColumn {
+    LastValue,
+    RowEstimate,
+    RowCount,
+    IsPopulated,
+}
+
+impl LiveColumn {
+    pub(super) fn find(name: &str) -> Option<Self> {
+        match name {
+            "last_value" => Some(Self::LastValue),
+            "reltuples" => Some(Self::RowEstimate),
+            "n_live_tup" => Some(Self::RowCount),
+            "ispopulated" | "relispopulated" => Some(Self::IsPopulated),
+            _ => None,
+        }
+    }
+
+    /// The value in `row`, or `None` if the column's default applies.
+    pub(super) fn read(
+        self,
+        catalog: &CatalogSnapshot,
+        row: &CatalogRow,
+        context: &mut SystemContext<'_, '_>,
+    ) -> SqlResult<Option<SqlValue>> {
+        Ok(match self {
+            Self::LastValue => Some(read_last_value(catalog, row, context)?),
+            Self::RowEstimate => {
+                count_rows(catalog, row, context)?.map(|it| SqlValue::Real(it as f32))
+            }
+            Self::RowCount => count_rows(catalog, row, context)?.map(|it| SqlValue::Int(it as i64)),
+            Self::IsPopulated => Some(SqlValue::Bool(is_populated(catalog, row, context)?)),
+        })
+    }
+}
+
+/// False only if `row` describes a materialized view `WITH NO DATA`.
+fn is_populated(
+    catalog: &CatalogSnapshot,
+    row: &CatalogRow,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<bool> {
+    if let RowSubject::Relation(oid) = row.subject
+        && let Some(view) = catalog.relations().get(oid)
+        && view.kind == RelationKind::MaterializedView
+        && let Some(table) = catalog.compiled.table(view.schema(), view.name())
+    {
+        context.meter().count_read(0)?;
+        return context.is_populated(table);
+    }
+    Ok(true)
+}
+
+/// The number of committed rows in the table or index whose OID `row` starts with. It is
+/// unknown to a client for which privileges or policies can hide rows.
+fn count_rows(
+    catalog: &CatalogSnapshot,
+    row: &CatalogRow,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<Option<u64>> {
+    let described = row.values[0].as_oid().and_then(|oid| catalog.relations().get(oid));
+    let Some(mut relation) = described else { return Ok(None) };
+    if relation.index.as_ref().is_some_and(|index| index.condition.is_none()) {
+        relation = catalog.find_root(relation);
+    }
+    if relation.is_system || relation.is_partition() || relation.is_temporary() {
+        return Ok(None);
+    }
+    let Some(table) = catalog.compiled.table(relation.schema(), relation.name()) else {
+        return Ok(None);
+    };
+    context.meter().spend(ROW_COUNT_STEPS)?;
+    let is_visible = context.source_access() != SourceAccess::Denied
+        || (catalog.find_table(relation).is_some_and(|it| !it.has_row_security)
+            && catalog
+                .list_held(context.role(), &catalog.list_covering_grants(relation, None))
+                .contains(&"select"));
+    if is_visible { context.count_committed_rows(table.definition.id) } else { Ok(None) }
+}
+
+/// The last value of the sequence that a row of `pg_sequences` describes.
+fn read_last_value(
+    catalog: &CatalogSnapshot,
+    row: &CatalogRow,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<SqlValue> {
+    let key = (row.values[0].to_string(), row.values[1].to_string());
+    if key.0 == LISTED_TEMPORARY_SCHEMA
+        && let Some(sequence) = catalog.model.sequences.get(&key)
+        && let Some(((_, table), column)) = &sequence.owner
+    {
+        return Ok(context
+            .read_temporary_serial(table, column)
+            .map_or(SqlValue::Null, SqlValue::Int));
+    }
+    context.read_last_value(&format!("{}.{}", key.0, key.1))
+}

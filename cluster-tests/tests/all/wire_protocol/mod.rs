@@ -4,6 +4,7 @@ mod drivers;
 mod logins;
 mod maintenance;
 mod messages;
+mod pg_dump;
 mod progress;
 mod tls;
 

@@ -1,0 +1,91 @@
+//! `pg_dump` reads a cluster, and PostgreSQL restores the dump.
+
+use anyhow::{Result, ensure};
+use cluster_tests::{PostgresServer, skip_test};
+use tokio::process::Command;
+
+use super::{read_sqlstate, start_cluster};
+
+const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/all/wire_protocol/pg_dump.sql");
+
+async fn run_client(name: &str, url: &str, arguments: &[&str]) -> Result<String> {
+    let mut command = Command::new(PostgresServer::find_binaries()?.join(name));
+    let output = command.args(["-d", url]).args(arguments).kill_on_drop(true).output().await?;
+    let messages = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success() && !messages.contains("warning:"), "{name}: {messages}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+async fn run_file(url: &str, path: &str) -> Result<String> {
+    run_client("psql", url, &["-Xq", "-v", "ON_ERROR_STOP=1", "-f", path]).await
+}
+
+/// The definitions, rows and sequences of the app, without the dump's random key.
+async fn describe_app(url: &str) -> Result<Vec<String>> {
+    let dump = run_client("pg_dump", url, &["--schema=app"]).await?;
+    Ok(dump.lines().filter(|line| !line.contains("restrict ")).map(str::to_owned).collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgresql_restores_each_format() -> Result<()> {
+    let binaries = PostgresServer::find_binaries().inspect_err(|it| skip_test(&it.to_string()));
+    let Ok(binaries) = binaries else { return Ok(()) };
+    let postgres = PostgresServer::start(binaries, &[]).await?;
+    postgres.run_sql("create schema auth")?;
+    postgres.run_sql("create function auth.uid() returns uuid return null::uuid")?;
+    run_file(postgres.url(), APP).await?;
+    let expected = describe_app(postgres.url()).await?;
+
+    let (cluster, login) = start_cluster(1).await?;
+    let source = login.url(cluster.node(1));
+    run_file(&source, APP).await?;
+    let directory = tempfile::tempdir()?;
+    for (format, jobs) in [("plain", "1"), ("custom", "1"), ("directory", "2")] {
+        let path = directory.path().join(format).display().to_string();
+        let options = ["--no-privileges", "-F", format, "-j", jobs, "-f", path.as_str()];
+        run_client("pg_dump", &source, &options).await?;
+        postgres.run_sql(&format!("create database {format}"))?;
+        let target = format!("{}?dbname={format}", postgres.url());
+        if format == "plain" {
+            run_file(&target, &path).await?;
+        } else {
+            run_client("pg_restore", &target, &["-j", jobs, path.as_str()]).await?;
+        }
+        assert_eq!(describe_app(&target).await?, expected, "{format}");
+    }
+
+    // Built-in objects have their initial privileges, so only the app's grants are dumped.
+    let dump = run_client("pg_dump", &source, &["--schema-only"]).await?;
+    let mut grants = dump.lines().filter(|line| line.starts_with("GRANT"));
+    assert_eq!(grants.find(|line| line.contains("pg_catalog") || line.contains("vault")), None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_imported_snapshot_hides_later_commits() -> Result<()> {
+    const BEGIN: &str = "begin isolation level repeatable read, read only";
+    let (cluster, login) = start_cluster(1).await?;
+    let exporter = login.connect(cluster.node(1)).await?;
+    let worker = login.connect(cluster.node(1)).await?;
+    worker.batch_execute("create table notes (id int primary key)").await?;
+    exporter.batch_execute(BEGIN).await?;
+    let id: String = exporter.query_one("select pg_export_snapshot()", &[]).await?.get(0);
+    worker.batch_execute("insert into notes values (1)").await?;
+
+    let import = format!("set transaction snapshot '{id}'");
+    for (script, code) in [
+        (format!("begin isolation level repeatable read; {import}"), "0A000"),
+        (format!("{BEGIN}; select 1; {import}"), "25001"),
+        (format!("{BEGIN}; set transaction snapshot '0'"), "42704"),
+        ("begin; select pg_export_snapshot()".to_owned(), "0A000"),
+    ] {
+        assert_eq!(read_sqlstate(worker.batch_execute(&script).await), code, "{script}");
+        worker.batch_execute("rollback").await?;
+    }
+    worker.batch_execute(&format!("{BEGIN}; {import}")).await?;
+    assert!(worker.query("table notes", &[]).await?.is_empty());
+
+    let counters = "select xact_commit > 0 and xact_rollback >= 4 from pg_stat_database";
+    assert!(worker.query_one(counters, &[]).await?.get::<_, bool>(0));
+    Ok(())
+}

@@ -28,38 +28,38 @@ pub mod syntax;
 pub mod testing;
 pub mod value;
 
+pub use base::profile::ScanPath;
+pub use base::spool::{SpoolDisk, SpoolFile};
 pub use base::{
     ConversionCharge, ErrorCause, ErrorKind, ErrorReport, ExternalSorter, FREE_QUERY_BYTES,
     MemoryLease, OperatorWork, PrefixDecoder, PrefixEncoder, ProfileEntry, QueryProfile, SortSpace,
     SortedRecords, SourcePosition, SqlError, SqlLimits, SqlMeter, SqlResult, SqlState,
-    limit_conversion, with_memory_pool,
+    contain_panics, is_panic_contained, limit_conversion, with_memory_pool,
 };
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use catalog::{
-    BACKEND_ROLE, ColumnDefinition, ColumnSource, ConditionInputs, DOCUMENT_ID_COLUMN,
-    DomainColumn, EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, IndexKind,
-    MATERIALIZED_SCHEMA, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition,
+    BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
+    EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, ScanFunction,
+    SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition, TableField,
     TablePartition, TriggerMode, TriggerState, ViewDefinition, is_absent_type,
 };
 pub use plan::host::{
     AccessCounts, AccessedObject, AdvisoryKey, CascadeAction, CatalogHost, ChannelMessage,
     CompiledJsonSchema, CronChange, CronJobKey, CursorHost, DefinitionHost, FieldUse, HttpRequest,
-    LockCall, LockHost, LockMode, LockPolicy, LockScope, NewJob, RetainedSnapshot, RoleHost,
-    RowOperation, RowVersion, RowVisibility, ScanCondition, ScanCursor, ScanFunction, ScanHost,
-    ScanOperator, ScanOrder, ScanPage, ScanPath, ScanRequest, ScanSearch, ScanTest, SearchKind,
-    SecretChange, SequenceHost, SequenceRow, ServiceHost, SessionHost, SqlCaller, SqlHost,
-    StatementHost, StatisticsHost, StoredRow, TableField, TableSample, TransactionHost,
-    WithoutCatalog, WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutRoles,
-    WithoutSequences, WithoutServices, WithoutSession, WithoutStatements, WithoutStatistics,
-    WithoutTransactions, WithoutWrites, WriteHost, WriteRevision,
+    LockCall, LockHost, LockScope, NewJob, QueryResult, RetainedSnapshot, RoleHost, RowVersion,
+    RowVisibility, ScanCondition, ScanCursor, ScanHost, ScanOperator, ScanOrder, ScanPage,
+    ScanRequest, ScanSearch, ScanTest, SearchKind, SecretChange, SequenceHost, SequenceRow,
+    ServiceHost, SessionHost, SqlCaller, SqlHost, StatementHost, StatisticsHost, StoredRow,
+    TableSample, TransactionHost, WithoutCatalog, WithoutCursors, WithoutDefinitions, WithoutLocks,
+    WithoutRoles, WithoutSequences, WithoutServices, WithoutSession, WithoutStatements,
+    WithoutStatistics, WithoutTransactions, WithoutWrites, WriteHost, WriteRevision,
 };
+pub use run::SqlSession;
 pub use run::builtins::{
     BuiltInSignature, HIDDEN_PASSWORD_HASH, STORAGE_OPERATION_SETTING, is_identity_setting,
     list_built_in_signatures,
 };
-pub use run::connection::{
-    ConnectionContext, ConnectionSettings, ConnectionState, LateRead, SettingLifetime,
-};
+pub use run::connection::{ConnectionContext, ConnectionSettings, ConnectionState, LateRead};
 pub use run::eval::condition::RowCondition;
 pub use run::eval::scalar::ScalarExpression;
 pub use run::portal::{PortalFetch, SuspendedPortals};
@@ -67,9 +67,8 @@ pub use run::prepared::PreparedStatement;
 pub use run::program::dynamic::BlockQuery;
 pub use run::session_state::SessionState;
 pub use run::stream::ResultSink;
-pub use run::temporary_tables::saved::{CommitAction, SavedTable, SavedTables};
+pub use run::temporary_tables::saved::{SavedTable, SavedTables};
 pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};
-pub use run::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use syntax::commands::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::commands::jobs::split_job_command;
 pub use syntax::commands::session_commands::{
@@ -77,14 +76,17 @@ pub use syntax::commands::session_commands::{
 };
 pub use syntax::dialect::MeteredDialect;
 pub use syntax::facts::{CodeFacts, CodeFeature};
+pub use syntax::keywords::{
+    ColumnSource, CommitAction, IndexKind, LockMode, LockPolicy, RowOperation, SettingLifetime,
+};
 pub use syntax::memory::estimate_parsing_bytes;
 pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
 pub use syntax::tokens::{SQL_THREAD_STACK_BYTES, check_nesting, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use value::{
     DeclaredType, EnumType, ExactDecimal, ItemDecoder, ItemEncoder, JsonOrder, JsonText, JsonValue,
-    ObjectClass, ParameterSpool, RowType, SessionZone, SharedList, SpoolDisk, SpoolFile,
-    SpoolTarget, SpooledItem, SpooledList, SqlType, SqlValue, StringType, StructuredType,
-    StructuredValue, TextOrder, TimeInterval, TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder,
-    build_prefix_sort_key, build_sort_key, collate_text, translate_regex,
+    ObjectClass, ParameterSpool, RowType, SessionZone, SharedList, SpoolTarget, SpooledItem,
+    SpooledList, SqlType, SqlValue, StringType, StructuredType, StructuredValue, TextOrder,
+    TimeInterval, TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder, build_prefix_sort_key,
+    build_sort_key, collate_text, translate_regex,
 };

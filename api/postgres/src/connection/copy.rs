@@ -9,8 +9,10 @@ use std::sync::Arc;
 use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_always;
-use aerodb_sql::syntax::commands::protocol_commands::{CopiedTable, CopyOption, CopySource};
-use aerodb_sql::value::wire::copy::{CopyBatch, CopyDirection, CopyFormat, CopyReader, CopyRow};
+use aerodb_sql::syntax::commands::protocol_commands::{CopiedTable, CopySource};
+use aerodb_sql::value::wire::copy::{
+    CopyBatch, CopyDirection, CopyFormat, CopyOption, CopyReader, CopyRow,
+};
 use aerodb_sql::value::wire::{ValueDecoder, WireFormat};
 use aerodb_sql::{
     ParameterSpool, RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion,

@@ -2,8 +2,8 @@
 //! same limit on every machine. The exception is a [timed](SqlLimits::timed) read, which runs until
 //! its host interrupts it, as does a [streaming](SqlLimits::STREAMING) call.
 
+use crate::base::profile::ScanPath;
 use crate::base::{MemoryLease, QueryProfile, SqlError, SqlResult, sqlstate};
-use crate::plan::host::ScanPath;
 use crate::value::{SessionZone, SqlValue};
 
 /// The size of one script.

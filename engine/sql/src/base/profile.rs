@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use crate::base::{ErrorCause, SqlError};
 use crate::catalog::SqlTable;
-use crate::plan::host::ScanPath;
 
 /// A scan that read fewer rows is not reported as the cause of an exceeded limit.
 const BLAMED_ROWS_MIN: u64 = 100;
@@ -114,4 +113,13 @@ impl QueryProfile {
             error.hint = Some(format!("This index may help: {statement}"));
         }
     }
+}
+
+/// How a scan finds its rows, for `EXPLAIN` and for the error of an exceeded limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScanPath {
+    /// The kind of access, such as `index scan` or `full scan`.
+    pub access: &'static str,
+    /// The names of the indexes that it reads.
+    pub index: Option<String>,
 }

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use crate::catalog::ObjectKey;
-
 /// PostgreSQL's reserved words, and others that start a clause where a name can stand.
 const RESERVED_WORDS: &str = "all analyse analyze and any array as asc asymmetric authorization \
     between binary both case cast check collate collation column compression concurrently \
@@ -70,11 +68,6 @@ pub fn quote_printed(name: &str) -> String {
 /// A name in double quotes.
 pub fn quote_always(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
-}
-
-/// A name with its schema.
-pub fn quote_key((schema, name): &ObjectKey) -> String {
-    format!("{}.{}", quote_name(schema), quote_name(name))
 }
 
 /// A string literal.

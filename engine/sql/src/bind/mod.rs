@@ -26,7 +26,7 @@ pub(crate) use query::view::{describe_view, trace_origins};
 
 use crate::base::limits::{PLAN_NODES_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
-use crate::catalog::{SearchPath, SqlCatalog, SqlTable};
+use crate::catalog::{ProgramCache, SearchPath, SqlCatalog, SqlTable};
 use crate::optimize::{SlotAllocator, optimize, optimize_subquery};
 use crate::plan::*;
 use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
@@ -170,13 +170,16 @@ pub(crate) fn bind_query(
 /// Like [`bind_query`], for a running program.
 pub(crate) fn bind_in_context(
     catalog: &SqlCatalog,
-    context: &crate::run::QueryContext<'_>,
+    path: SearchPath<'_>,
+    program: &ProgramSyntax,
+    cache: &ProgramCache,
+    variable_types: &[SqlType],
     id: QueryId,
     temporary_tables: &[Arc<SqlTable>],
 ) -> (SqlResult<BoundQuery>, usize) {
-    let mut binder = QueryBinder::new(catalog, context.path, context.program, context.types);
-    binder.declared_element.clone_from(&context.cache.declared_element);
-    binder.call_collation = context.cache.collation;
+    let mut binder = QueryBinder::new(catalog, path, program, variable_types);
+    binder.declared_element.clone_from(&cache.declared_element);
+    binder.call_collation = cache.collation;
     bind_with(binder, id, temporary_tables)
 }
 

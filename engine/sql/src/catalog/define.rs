@@ -313,7 +313,7 @@ impl SqlCatalog {
             (None, "moddatetime") => {
                 let is_valid = syntax.is_before
                     && syntax.firing.is_per_row
-                    && syntax.operations == [crate::plan::host::RowOperation::Update];
+                    && syntax.operations == [crate::syntax::keywords::RowOperation::Update];
                 let column = syntax.arguments.first().and_then(|name| table.row_type.find(name));
                 let is_time = |at: &usize| {
                     let column_type = table.field_types[*at].base();

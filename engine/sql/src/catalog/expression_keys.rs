@@ -4,7 +4,7 @@
 //! constraint has no index, a [`KeySearch`] finds the conflicting row with a query.
 
 use crate::base::SqlResult;
-use crate::catalog::names::quote_always;
+use crate::base::quoting::quote_always;
 use crate::catalog::{DOCUMENT_ID_COLUMN, TableDefinition};
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlTrigger};
 use crate::base::lexer::{LexemeKind, SqlLexeme, take_lexeme};
-use crate::catalog::names::{quote_always, quote_string};
+use crate::base::quoting::{quote_always, quote_string};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::value::{RowType, SqlType, UNDECLARED_FIELDS};
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::absent::{can_be_built_in, is_absent_type, report_absent};
-use crate::catalog::{ColumnSource, IndexKind, SqlTable, SqlView, TableDefinition, system};
-use crate::plan::host::TableField;
+use crate::catalog::{SqlTable, SqlView, TableDefinition, TableField, system};
 use crate::run::builtins;
+use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::value::{DeclaredType, SqlType};
 

@@ -30,8 +30,8 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 pub use self::absent::is_absent_type;
 pub use self::expression_keys::ExpressionKey;
 pub use self::table::{
-    ColumnDefinition, ColumnSource, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, IndexKind,
-    SqlTable, TableDefinition, TablePartition,
+    ColumnDefinition, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, ScanFunction, SqlTable,
+    TableDefinition, TableField, TablePartition,
 };
 pub use self::trigger_modes::{TriggerMode, TriggerState};
 pub use self::view::{MATERIALIZED_SCHEMA, SqlView, ViewDefinition};
@@ -45,6 +45,7 @@ use crate::base::{SqlResult, sqlstate};
 use crate::plan::BoundQuery;
 use crate::run::builtins::RegexCache;
 use crate::syntax::commands::definitions::TriggerSyntax;
+use crate::syntax::keywords::ColumnSource;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
@@ -212,7 +213,7 @@ impl SqlTrigger {
     }
 
     /// Whether this kind of write can fire it.
-    pub fn fires_on(&self, operation: crate::plan::host::RowOperation) -> bool {
+    pub fn fires_on(&self, operation: crate::syntax::keywords::RowOperation) -> bool {
         self.syntax.operations.contains(&operation)
     }
 }
@@ -246,9 +247,7 @@ impl SqlCatalog {
 
     /// Adds a table. To change one, build a new catalog: functions keep the row types they saw.
     pub fn add_table(&mut self, definition: TableDefinition) -> SqlResult<Arc<SqlTable>> {
-        self.share_table(Arc::new(crate::run::session::contain_panics(|| {
-            SqlTable::new(definition)
-        })?))
+        self.share_table(Arc::new(crate::base::contain_panics(|| SqlTable::new(definition))?))
     }
 
     /// Adds a table of another catalog without parsing its expressions again.
@@ -407,7 +406,11 @@ impl SqlCatalog {
     }
 
     /// Whether an enabled `DO INSTEAD NOTHING` rule replaces this operation on a table.
-    pub fn has_rule(&self, table: &SqlTable, operation: crate::plan::host::RowOperation) -> bool {
+    pub fn has_rule(
+        &self,
+        table: &SqlTable,
+        operation: crate::syntax::keywords::RowOperation,
+    ) -> bool {
         self.has_rule_in(table, operation, TriggerMode::Origin)
     }
 
@@ -415,7 +418,7 @@ impl SqlCatalog {
     pub(crate) fn has_rule_in(
         &self,
         table: &SqlTable,
-        operation: crate::plan::host::RowOperation,
+        operation: crate::syntax::keywords::RowOperation,
         mode: TriggerMode,
     ) -> bool {
         self.triggers(table).iter().any(|trigger| {

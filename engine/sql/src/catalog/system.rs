@@ -14,9 +14,10 @@ use crate::run::SqlSession;
 use crate::run::builtins::{BuiltInFunction, FunctionRegistry};
 pub use crate::run::connection::listed_settings::ListedSetting;
 pub use crate::run::temporary_tables::listing::{
-    CatalogVersion, IndexOptions, LISTED_TEMPORARY_SCHEMA, TemporaryRelation,
+    CatalogVersion, LISTED_TEMPORARY_SCHEMA, TemporaryRelation,
 };
-pub use crate::run::temporary_tables::serials::SerialKind;
+pub use crate::syntax::keywords::IndexOptions;
+pub use crate::syntax::keywords::SerialKind;
 use crate::syntax::tree::QualifiedName;
 use crate::value::wire::{WireColumn, WireType};
 use crate::value::{DeclaredType, SqlType, SqlValue, StructuredType};

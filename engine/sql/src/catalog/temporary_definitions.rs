@@ -7,11 +7,9 @@ use crate::base::limits::{COLUMNS_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::names::choose_name;
 use crate::catalog::system::LISTED_TEMPORARY_SCHEMA;
-use crate::catalog::{
-    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition,
-};
-use crate::plan::host::TableField;
+use crate::catalog::{ColumnDefinition, IndexDefinition, SqlTable, TableDefinition, TableField};
 use crate::syntax::commands::table_commands::{KeySyntax, TableElement, TemporaryTableSyntax};
+use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::syntax::tree::QualifiedName;
 use crate::value::{RowType, SqlType};
 

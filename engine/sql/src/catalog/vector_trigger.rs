@@ -3,8 +3,8 @@
 use crate::base::SqlResult;
 use crate::base::sqlstate::{DATATYPE_MISMATCH, INVALID_OBJECT_DEFINITION, UNDEFINED_COLUMN};
 use crate::catalog::SqlTable;
-use crate::plan::host::RowOperation;
 use crate::syntax::commands::definitions::TriggerSyntax;
+use crate::syntax::keywords::RowOperation;
 use crate::value::SqlType;
 use crate::value::types::TypeCategory;
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{SqlResult, contain_panics, sqlstate};
 use crate::bind::describe_view;
 use crate::catalog::names::BoundNames;
-use crate::catalog::{ColumnDefinition, ColumnSource, SqlCatalog, SqlTable, TableDefinition};
-use crate::run::session::contain_panics;
+use crate::catalog::{ColumnDefinition, SqlCatalog, SqlTable, TableDefinition};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
+use crate::syntax::keywords::ColumnSource;
 use crate::syntax::program::ProgramSyntax;
 use crate::value::{RowType, SqlType};
 

@@ -11,12 +11,13 @@ use super::cursor_streaming::{
     inline_streamed_ctes, is_self_contained, list_streamed_exprs,
 };
 use crate::base::limits::{RETAINED_NODES_MAX, with_stack};
-use crate::catalog::IndexKind;
-use crate::plan::host::{ScanOperator, TableField};
+use crate::catalog::TableField;
+use crate::plan::host::ScanOperator;
 use crate::plan::walk::count_copied_nodes;
 use crate::plan::{
     BoundExpr, BoundQuery, ConditionPlan, ExprKind, JoinPlan, PlanNode, ScanPlan, TestPlan,
 };
+use crate::syntax::keywords::IndexKind;
 use crate::syntax::tree::{JoinKind, SetOperator};
 use crate::value::{SqlType, SqlValue};
 

@@ -13,9 +13,10 @@ use super::join_graph::{InputSet, JoinGraph, contains_input};
 use super::joins::estimate_input_access;
 use super::reads_any;
 use crate::base::{SqlLimits, SqlMeter, SqlResult};
-use crate::catalog::IndexKind;
-use crate::plan::host::{ScanOperator, TableField};
+use crate::catalog::TableField;
+use crate::plan::host::ScanOperator;
 use crate::plan::*;
+use crate::syntax::keywords::IndexKind;
 
 /// The maximum number of partial orders of each length that the search extends. With up to nine
 /// inputs, none is dropped.

@@ -7,9 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::base::{SqlLimits, SqlMeter};
+use crate::base::{SqlLimits, SqlMeter, contain_panics};
 use crate::catalog::{ObjectKey, SqlFunction};
-use crate::run::contain_panics;
 use crate::value::{SqlType, SqlValue, StructuredType};
 
 /// The [`LogicalTable::id`] of the table whose rows a condition tests.

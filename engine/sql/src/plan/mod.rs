@@ -19,12 +19,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 pub(crate) use self::expressions::*;
-use self::host::RowOperation;
 pub(crate) use self::joins::*;
 pub(crate) use self::scans::*;
 pub(crate) use self::writes::*;
 use crate::catalog::{SqlFunction, SqlView};
 use crate::run::builtins::BuiltInFunction;
+use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::{SetOperator, SortDirection};
 use crate::syntax::window_frame::WindowFrame;
 use crate::value::{RowType, SqlType};

@@ -6,8 +6,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::BoundExpr;
-use crate::catalog::SqlTable;
-use crate::plan::host::{RowOperation, ScanFunction, ScanOperator, ScanOrder, TableField};
+use crate::catalog::{ScanFunction, SqlTable, TableField};
+use crate::plan::host::{ScanOperator, ScanOrder};
+use crate::syntax::keywords::RowOperation;
 
 /// Writes a table's fields into the slots from `base` on, and the row's key after them.
 #[derive(Clone, Debug)]

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{BoundExpr, PlanNode};
-use crate::catalog::SqlTable;
-use crate::plan::host::{RowOperation, TableField};
+use crate::catalog::{SqlTable, TableField};
+use crate::syntax::keywords::RowOperation;
 
 /// Values for fields. `None` is `DEFAULT`.
 pub(crate) type FieldAssignments = Vec<(TableField, Option<BoundExpr>)>;

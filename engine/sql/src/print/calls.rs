@@ -14,7 +14,7 @@ use super::select::{SortKey, list_sort_keys};
 use super::signatures::{TypedOverload, find_cast, list_built_in};
 use super::types::{CastCategory, ResolvedType, TypedField};
 use crate::base::SqlResult;
-use crate::catalog::names::quote_printed;
+use crate::base::quoting::quote_printed;
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
 use crate::syntax::tree::QualifiedName;
 use crate::value::{ObjectClass, SqlType};

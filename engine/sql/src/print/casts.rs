@@ -11,8 +11,8 @@ use super::printed::{ExprForm, OperandOf, PrintedExpr, join_exprs, list_types};
 use super::printer::{DefinitionPrinter, report_unprintable, strip_parentheses};
 use super::signatures::find_cast;
 use super::types::{CastCategory, ResolvedType, TypeKind};
+use crate::base::quoting::quote_string;
 use crate::base::{SqlLimits, SqlMeter, SqlResult};
-use crate::catalog::names::quote_string;
 use crate::syntax::tree::QualifiedName;
 use crate::value::{ObjectClass, SqlType, SqlValue};
 

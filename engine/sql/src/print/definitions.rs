@@ -11,8 +11,8 @@ use super::schema::FunctionSignature;
 use super::scopes::{FromScope, QueryLevel, ScopeRelation};
 use super::types::ResolvedType;
 use crate::base::SqlResult;
+use crate::base::quoting::quote_printed;
 use crate::catalog::ObjectKey;
-use crate::catalog::names::quote_printed;
 
 /// What the names in an expression refer to.
 #[derive(Clone, Copy, Debug)]

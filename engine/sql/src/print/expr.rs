@@ -16,7 +16,7 @@ use super::query::ColumnLabels;
 use super::types::{ResolvedType, TypedField};
 use crate::base::SqlResult;
 use crate::base::limits::with_stack;
-use crate::catalog::names::quote_printed;
+use crate::base::quoting::quote_printed;
 
 pub(super) fn is_null(expr: &Expr) -> bool {
     matches!(strip_parentheses(expr), Expr::Value(it) if it.value == ast::Value::Null)

@@ -14,7 +14,7 @@ use super::scopes::{FromScope, QueryLevel, ScopeColumn, ScopeRelation, choose_fr
 use super::types::{ResolvedType, TypedField};
 use crate::base::SqlResult;
 use crate::base::limits::with_stack;
-use crate::catalog::names::quote_printed;
+use crate::base::quoting::quote_printed;
 use crate::syntax::rewrite::normalize::OMITTED_ALIAS;
 use crate::syntax::tree::QualifiedName;
 use crate::value::ObjectClass;

@@ -20,7 +20,7 @@ use super::select::{SortKey, find_output, list_sort_keys};
 use super::types::{ResolvedType, TypedField};
 use crate::base::SqlResult;
 use crate::base::limits::with_stack;
-use crate::catalog::names::quote_printed;
+use crate::base::quoting::quote_printed;
 use crate::syntax::lower::grouping::match_call;
 use crate::syntax::rewrite::normalize::{QUERY_MARKER, WITH_TIES};
 

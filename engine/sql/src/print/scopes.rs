@@ -11,8 +11,8 @@ use super::schema::RelationShape;
 use super::types::{ResolvedType, TypeKind, TypedField};
 use crate::base::SqlResult;
 use crate::base::limits::{VIEW_DEPTH_MAX, too_complex};
+use crate::base::quoting::quote_printed;
 use crate::catalog::ObjectKey;
-use crate::catalog::names::quote_printed;
 
 #[derive(Clone)]
 pub(super) struct ScopeColumn {

@@ -16,7 +16,7 @@ use super::printer::{
 use super::query::{ColumnLabels, OpenQuery, OutputColumn};
 use super::scopes::ScopeColumn;
 use crate::base::SqlResult;
-use crate::catalog::names::quote_printed;
+use crate::base::quoting::quote_printed;
 use crate::syntax::lower::grouping::match_call;
 use crate::syntax::rewrite::normalize::{DISTINCT_SETS, GROUPING_SETS};
 

@@ -7,7 +7,7 @@ use super::printer::{DefinitionPrinter, read_ident};
 use super::select::{SortKey, list_sort_keys, remove_repeats};
 use super::types::{CastCategory, ResolvedType};
 use crate::base::SqlResult;
-use crate::catalog::names::quote_printed;
+use crate::base::quoting::quote_printed;
 use crate::syntax::lower::window::read_bound;
 use crate::syntax::window_frame::{FrameBound, FrameExclusion, WindowFrame};
 

@@ -12,11 +12,10 @@ use super::{QueryFrame, ReadResult, RowList, count_row_bytes};
 use crate::base::{SqlError, SqlResult};
 use crate::catalog::SearchPath;
 use crate::optimize::cursor_plan::{CursorPlan, CursorStage, SourceKind};
-use crate::plan::host::{
-    EarlyAccesses, LockMode, LockPolicy, RetainedSnapshot, RowVersion, RowVisibility,
-};
+use crate::plan::host::{EarlyAccesses, QueryResult, RetainedSnapshot, RowVersion, RowVisibility};
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};
-use crate::run::{QueryResult, SqlSession};
+use crate::run::SqlSession;
+use crate::syntax::keywords::{LockMode, LockPolicy};
 use crate::value::SqlValue;
 
 /// The factor by which the limit of a source grows when too many of its rows were skipped.

@@ -4,8 +4,8 @@
 //! with the query. A guard trigger on the table blocks other writes, and its argument names that
 //! view.
 
+use crate::base::quoting::quote_always;
 use crate::base::{SqlResult, sqlstate};
-use crate::catalog::names::quote_always;
 use crate::catalog::{MATERIALIZED_SCHEMA, SearchPath, TriggerAction};
 use crate::run::SqlSession;
 use crate::syntax::tree::QualifiedName;

@@ -28,12 +28,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 pub(crate) use self::operators::rows::compare_rows;
-pub use self::session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
+pub use self::session::SqlSession;
 
 pub(crate) use self::program::path_owner::PathOwner;
 use crate::base::{SqlResult, sqlstate};
 use crate::bind::bind_in_context;
 use crate::catalog::{ProgramCache, SearchPath};
+use crate::plan::host::QueryResult;
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};
 use crate::syntax::program::{ProgramSyntax, QueryId};
 use crate::value::{SqlType, SqlValue};
@@ -162,7 +163,15 @@ impl SqlSession<'_> {
         {
             return Ok(Some(query.clone()));
         }
-        let (bound, nodes) = bind_in_context(self.catalog, context, id, &tables);
+        let (bound, nodes) = bind_in_context(
+            self.catalog,
+            context.path,
+            context.program,
+            context.cache,
+            context.types,
+            id,
+            &tables,
+        );
         self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
         let query = Arc::new(bound?);
         if !context.cache.plans.is_empty() {
@@ -191,7 +200,15 @@ impl SqlSession<'_> {
         let query = match session_plan.as_deref().or(shared_plan) {
             Some(query) => query,
             None => {
-                let (bound, nodes) = bind_in_context(self.catalog, context, id, &[]);
+                let (bound, nodes) = bind_in_context(
+                    self.catalog,
+                    context.path,
+                    context.program,
+                    context.cache,
+                    context.types,
+                    id,
+                    &[],
+                );
                 let mut bound = bound.map(Box::new).map(Some);
                 if let Ok(bound) = &mut bound
                     && let Some(free) = variants.iter().find(|it| it.get().is_none())

@@ -11,8 +11,9 @@ use super::QueryFrame;
 use super::cursor::{CursorProgress, SuspendedQuery};
 use crate::base::{SqlResult, sqlstate};
 use crate::optimize::cursor_plan::CursorPlan;
+use crate::plan::host::QueryResult;
 use crate::plan::{BoundQuery, PlanNode};
-use crate::run::{QueryResult, SqlSession};
+use crate::run::SqlSession;
 
 /// What a plan must have in common with an earlier one to continue its progress.
 #[derive(PartialEq)]

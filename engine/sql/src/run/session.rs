@@ -4,28 +4,16 @@
 //! methods that execute plans.
 
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use crate::base::limits::{INTERRUPT_INTERVAL_STEPS, with_stack};
-use crate::base::{ErrorKind, SqlLimits, SqlMeter, SqlResult, sqlstate};
+use crate::base::limits::INTERRUPT_INTERVAL_STEPS;
+use crate::base::{SqlLimits, SqlMeter, SqlResult, contain_panics, sqlstate};
 use crate::catalog::{SqlCatalog, SqlFunction};
-use crate::plan::host::SqlHost;
+use crate::plan::host::{QueryResult, SqlHost};
 use crate::run::QueryContext;
 use crate::run::write::{PendingTrigger, TransitionTable};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
 use crate::value::{JsonText, JsonValue, RowType, SessionZone, SpooledList, SqlType, SqlValue};
-
-/// The rows that a statement returned.
-#[derive(Clone, Debug)]
-pub struct QueryResult {
-    /// The columns.
-    pub row_type: Arc<RowType>,
-    /// The rows.
-    pub rows: Vec<Vec<SqlValue>>,
-    /// How many rows were selected or written.
-    pub row_count: u64,
-}
 
 /// Runs SQL for one request. All its calls share one set of limits, and a call that fails leaves
 /// no writes behind.
@@ -99,35 +87,6 @@ pub struct SqlSession<'a> {
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
-}
-
-thread_local! {
-    static IS_PANIC_CONTAINED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
-}
-
-/// Whether [`contain_panics`] would catch a panic on this thread. A panic hook that exits the
-/// process must check this, because hooks run before the panic is caught.
-pub fn is_panic_contained() -> bool {
-    IS_PANIC_CONTAINED.get()
-}
-
-/// Turns a panic into an error, so that a bug fails one call and not the node.
-pub fn contain_panics<T>(run: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
-    let was_contained = IS_PANIC_CONTAINED.replace(true);
-    let result = catch_unwind(AssertUnwindSafe(|| with_stack(run)));
-    IS_PANIC_CONTAINED.set(was_contained);
-    result.unwrap_or_else(|panic| {
-        let message = panic
-            .downcast_ref::<String>()
-            .map(String::as_str)
-            .or(panic.downcast_ref::<&str>().copied());
-        Err(error!(
-            sqlstate::INTERNAL_ERROR,
-            "internal error in the SQL interpreter: {}",
-            message.unwrap_or("panic")
-        )
-        .with_kind(ErrorKind::Panic))
-    })
 }
 
 impl<'a> SqlSession<'a> {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::QueryContext;
 use crate::base::{SqlMeter, SqlResult};
-use crate::run::{QueryResult, SqlSession};
+use crate::plan::host::QueryResult;
+use crate::run::SqlSession;
 use crate::value::{RowType, SqlValue};
 
 /// Receives the result of a statement. Its methods may block, and their errors fail the statement.

@@ -8,15 +8,17 @@ use std::sync::Arc;
 
 use super::QueryContext;
 use super::program::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
+use crate::base::quoting::quote_ident;
 use crate::base::{SqlResult, sqlstate};
-use crate::catalog::names::{quote_ident, quote_key};
+use crate::catalog::names::quote_key;
 use crate::catalog::temporary_definitions::{add_key, name_key};
-use crate::catalog::{ColumnSource, SearchPath, SqlTable, TableDefinition, TriggerAction};
+use crate::catalog::{SearchPath, SqlTable, TableDefinition, TriggerAction};
 use crate::run::SqlSession;
 use crate::run::temporary_tables::listing::derive_temporary_oid;
 use crate::run::temporary_tables::serials::{SerialColumn, SerialCounters};
 use crate::run::temporary_tables::{SerialColumns, TableProperties};
 use crate::syntax::commands::table_commands::*;
+use crate::syntax::keywords::ColumnSource;
 use crate::syntax::tree::QualifiedName;
 use crate::value::{ObjectClass, SqlValue};
 

@@ -28,10 +28,11 @@ pub(super) use statements::StatementEvents;
 
 use super::QueryFrame;
 use crate::base::{SqlResult, sqlstate};
-use crate::catalog::{ColumnSource, SqlTable, SqlTrigger, TriggerAction};
-use crate::plan::host::{HttpRequest, RowOperation, StoredRow, TableField};
+use crate::catalog::{SqlTable, SqlTrigger, TableField, TriggerAction};
+use crate::plan::host::{HttpRequest, StoredRow};
 use crate::plan::{ConflictPlan, FieldAssignments};
 use crate::run::SqlSession;
+use crate::syntax::keywords::{ColumnSource, RowOperation};
 use crate::value::{JsonValue, SqlType, SqlValue};
 
 /// Values for fields. `None` is `DEFAULT`.

@@ -6,9 +6,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::tokens::{TokenCursor, tokenize_at};
 use super::tree::QualifiedName;
 use crate::base::SqlResult;
-use crate::catalog::names::quote_string;
-use crate::plan::host::{LockMode, LockPolicy};
-use crate::run::builtins::session::locks::LOCK_TABLE;
+use crate::base::quoting::quote_string;
+use crate::syntax::keywords::{LockMode, LockPolicy};
 
 /// `sqlparser` lacks `FOR NO KEY UPDATE` and `FOR KEY SHARE`. They become `FOR UPDATE` and
 /// `FOR SHARE`, with this as the first part of the name after `OF`.
@@ -122,3 +121,5 @@ pub(super) fn rewrite_lock(mut cursor: TokenCursor<'_>) -> SqlResult<Vec<TokenWi
     let calls: Vec<String> = tables.iter().map(write_call).collect();
     tokenize_at(&format!("select {}", calls.join(", ")), origin)
 }
+
+pub(crate) const LOCK_TABLE: &str = "aerodb_guards.lock_table";

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::window_frame::WindowFrame;
 use crate::base::{SourcePosition, SqlError};
-use crate::plan::host::RowOperation;
+use crate::syntax::keywords::RowOperation;
 use crate::value::{JsonOrder, SqlType, SqlValue, TextOrder};
 
 /// The operator for a linguistic `COLLATE` clause. Like all operators in brackets, it keeps the

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
+use crate::base::spool::{SpoolDisk, SpoolFile};
 use crate::base::{SqlError, SqlResult, sqlstate};
-use crate::value::{SpoolDisk, SpoolFile};
 
 /// Keeps its files in memory. They can only be appended to.
 pub struct MemoryDisk;

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::base::{QueryProfile, SqlError, SqlMeter, SqlResult, sqlstate};
-use crate::catalog::{IndexKind, SqlTable};
+use crate::catalog::{SqlTable, TableField};
 use crate::plan::host::{
-    CascadeAction, ChannelMessage, CronChange, HttpRequest, NewJob, RowOperation, ScanCondition,
-    ScanHost, ScanOperator, ScanPage, ScanRequest, ScanSearch, ScanTest, SecretChange,
-    SequenceHost, SequenceRow, ServiceHost, SqlCaller, SqlHost, StatementHost, StatisticsHost,
-    StoredRow, TableField, WithoutCatalog, WithoutCursors, WithoutDefinitions, WithoutLocks,
-    WithoutRoles, WithoutSession, WithoutTransactions, WriteHost,
+    CascadeAction, ChannelMessage, CronChange, HttpRequest, NewJob, ScanCondition, ScanHost,
+    ScanOperator, ScanPage, ScanRequest, ScanSearch, ScanTest, SecretChange, SequenceHost,
+    SequenceRow, ServiceHost, SqlCaller, SqlHost, StatementHost, StatisticsHost, StoredRow,
+    WithoutCatalog, WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutRoles, WithoutSession,
+    WithoutTransactions, WriteHost,
 };
+use crate::syntax::keywords::{IndexKind, RowOperation};
 use crate::value::{JsonValue, SqlValue};
 
 /// Decides whether the caller can read (no operation) or write a row.

@@ -1,13 +1,11 @@
 //! Reads the little DDL that tests need, so that one script sets up PostgreSQL and the memory host.
 //! A server describes its collections with [`TableDefinition`] instead.
 
-use sqlparser::tokenizer::Token;
-
 use super::MemoryDatabase;
 use super::host::ForeignKey;
 use crate::base::SqlResult;
-use crate::catalog::{ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, TableDefinition};
-use crate::plan::host::TableField;
+use crate::catalog::{ColumnDefinition, IndexDefinition, TableDefinition, TableField};
+use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// Returns false if `source` does not create a table, enum or sequence, or turn on PostgreSQL's
@@ -79,11 +77,11 @@ fn read_source(cursor: &mut TokenCursor<'_>) -> String {
         "references",
         "stored",
     ]);
-    let write = |token: &Token| match token {
-        Token::SingleQuotedString(text) => crate::catalog::names::quote_string(text),
-        other => other.to_string(),
-    };
-    tokens.iter().map(|token| write(&token.token)).collect::<Vec<_>>().join(" ")
+    let words = tokens.chunks(1).map(|token| match TokenCursor::new(token).read_string() {
+        Ok(text) => crate::base::quoting::quote_string(&text),
+        Err(_) => token[0].token.to_string(),
+    });
+    words.collect::<Vec<_>>().join(" ")
 }
 
 impl TableReader {

@@ -39,7 +39,7 @@ pub use self::json::JsonValue;
 pub use self::json::text::JsonText;
 pub use self::number::decimal::ExactDecimal;
 pub use self::object_ids::ObjectClass;
-pub use self::parameter_spool::{ParameterSpool, SpoolDisk, SpoolFile};
+pub use self::parameter_spool::ParameterSpool;
 pub use self::regex::{TranslatedRegex, translate_regex};
 pub use self::spooled_list::{ItemDecoder, ItemEncoder, SpoolTarget, SpooledItem, SpooledList};
 pub use self::structured::{StructuredType, StructuredValue};

@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::base::spool::{SpoolDisk, SpoolFile};
 use crate::base::{SqlResult, sqlstate};
 use crate::value::wire::copy::CopyBatch;
 
@@ -15,21 +16,6 @@ const MEMORY_BYTES_MAX: u64 = 8 << 20;
 const FULL_DISK_MEMORY_BYTES_MAX: u64 = 128 << 20;
 /// The size of the length that precedes a batch.
 const LENGTH_BYTES: usize = size_of::<u32>();
-
-/// Provides temporary files.
-pub trait SpoolDisk: Send + Sync {
-    /// Creates an empty file, whose space is freed when it is dropped.
-    fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>>;
-}
-
-/// A temporary file. Its methods block.
-pub trait SpoolFile: Send + Sync {
-    /// Writes all of `bytes` at `offset`.
-    fn write(&self, offset: u64, bytes: &[u8]) -> SqlResult<()>;
-
-    /// Fills `buffer` with the bytes at `offset`.
-    fn read(&self, offset: u64, buffer: &mut [u8]) -> SqlResult<()>;
-}
 
 #[derive(Clone, Default)]
 enum SpoolContent {

@@ -13,7 +13,7 @@ use buffer::SortBuffer;
 use runs::{BLOCK_BYTES, RunFile, RunMerger};
 
 use crate::base::SqlResult;
-use crate::value::SpoolDisk;
+use crate::base::spool::SpoolDisk;
 
 /// Where and when a sort overflows.
 #[derive(Clone)]

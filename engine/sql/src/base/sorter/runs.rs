@@ -6,8 +6,8 @@ use std::collections::binary_heap::{BinaryHeap, PeekMut};
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::base::spool::{SpoolDisk, SpoolFile};
 use crate::base::{PrefixDecoder, PrefixEncoder, SqlResult, sqlstate};
-use crate::value::{SpoolDisk, SpoolFile};
 
 /// A block ends once it has this size.
 pub(super) const BLOCK_BYTES: usize = 32 << 10;

@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use super::inspection::PlanFacts;
 use crate::base::limits::with_stack;
-use crate::base::{SourcePosition, SqlError, SqlResult, sqlstate};
+use crate::base::{SourcePosition, SqlError, SqlResult, contain_panics, sqlstate};
 use crate::bind::{QueryBinder, bind_and_optimize};
 use crate::catalog::temporary_definitions::{add_key, name_key};
 use crate::catalog::{SearchPath, SqlCatalog, SqlFunction, SqlTable, SqlTrigger};
 use crate::plan::BoundQuery;
-use crate::run::contain_panics;
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
 use crate::syntax::commands::table_commands::TableCommand;
 use crate::syntax::program::{

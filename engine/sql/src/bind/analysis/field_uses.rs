@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use crate::bind::QueryBinder;
-use crate::catalog::SqlTable;
-use crate::plan::host::{FieldUse, RowOperation, TableField};
+use crate::catalog::{SqlTable, TableField};
+use crate::plan::host::FieldUse;
 use crate::plan::{BoundExpr, ExprKind, FieldAssignments, ModifyPlan};
+use crate::syntax::keywords::RowOperation;
 use crate::value::UNDECLARED_FIELDS;
 
 /// The fields that a statement uses.

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::logical_form::LogicalConverter;
-use crate::base::SqlResult;
+use crate::base::{SqlResult, contain_panics};
 use crate::bind::definitions::recorder::{NameRecorder, RecordedSource};
 use crate::bind::expr::casts::convert;
 use crate::bind::{QueryBinder, QueryOutput};
@@ -21,7 +21,6 @@ use crate::catalog::{ObjectKey, SqlCatalog, SqlFunction};
 use crate::plan::logical::{LogicalQuery, LogicalSource, OpaqueQuery, SourceUses, TypeRules};
 use crate::plan::patterns::is_call_of;
 use crate::plan::{BoundExpr, ByIdentity, CallInputs, ExprKind, PlanNode};
-use crate::run::contain_panics;
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::program::{ProgramStatement, QueryId, RowCommand, StatementKind};
 use crate::syntax::tokens::{tokenize, with_parser_stack};

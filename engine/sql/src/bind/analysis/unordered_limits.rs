@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::catalog::IndexKind;
-use crate::plan::host::TableField;
+use crate::catalog::TableField;
 use crate::plan::patterns::{is_one, skip_wrappers};
 use crate::plan::*;
+use crate::syntax::keywords::IndexKind;
 
 /// Whether `plan` is a `LIMIT 1` without `ORDER BY`, over rows whose outputs can differ.
 pub(in crate::bind) fn picks_arbitrary_row(plan: &PlanNode) -> bool {

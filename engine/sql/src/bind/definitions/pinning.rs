@@ -2,9 +2,10 @@
 //! `select * from t` can become `select "t"."a", "t"."b" from t`.
 
 use super::recorder::RecordedSource;
+use crate::base::quoting::{quote_always, quote_name};
 use crate::base::{SourcePosition, SqlResult};
 use crate::bind::QueryBinder;
-use crate::catalog::names::{NamePin, quote_always, quote_key, quote_name};
+use crate::catalog::names::{NamePin, quote_key};
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::SyntaxExpr;
 use crate::value::SqlType;

@@ -5,9 +5,10 @@
 
 use super::polymorphic::declare_placeholder;
 use crate::base::SqlResult;
+use crate::base::quoting::quote_name;
 use crate::bind::QueryBinder;
 use crate::catalog::ObjectKey;
-use crate::catalog::names::{quote_key, quote_name};
+use crate::catalog::names::quote_key;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::run::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
 use crate::syntax::tree::{SyntaxExpr, TypeSyntax};

@@ -19,9 +19,9 @@ use crate::bind::expr::comparisons::compare;
 use crate::bind::expr::read_field;
 use crate::bind::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
 use crate::catalog::SqlTable;
-use crate::plan::host::RowOperation;
 use crate::plan::*;
 use crate::run::builtins::{READ_SEQUENCE, build_sequence_row_type};
+use crate::syntax::keywords::RowOperation;
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::sql_json::JSON_TABLE;
 use crate::syntax::tree::{

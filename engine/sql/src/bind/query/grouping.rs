@@ -12,10 +12,10 @@ use super::system_columns::find_ctid_key;
 use crate::base::limits::with_stack;
 use crate::base::{SqlResult, sqlstate};
 use crate::bind::{NameScope, QueryBinder};
-use crate::catalog::IndexKind;
+use crate::catalog::TableField;
 use crate::catalog::names::{NamePin, NameTarget};
-use crate::plan::host::TableField;
 use crate::plan::*;
+use crate::syntax::keywords::IndexKind;
 use crate::syntax::tree::{GroupingSyntax, SyntaxExpr};
 use crate::value::SqlType;
 

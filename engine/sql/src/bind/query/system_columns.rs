@@ -8,14 +8,14 @@ use crate::base::SqlResult;
 use crate::bind::QueryBinder;
 use crate::bind::expr::casts::convert;
 use crate::catalog::system::RELATION_OID_FUNCTION;
-use crate::catalog::{DOCUMENT_ID_COLUMN, IndexKind};
-use crate::plan::host::TableField;
+use crate::catalog::{DOCUMENT_ID_COLUMN, TableField};
 use crate::plan::patterns::is_call;
 use crate::plan::{BoundExpr, ExprKind, ValueComparison};
 use crate::run::builtins::find_overloads;
 use crate::run::builtins::session::relations::{
     CTID_FUNCTION, RESOLVE_CTID_FUNCTION, WRITTEN_XMIN_FUNCTION, XMIN_FUNCTION,
 };
+use crate::syntax::keywords::IndexKind;
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::SyntaxExpr;
 use crate::value::{DeclaredType, SqlType, SqlValue};

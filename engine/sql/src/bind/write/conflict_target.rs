@@ -11,13 +11,13 @@
 //!   an expression or a condition. Below feature level 10, that SQL is not recorded.
 
 use super::implication::{ProofOutcome, prove_implication};
+use crate::base::quoting::quote_always;
 use crate::base::{SqlResult, sqlstate};
 use crate::bind::{NameScope, QueryBinder};
-use crate::catalog::names::quote_always;
-use crate::catalog::{IndexKind, SqlTable};
+use crate::catalog::{SqlTable, TableField};
 use crate::plan::BoundExpr;
-use crate::plan::host::TableField;
 use crate::syntax::commands::definitions::parse_standalone;
+use crate::syntax::keywords::IndexKind;
 use crate::syntax::program::NameConflict;
 use crate::syntax::rewrite::{KEY_EXPRESSION, read_index_key};
 use crate::syntax::tokens::{TokenCursor, tokenize};

@@ -8,8 +8,8 @@ use crate::base::{SqlResult, sqlstate};
 use crate::bind::expr::comparisons::compare;
 use crate::bind::query::from::join;
 use crate::bind::{NameScope, QueryBinder};
-use crate::plan::host::RowOperation;
 use crate::plan::*;
+use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::*;
 use crate::value::{SqlType, SqlValue};
 

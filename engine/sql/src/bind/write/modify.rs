@@ -11,9 +11,9 @@ use crate::bind::expr::parts::assign_whole;
 use crate::bind::query::from::{BoundFrom, join};
 use crate::bind::query::system_columns::SystemColumn;
 use crate::bind::{NameScope, QueryBinder, QueryOutput};
-use crate::catalog::SqlTable;
-use crate::plan::host::{RowOperation, TableField};
+use crate::catalog::{SqlTable, TableField};
 use crate::plan::*;
+use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::*;
 use crate::value::SqlType;
 

@@ -12,9 +12,9 @@ use crate::bind::query::from::{rename_fields, scan_table};
 use crate::bind::query::system_columns::SystemColumn;
 use crate::bind::{BoundRelation, NameScope, QueryBinder};
 use crate::catalog::view::find_program;
-use crate::catalog::{SqlTable, SqlView};
-use crate::plan::host::{RowOperation, TableField};
+use crate::catalog::{SqlTable, SqlView, TableField};
 use crate::plan::*;
+use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::*;
 use crate::value::{SqlType, SqlValue};
 

@@ -10,8 +10,9 @@ use std::collections::BTreeSet;
 
 use super::{
     BoundNames, CatalogObject, NameForm, NamePin, NameUse, ObjectRename, SourceEdit, apply_edits,
-    quote_key, quote_name, quote_string,
+    quote_key,
 };
+use crate::base::quoting::{quote_name, quote_string};
 use crate::base::{SourcePosition, SqlResult};
 use crate::syntax::source_tokens::{SourceTokens, TokenSpan};
 use crate::value::SqlValue;

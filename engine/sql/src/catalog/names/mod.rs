@@ -14,8 +14,7 @@ mod row_expressions;
 
 use std::collections::BTreeSet;
 
-pub(crate) use crate::base::quoting::quote_ident;
-pub use crate::base::quoting::{quote_always, quote_key, quote_name, quote_printed, quote_string};
+pub use crate::base::quoting::{quote_always, quote_name, quote_printed, quote_string};
 pub use crate::catalog::long_names::{
     choose_name, find_quoted_body, has_long_identifier, truncate_identifier,
 };
@@ -179,4 +178,9 @@ impl BoundNames {
             .filter(|used| !matches!(used.form, NameForm::Qualifier { .. } | NameForm::TypeName))
             .map(move |used| (used.object.as_ref().map(follow), &used.target))
     }
+}
+
+/// A name with its schema.
+pub fn quote_key((schema, name): &ObjectKey) -> String {
+    format!("{}.{}", quote_name(schema), quote_name(name))
 }

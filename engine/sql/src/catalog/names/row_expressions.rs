@@ -3,8 +3,7 @@
 
 use std::ops::Range;
 
-use crate::base::SqlResult;
-use crate::run::contain_panics;
+use crate::base::{SqlResult, contain_panics};
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::source_tokens::{SourceTokens, TokenSpan};
 use crate::syntax::tokens::{tokenize, with_parser_stack};

@@ -7,10 +7,11 @@
 use std::cmp::Reverse;
 
 use crate::base::limits::with_stack;
-use crate::catalog::IndexKind;
-use crate::plan::host::{ScanFunction, ScanOperator, TableField};
+use crate::catalog::{ScanFunction, TableField};
+use crate::plan::host::ScanOperator;
 use crate::plan::patterns::is_call_of;
 use crate::plan::*;
+use crate::syntax::keywords::IndexKind;
 use crate::value::{SqlType, SqlValue};
 
 /// The `string` operand, if `expr` is `convert_to(string, 'UTF8')`. That expression sorts by bytes,

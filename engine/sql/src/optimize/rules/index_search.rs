@@ -3,8 +3,8 @@
 use aerodb_search::text::TextLanguage;
 
 use crate::base::limits::with_stack;
+use crate::catalog::TableField;
 use crate::optimize::{reads_any, substitute};
-use crate::plan::host::TableField;
 use crate::plan::patterns::is_call_of;
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;

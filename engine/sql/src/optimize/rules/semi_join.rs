@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use super::decorrelation::find_inner_key;
 use crate::base::SqlResult;
-use crate::catalog::IndexKind;
+use crate::catalog::TableField;
 use crate::optimize::pushdown::estimate_access_class;
 use crate::optimize::{SlotAllocator, optimize, reads_any, split_conjunction};
-use crate::plan::host::TableField;
 use crate::plan::walk::can_copy;
 use crate::plan::*;
+use crate::syntax::keywords::IndexKind;
 use crate::syntax::tree::SubqueryKind;
 use crate::value::SqlType;
 

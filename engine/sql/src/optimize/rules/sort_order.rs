@@ -3,8 +3,9 @@
 use super::index_conditions::strip_utf8_encoding;
 use super::index_search::request_nearest;
 use crate::base::limits::with_stack;
+use crate::catalog::TableField;
 use crate::optimize::substitute;
-use crate::plan::host::{ScanOrder, TableField};
+use crate::plan::host::ScanOrder;
 use crate::plan::*;
 use crate::syntax::tree::{JoinKind, SortDirection};
 use crate::value::{JsonOrder, SqlType, TextOrder};

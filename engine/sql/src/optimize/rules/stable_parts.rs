@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::base::limits::with_stack;
-use crate::plan::host::RowOperation;
 use crate::plan::{BoundExpr, ByIdentity, ExprKind, PlanNode};
+use crate::syntax::keywords::RowOperation;
 
 /// Wraps the largest stable subexpressions of `exprs` in [`ExprKind::Once`].
 pub(crate) fn cache_stable_parts(exprs: &mut [BoundExpr]) {

@@ -1,7 +1,7 @@
 //! [`DefinitionHost`], and the behavior of a host that lacks it.
 
 use crate::base::SqlResult;
-use crate::run::QueryResult;
+use crate::plan::host::QueryResult;
 use crate::run::program::dynamic::BlockQuery;
 
 /// Runs the `DO` blocks that change definitions.

@@ -2,68 +2,7 @@
 
 use crate::base::{SqlMeter, SqlResult};
 use crate::catalog::SqlTable;
-
-/// PostgreSQL's lock modes, from the weakest to the strongest. Row locks use four of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum LockMode {
-    /// On a row, `FOR KEY SHARE`.
-    AccessShare,
-    /// On a row, `FOR SHARE`.
-    RowShare,
-    /// What a write takes on its table.
-    RowExclusive,
-    /// Conflicts with itself, but not with writes.
-    ShareUpdateExclusive,
-    /// Conflicts with writes, but not with itself.
-    Share,
-    /// Conflicts with writes and with itself.
-    ShareRowExclusive,
-    /// On a row, `FOR NO KEY UPDATE`.
-    Exclusive,
-    /// On a row, `FOR UPDATE`.
-    AccessExclusive,
-}
-
-impl LockMode {
-    /// Every mode, at the position of its discriminant.
-    pub const ALL: [Self; 8] = [
-        Self::AccessShare,
-        Self::RowShare,
-        Self::RowExclusive,
-        Self::ShareUpdateExclusive,
-        Self::Share,
-        Self::ShareRowExclusive,
-        Self::Exclusive,
-        Self::AccessExclusive,
-    ];
-
-    /// Whether two transactions cannot hold these modes on one object.
-    pub fn conflicts_with(self, other: Self) -> bool {
-        let stronger = self.max(other);
-        match self.min(other) {
-            Self::AccessShare => stronger == Self::AccessExclusive,
-            Self::RowShare => stronger >= Self::Exclusive,
-            Self::RowExclusive => stronger >= Self::Share,
-            Self::Share => stronger > Self::Share,
-            _ => true,
-        }
-    }
-}
-
-/// What to do if another transaction holds a lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LockPolicy {
-    /// Wait until it is released.
-    Wait,
-    /// Do not take it, as for `NOWAIT` and `pg_try_advisory_lock`.
-    NoWait,
-    /// Leave the row out.
-    SkipLocked,
-}
-
-impl LockPolicy {
-    pub(crate) const ALL: [Self; 3] = [Self::Wait, Self::NoWait, Self::SkipLocked];
-}
+use crate::syntax::keywords::{LockMode, LockPolicy};
 
 /// How long a lock lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -26,13 +26,11 @@ pub use self::cursors::{
     AccessCounts, AccessedObject, CursorHost, RetainedSnapshot, RowVisibility, WithoutCursors,
 };
 pub use self::definitions::{DefinitionHost, WithoutDefinitions};
-pub use self::locks::{
-    AdvisoryKey, LockCall, LockHost, LockMode, LockPolicy, LockScope, RowVersion, WithoutLocks,
-};
+pub use self::locks::{AdvisoryKey, LockCall, LockHost, LockScope, RowVersion, WithoutLocks};
 pub use self::roles::{RoleHost, WithoutRoles};
 pub use self::scans::{
-    ScanCondition, ScanCursor, ScanFunction, ScanHost, ScanOperator, ScanOrder, ScanPage, ScanPath,
-    ScanRequest, ScanSearch, ScanTest, SearchKind, TableSample,
+    ScanCondition, ScanCursor, ScanHost, ScanOperator, ScanOrder, ScanPage, ScanRequest,
+    ScanSearch, ScanTest, SearchKind, TableSample,
 };
 pub use self::sequences::{SequenceHost, SequenceRow, WithoutSequences};
 pub use self::services::{
@@ -45,8 +43,9 @@ pub use self::statistics::{StatisticsHost, WithoutStatistics};
 pub use self::transactions::{TransactionHost, WithoutTransactions, WriteRevision};
 pub use self::writes::{WithoutWrites, WriteHost};
 use crate::base::SqlResult;
-use crate::catalog::SqlTable;
-use crate::value::{JsonValue, SqlValue};
+use crate::catalog::{SqlTable, TableField};
+use crate::syntax::keywords::RowOperation;
+use crate::value::{JsonValue, RowType, SqlValue};
 
 /// The identity of the request's caller.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -58,37 +57,6 @@ pub struct SqlCaller {
     pub claims: Option<JsonValue>,
     /// Whether the caller can execute every function, regardless of grants.
     pub is_owner: bool,
-}
-
-/// A kind of write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RowOperation {
-    /// `INSERT`.
-    Insert,
-    /// `UPDATE`.
-    Update,
-    /// `DELETE`.
-    Delete,
-}
-
-impl RowOperation {
-    /// The operation that replaces the row `old` with `new`.
-    pub fn classify<Old, New>(old: Option<Old>, new: Option<New>) -> Self {
-        match (old, new) {
-            (None, _) => Self::Insert,
-            (_, None) => Self::Delete,
-            _ => Self::Update,
-        }
-    }
-}
-
-/// A column, or a field of a schemaless collection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TableField {
-    /// A declared column, by position.
-    Column(usize),
-    /// A top-level field that is not declared. Its values are [`SqlValue::Json`].
-    Undeclared(String),
 }
 
 /// The fields of a table that a statement reads or assigns.
@@ -161,4 +129,15 @@ pub trait SqlHost:
 
     /// Closes the innermost savepoint. Unless it `is_kept`, its writes and requests are undone.
     fn close_savepoint(&mut self, is_kept: bool);
+}
+
+/// The rows that a statement returned.
+#[derive(Clone, Debug)]
+pub struct QueryResult {
+    /// The columns.
+    pub row_type: Arc<RowType>,
+    /// The rows.
+    pub rows: Vec<Vec<SqlValue>>,
+    /// How many rows were selected or written.
+    pub row_count: u64,
 }

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use aerodb_search::text::TextSearch;
 
 use crate::base::{SqlMeter, SqlResult};
-use crate::catalog::SqlTable;
-use crate::plan::host::{RowOperation, StoredRow, TableField};
+use crate::catalog::{ScanFunction, SqlTable, TableField};
+use crate::plan::host::StoredRow;
+use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::SortDirection;
 use crate::value::SqlValue;
 
@@ -41,27 +42,6 @@ pub enum ScanOperator {
     Like,
     /// `ILIKE`, or `LIKE` on `citext`.
     ILike,
-}
-
-/// A function of a text column that an index can have as its key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ScanFunction {
-    /// `lower`.
-    Lower,
-    /// `upper`.
-    Upper,
-    /// `btrim` with one argument.
-    Trim,
-}
-
-impl ScanFunction {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Lower => "lower",
-            Self::Upper => "upper",
-            Self::Trim => "trim",
-        }
-    }
 }
 
 /// A test of one field.
@@ -110,15 +90,6 @@ pub struct ScanOrder {
     pub encoded_columns: Vec<usize>,
     /// The columns to order by.
     pub keys: Vec<(usize, SortDirection)>,
-}
-
-/// How a scan finds its rows, for `EXPLAIN` and for the error of an exceeded limit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScanPath {
-    /// The kind of access, such as `index scan` or `full scan`.
-    pub access: &'static str,
-    /// The names of the indexes that it reads.
-    pub index: Option<String>,
 }
 
 /// A search in one field, which a text or vector index may serve.

@@ -1,7 +1,7 @@
 //! [`SequenceHost`], and the behavior of a host that lacks it.
 
 use crate::base::{SqlError, SqlResult, sqlstate};
-use crate::plan::host::RowOperation;
+use crate::syntax::keywords::RowOperation;
 
 /// Reads and advances sequences.
 pub trait SequenceHost {

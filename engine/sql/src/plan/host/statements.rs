@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::base::{SqlMeter, SqlResult};
-use crate::catalog::SqlTable;
-use crate::plan::host::{StoredRow, TableField};
+use crate::catalog::{SqlTable, TableField};
+use crate::plan::host::StoredRow;
 use crate::value::{SpoolTarget, SqlValue};
 
 /// Tracks nested statements, and enforces keys for the writes of each.

@@ -2,7 +2,8 @@
 
 use crate::base::{SqlError, SqlMeter, SqlResult};
 use crate::catalog::SqlTable;
-use crate::plan::host::{RowOperation, StoredRow};
+use crate::plan::host::StoredRow;
+use crate::syntax::keywords::RowOperation;
 use crate::value::SqlValue;
 
 /// Authorizes and writes rows.

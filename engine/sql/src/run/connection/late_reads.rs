@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use crate::base::{ErrorCause, SqlError, SqlResult, sqlstate};
-use crate::catalog::SqlTable;
-use crate::plan::host::{ScanCondition, ScanOperator, ScanRequest, ScanTest, TableField};
+use crate::catalog::{SqlTable, TableField};
+use crate::plan::host::{ScanCondition, ScanOperator, ScanRequest, ScanTest};
 use crate::run::SqlSession;
 use crate::run::connection::ConnectionSettings;
 use crate::value::SqlValue;

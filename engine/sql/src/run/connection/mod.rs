@@ -9,15 +9,15 @@ mod settings;
 
 use std::collections::BTreeMap;
 
-use crate::base::SqlResult;
+use crate::base::{SqlResult, contain_panics};
 use crate::run::builtins::{SeededGenerator, SequenceValues};
 use crate::run::temporary_tables::saved::SavedTables;
 use crate::run::temporary_tables::serials::SerialCounters;
-use crate::run::{PathOwner, SqlSession, contain_panics};
+use crate::run::{PathOwner, SqlSession};
 use crate::value::{SqlType, SqlValue};
 pub use late_reads::LateRead;
 pub(crate) use late_reads::LateReadLog;
-pub use settings::{ConnectionSettings, SettingLifetime};
+pub use settings::ConnectionSettings;
 
 /// The state that outlasts a statement.
 #[derive(Clone, Debug, Default)]

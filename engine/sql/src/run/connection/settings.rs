@@ -9,6 +9,7 @@ use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::SqlCatalog;
 use crate::run::builtins::SessionSettings;
 use crate::run::builtins::session::identity::{ROLE, SESSION_ROLE, find_assumed_role};
+use crate::syntax::keywords::SettingLifetime;
 use crate::value::SessionZone;
 use crate::value::datetime::styles::ValueStyles;
 
@@ -29,15 +30,6 @@ const TRANSACTION_MODES: [(&str, &str); 3] = [
 /// The timeouts that replace a built-in limit, even with their default value of 0. Restoring the
 /// default therefore unsets them.
 const LIMIT_OVERRIDES: [&str; 2] = ["idle_in_transaction_session_timeout", "transaction_timeout"];
-
-/// How long a new value lasts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SettingLifetime {
-    /// Until the connection ends, unless the transaction is rolled back.
-    Session,
-    /// Until the transaction ends.
-    Transaction,
-}
 
 /// The parameters that a connection has set, by lowercase name. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -261,8 +253,8 @@ impl ConnectionSettings {
 
 #[cfg(test)]
 mod tests {
-    use super::SettingLifetime::{Session, Transaction};
     use super::*;
+    use crate::syntax::keywords::SettingLifetime::{Session, Transaction};
 
     #[test]
     fn values_are_validated_and_normalized() {

@@ -8,18 +8,16 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use sqlparser::tokenizer::{Token, TokenWithSpan};
-
 use crate::base::limits::with_stack;
-use crate::base::{SqlResult, sqlstate};
+use crate::base::quoting::quote_always;
+use crate::base::{SqlResult, contain_panics, sqlstate};
 use crate::bind::bind_query;
-use crate::catalog::names::quote_always;
-use crate::catalog::{SqlCatalog, SqlTable};
-use crate::plan::host::TableField;
+use crate::catalog::{SqlCatalog, SqlTable, TableField};
 use crate::plan::{BoundExpr, BoundQuery, ExprKind, PlanNode, ValueComparison};
-use crate::run::{QueryFrame, SqlSession, contain_panics};
+use crate::run::{QueryFrame, SqlSession};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax, parse_standalone};
-use crate::syntax::tokens::{TokenCursor, tokenize, with_parser_stack};
+use crate::syntax::mentions::{list_relations, names_whole_row, read_name};
+use crate::syntax::tokens::{tokenize, with_parser_stack};
 use crate::value::{SqlType, SqlValue};
 
 /// A condition whose names are resolved in one catalog.
@@ -64,15 +62,16 @@ impl RowCondition {
         if let TopLevelSyntax::Query(program) = &mut statement.0 {
             program.is_resolved_early = true;
         }
-        contain_panics(|| Self::bind_statement(catalog, table, &statement, &tokenize(source)?))
+        contain_panics(|| Self::bind_statement(catalog, table, &statement, source))
     }
 
     fn bind_statement(
         catalog: &SqlCatalog,
         table: Option<&SqlTable>,
         statement: &SqlStatement,
-        tokens: &[TokenWithSpan],
+        source: &str,
     ) -> SqlResult<Self> {
+        let tokens = &tokenize(source)?;
         let TopLevelSyntax::Query(program) = &statement.0 else {
             bail!(sqlstate::SYNTAX_ERROR, "a policy's condition must be an expression")
         };
@@ -108,7 +107,9 @@ impl RowCondition {
             query: Arc::new(query),
             variable_count: types.len(),
             names: schemaless.map(|_| tokens.iter().filter_map(read_name).collect()),
-            tables: list_tables(catalog, tokens),
+            tables: list_relations(tokens)
+                .filter_map(|name| Some(catalog.find_table(&name, None).ok()?.definition.id))
+                .collect(),
         })
     }
 
@@ -180,39 +181,6 @@ impl RowCondition {
     pub fn tables(&self) -> &[u32] {
         &self.tables
     }
-}
-
-fn read_name(token: &TokenWithSpan) -> Option<String> {
-    match &token.token {
-        Token::Word(word) if word.quote_style.is_some() => Some(word.value.clone()),
-        Token::Word(word) => Some(word.value.to_ascii_lowercase()),
-        _ => None,
-    }
-}
-
-/// Whether `table` stands for a row, as opposed to qualifying a field or following `FROM`.
-fn names_whole_row(tokens: &[TokenWithSpan], table: &str) -> bool {
-    let name_at = |at: usize| tokens.get(at).and_then(read_name);
-    let is_period = |at: usize| tokens.get(at).is_some_and(|it| it.token == Token::Period);
-    (0..tokens.len()).filter(|at| name_at(*at).as_deref() == Some(table)).any(|at| {
-        if is_period(at + 1) {
-            return name_at(at + 2).is_none();
-        }
-        at.checked_sub(1).is_none_or(|before| {
-            !is_period(before) && !matches!(name_at(before).as_deref(), Some("from" | "join"))
-        })
-    })
-}
-
-fn list_tables(catalog: &SqlCatalog, tokens: &[TokenWithSpan]) -> Vec<u32> {
-    let find = |at: usize| {
-        let mut cursor = TokenCursor::new(&tokens[at..]);
-        cursor.eat_any(&["from", "join"])?;
-        while cursor.eat("(") {}
-        let name = cursor.read_qualified().ok()?;
-        catalog.find_table(&name, None).ok().map(|table| table.definition.id)
-    };
-    (0..tokens.len()).filter_map(find).collect()
 }
 
 fn varies_by_row(expr: &BoundExpr, keeps_calls: bool) -> bool {

@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::{
-    ColumnDefinition, ColumnSource, DomainColumn, SearchPath, SqlCatalog, SqlFunction, SqlTable,
-    TableDefinition, expand_search_path,
+    ColumnDefinition, DomainColumn, SearchPath, SqlCatalog, SqlFunction, SqlTable, TableDefinition,
+    expand_search_path,
 };
 use crate::run::SqlSession;
+use crate::syntax::keywords::ColumnSource;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::value::{SqlType, SqlValue};
 
@@ -46,7 +47,7 @@ impl SqlCatalog {
             checks,
             ..Default::default()
         };
-        let domain = crate::run::contain_panics(|| SqlTable::new(definition))?;
+        let domain = crate::base::contain_panics(|| SqlTable::new(definition))?;
         self.domains.insert(key, Arc::new(domain));
         Ok(())
     }

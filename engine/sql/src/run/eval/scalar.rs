@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use crate::base::{SqlLimits, SqlMeter, SqlResult, sqlstate};
+use crate::base::{SqlLimits, SqlMeter, SqlResult, contain_panics, sqlstate};
 use crate::bind::bind_query;
 use crate::catalog::SqlCatalog;
 use crate::plan::host::{
@@ -12,7 +12,7 @@ use crate::plan::host::{
     WithoutSession, WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
 };
 use crate::plan::{BoundExpr, PlanNode};
-use crate::run::{QueryFrame, SqlSession, contain_panics};
+use crate::run::{QueryFrame, SqlSession};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
 use crate::value::{SqlType, SqlValue};
 

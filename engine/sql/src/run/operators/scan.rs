@@ -9,9 +9,10 @@
 
 use super::row_batch::{BATCH_COLUMNS_MAX, BATCH_ROWS_MIN, RowBatch, RowConsumer};
 use crate::base::limits::{PAGE_ROWS_MAX, with_stack};
+use crate::base::profile::ScanPath;
 use crate::base::{OperatorWork, SqlResult};
 use crate::plan::host::{
-    ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest, SearchKind, StoredRow,
+    ScanCondition, ScanOperator, ScanPage, ScanRequest, ScanTest, SearchKind, StoredRow,
 };
 use crate::plan::{ConditionPlan, ScanPlan, TestPlan};
 use crate::run::{QueryFrame, SqlSession, count_row_bytes};

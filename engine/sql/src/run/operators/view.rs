@@ -3,9 +3,9 @@
 
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::{SqlTable, TriggerAction};
-use crate::plan::host::RowOperation;
 use crate::plan::{BarrierPlan, ViewUse};
 use crate::run::{QueryFrame, RowSink, SqlSession};
+use crate::syntax::keywords::RowOperation;
 
 impl<'a> SqlSession<'a> {
     /// Checks that the current role has the privileges that the statement needs on each view.

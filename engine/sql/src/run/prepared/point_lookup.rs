@@ -3,11 +3,12 @@
 
 use super::PreparedStatement;
 use crate::catalog::system::SYSTEM_SCHEMAS;
-use crate::catalog::{IndexDefinition, IndexKind, SqlCatalog, SqlTable};
-use crate::plan::host::{RowOperation, ScanOperator};
+use crate::catalog::{IndexDefinition, SqlCatalog, SqlTable};
+use crate::plan::host::ScanOperator;
 use crate::plan::{
     AccessClass, AggregateCall, BoundExpr, ConditionPlan, ExprKind, PlanNode, ScanPlan,
 };
+use crate::syntax::keywords::{IndexKind, RowOperation};
 use crate::value::SqlValue;
 
 /// The maximum difference between the bounds of a short range.

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::serials::SerialKind;
 use super::{TableRows, TemporaryTables};
 use crate::base::SqlResult;
 use crate::catalog::SqlTable;
 use crate::catalog::system::SystemCatalog;
 use crate::run::SqlSession;
+use crate::syntax::keywords::{IndexOptions, SerialKind};
 use crate::value::SqlValue;
 use crate::value::wire::unpack_rows;
 
@@ -19,15 +19,6 @@ pub const LISTED_TEMPORARY_SCHEMA: &str = "pg_temp_1";
 const TEMPORARY_OID_COUNT: u32 = 1 << 28;
 /// A table's row type and array type have the OIDs that follow its own.
 const OIDS_PER_TABLE: u32 = 4;
-
-/// The clauses of `CREATE INDEX` on a temporary table that only the system catalog needs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IndexOptions {
-    /// `USING hash`.
-    pub is_hash: bool,
-    /// Whether each key has `DESC`.
-    pub descending: Vec<bool>,
-}
 
 /// A temporary table as the system catalog sees it.
 pub struct TemporaryRelation {

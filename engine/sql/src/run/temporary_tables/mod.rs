@@ -13,17 +13,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use self::listing::{ExtendedCatalog, IndexOptions};
-use self::saved::{CommitAction, SavedTable};
+use self::listing::ExtendedCatalog;
+use self::saved::SavedTable;
 use self::serials::{SerialColumn, SerialCounters};
+use crate::base::profile::ScanPath;
 use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
-use crate::catalog::{IndexKind, SqlTable};
-use crate::plan::host::{
-    RowOperation, ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, StoredRow,
-    TableField,
-};
+use crate::catalog::{SqlTable, TableField};
+use crate::plan::host::{ScanCondition, ScanOperator, ScanPage, ScanRequest, StoredRow};
 use crate::plan::{BoundQuery, ScanPlan};
 use crate::run::SqlSession;
+use crate::syntax::keywords::{CommitAction, IndexKind, IndexOptions, RowOperation};
 use crate::syntax::program::QueryId;
 use crate::value::SqlValue;
 

@@ -5,16 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use super::listing::IndexOptions;
 use super::saved::SavedTable;
-use super::serials::{SerialColumn, SerialKind};
+use super::serials::SerialColumn;
 use super::{SerialColumns, TableProperties};
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::temporary_definitions::{TEMPORARY_SCHEMA, TEMPORARY_TABLE_ID};
-use crate::catalog::{
-    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition,
-};
-use crate::plan::host::TableField;
+use crate::catalog::{ColumnDefinition, IndexDefinition, SqlTable, TableDefinition, TableField};
+use crate::syntax::keywords::{ColumnSource, IndexKind, IndexOptions, SerialKind};
 use crate::value::SqlType;
 use crate::value::SqlValue::{self, Bool, Int, Text};
 use crate::value::wire::{pack_rows, unpack_rows};

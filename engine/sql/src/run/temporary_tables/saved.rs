@@ -8,14 +8,15 @@ use std::sync::Arc;
 
 use super::packing::{pack_definition, unpack_definition};
 use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_STEP};
+use crate::base::quoting::quote_string;
 use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
-use crate::catalog::names::quote_string;
 use crate::catalog::temporary_definitions::is_temporary_schema;
 use crate::catalog::{SqlCatalog, SqlTable};
 use crate::run::SqlSession;
 use crate::run::session_state::convert_value;
 use crate::syntax::commands::table_commands::TableCommand;
 use crate::syntax::facts::CodeFacts;
+use crate::syntax::keywords::CommitAction;
 use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::QualifiedName;
@@ -49,18 +50,6 @@ const TABLE_ATTACHMENTS: [&str; 12] = [
     "grant",
     "revoke",
 ];
-
-/// The `ON COMMIT` clause of a temporary table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum CommitAction {
-    /// `PRESERVE ROWS`.
-    #[default]
-    PreserveRows,
-    /// `DELETE ROWS`.
-    DeleteRows,
-    /// `DROP`.
-    Drop,
-}
 
 /// A temporary table between two statements.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -287,7 +276,9 @@ impl SqlSession<'_> {
     pub(crate) fn restore_temporary(&mut self, tables: &SavedTables) -> SqlResult<()> {
         for saved in &tables.0 {
             self.meter.spend(saved.definition.len())?;
-            self.temporary.tables.push(crate::run::contain_panics(|| saved.restore(self.catalog))?);
+            self.temporary
+                .tables
+                .push(crate::base::contain_panics(|| saved.restore(self.catalog))?);
         }
         Ok(())
     }

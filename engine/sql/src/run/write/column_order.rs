@@ -3,10 +3,10 @@
 
 use super::FieldValues;
 use crate::base::SqlResult;
-use crate::catalog::{ColumnSource, IndexKind, SqlTable};
+use crate::catalog::{SqlTable, TableField};
 use crate::plan::FieldAssignments;
-use crate::plan::host::TableField;
 use crate::run::{QueryFrame, SqlSession};
+use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::value::SqlValue;
 
 fn is_primary_key(table: &SqlTable, field: &TableField) -> bool {

@@ -5,9 +5,10 @@
 //! them could give another result, because a function in the expression may have been replaced.
 
 use crate::base::SqlResult;
-use crate::catalog::{ColumnSource, SqlTable, SqlTrigger};
-use crate::plan::host::{RowOperation, StoredRow, TableField};
+use crate::catalog::{SqlTable, SqlTrigger, TableField};
+use crate::plan::host::StoredRow;
 use crate::run::{QueryContext, SqlSession};
+use crate::syntax::keywords::{ColumnSource, RowOperation};
 use crate::syntax::program::ProgramSyntax;
 use crate::value::{SessionZone, SqlValue};
 

@@ -11,9 +11,10 @@ use super::row_set::RowSet;
 use super::{FieldValues, PendingWrite, WriteCause, count_field_bytes};
 use crate::base::limits::{SLICE_BYTES_MAX, SLICE_ROWS_MAX};
 use crate::base::{SqlMeter, SqlResult, sqlstate};
-use crate::plan::host::{RowOperation, StoredRow};
+use crate::plan::host::StoredRow;
 use crate::plan::{ModifyPlan, PlanNode};
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
+use crate::syntax::keywords::RowOperation;
 use crate::value::SqlValue;
 
 /// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated, and of any other live row. Clients

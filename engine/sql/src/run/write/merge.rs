@@ -2,10 +2,10 @@
 
 use super::inputs::WriteQueue;
 use crate::base::{SqlResult, sqlstate};
-use crate::plan::host::RowOperation;
 use crate::plan::{MergeClausePlan, MergePlan, ModifyPlan, PlanNode};
 use crate::run::program::function::name_operation;
 use crate::run::{QueryFrame, RowSink, SqlSession};
+use crate::syntax::keywords::RowOperation;
 use crate::value::SqlValue;
 
 /// The order of BEFORE statement triggers. AFTER triggers fire in reverse.

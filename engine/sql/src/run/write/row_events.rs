@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::RowChange;
 use crate::base::SqlResult;
 use crate::catalog::SqlTable;
-use crate::plan::host::RowOperation;
 use crate::run::SqlSession;
+use crate::syntax::keywords::RowOperation;
 use crate::value::{
     ItemDecoder, ItemEncoder, RowType, SpooledItem, SpooledList, SqlType, SqlValue,
 };

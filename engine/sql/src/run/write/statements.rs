@@ -13,9 +13,10 @@ use super::row_events::{PendingTrigger, RowEvent, TransitionTable};
 use super::row_set::RowSet;
 use super::{PendingWrite, RowChange, WriteCause, matches_trigger_event};
 use crate::base::{SqlError, SqlResult, sqlstate};
-use crate::catalog::{SqlTable, SqlTrigger};
-use crate::plan::host::{CascadeAction, RowOperation, TableField};
+use crate::catalog::{SqlTable, SqlTrigger, TableField};
+use crate::plan::host::CascadeAction;
 use crate::run::SqlSession;
+use crate::syntax::keywords::RowOperation;
 use crate::value::{RowType, SpooledList, SqlType, SqlValue};
 
 /// PostgreSQL enforces foreign keys by triggers with this prefix, and fires triggers in name order.

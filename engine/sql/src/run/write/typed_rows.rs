@@ -10,11 +10,12 @@ use std::sync::Arc;
 
 use super::{PendingTrigger, PendingWrite, StatementEvents, WriteCause};
 use crate::base::SqlResult;
-use crate::catalog::{IndexKind, SqlTable};
-use crate::plan::host::{RowOperation, StoredRow, TableField};
+use crate::catalog::{SqlTable, TableField};
+use crate::plan::host::StoredRow;
 use crate::plan::{BoundExpr, ConflictPlan};
 use crate::run::session_state::SessionState;
 use crate::run::{QueryFrame, SqlSession};
+use crate::syntax::keywords::{IndexKind, RowOperation};
 use crate::value::regex::ActiveRegex;
 use crate::value::{SpooledList, SqlValue};
 

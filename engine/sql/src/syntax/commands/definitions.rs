@@ -5,8 +5,8 @@ use std::sync::Arc;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::base::{SourcePosition, SqlResult, sqlstate};
-use crate::plan::host::RowOperation;
 use crate::syntax::facts::CodeFacts;
+use crate::syntax::keywords::RowOperation;
 use crate::syntax::plpgsql::{ProgramParser, ReturnRules, separate_ranges};
 use crate::syntax::program::{ProgramSyntax, StatementKind};
 use crate::syntax::tokens::{
@@ -206,7 +206,7 @@ impl SqlStatement {
 
     /// Parses one statement. Unsupported syntax is refused with its position and an alternative.
     pub fn parse(source: &str) -> SqlResult<Self> {
-        crate::run::session::contain_panics(|| {
+        crate::base::contain_panics(|| {
             let tokens = tokenize(source)?;
             let mut cursor = TokenCursor::new(&tokens);
             let syntax = with_parser_stack(|| read_statement(&mut cursor, source));

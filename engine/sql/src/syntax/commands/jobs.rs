@@ -3,7 +3,7 @@
 
 use super::settings::SettingSyntax;
 use crate::base::SqlResult;
-use crate::catalog::names::quote_string;
+use crate::base::quoting::quote_string;
 use crate::syntax::tokens::{TokenCursor, split_script, tokenize};
 
 /// The statements that have nothing to do, because storage is compacted in the background, and

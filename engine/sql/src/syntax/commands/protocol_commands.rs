@@ -6,6 +6,7 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use crate::base::{SqlError, SqlResult};
 use crate::syntax::tokens::{TokenCursor, starts_query, tokenize};
 use crate::syntax::tree::QualifiedName;
+use crate::value::wire::copy::CopyOption;
 
 /// A statement that only a connection can run.
 #[derive(Clone, Debug)]
@@ -105,15 +106,6 @@ pub enum CopySource {
     Table(CopiedTable),
     /// A query.
     Query(String),
-}
-
-/// An option of `COPY`, under its name in the syntax with parentheses.
-#[derive(Clone, Debug)]
-pub struct CopyOption {
-    /// Its name.
-    pub name: String,
-    /// Its value, if it has one, or its list of columns. `*` is an empty list.
-    pub values: Vec<String>,
 }
 
 impl ProtocolCommand {

@@ -4,9 +4,9 @@
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::base::lexer::{LexemeKind, take_lexeme};
+use crate::base::quoting::quote_string;
 use crate::base::{SourcePosition, SqlResult};
-use crate::catalog::names::quote_string;
-use crate::run::connection::SettingLifetime;
+use crate::syntax::keywords::SettingLifetime;
 use crate::syntax::memory::{SMALL_SOURCE_BYTES_MAX, reserve_parsing};
 use crate::syntax::tokens::{TokenCursor, map_statements, tokenize_at};
 use crate::value::datetime::time::SECOND;
@@ -144,7 +144,7 @@ pub fn parse_session_script(script: &str) -> SqlResult<Vec<(&str, SessionCommand
     if let Some(query) = recognize_plain_query(script) {
         return Ok(vec![query]);
     }
-    crate::run::contain_panics(|| {
+    crate::base::contain_panics(|| {
         let _memory = reserve_parsing(script)?;
         map_statements(script, |text, tokens| {
             read_command(&mut TokenCursor::new(tokens), text).map(|command| (text, command))
@@ -320,7 +320,7 @@ fn read_value(cursor: &mut TokenCursor<'_>, name: &str) -> SqlResult<Option<Stri
     }
     let mut items = cursor.read_list(",", read_item)?;
     if name == "search_path" {
-        items = items.iter().map(|schema| crate::catalog::names::quote_ident(schema)).collect();
+        items = items.iter().map(|schema| crate::base::quoting::quote_ident(schema)).collect();
     }
     Ok(Some(items.join(", ")))
 }

@@ -1,7 +1,7 @@
 //! Parses `SET name TO value`, which functions and jobs run as a call of `set_config`.
 
 use crate::base::SqlResult;
-use crate::catalog::names::quote_string;
+use crate::base::quoting::quote_string;
 use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::TokenCursor;
 

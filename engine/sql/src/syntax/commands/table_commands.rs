@@ -4,9 +4,7 @@
 use sqlparser::tokenizer::TokenWithSpan;
 
 use crate::base::SqlResult;
-use crate::catalog::system::{IndexOptions, SerialKind};
-use crate::catalog::{ColumnSource, IndexKind};
-use crate::run::temporary_tables::saved::CommitAction;
+use crate::syntax::keywords::{ColumnSource, CommitAction, IndexKind, IndexOptions, SerialKind};
 use crate::syntax::program::QueryId;
 use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::TokenCursor;

@@ -7,8 +7,7 @@ use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use super::{CodeFacts, CodeFeature};
-use crate::base::SqlResult;
-use crate::run::contain_panics;
+use crate::base::{SqlResult, contain_panics};
 use crate::syntax::commands::definitions::{FunctionSyntax, SqlStatement, TopLevelSyntax};
 use crate::syntax::plpgsql::outline::StatementOutline;
 use crate::syntax::tokens::{TokenCursor, parse_query, split_script, starts_query, tokenize};

@@ -8,8 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::{ProgramParser, ReturnRules, separate_ranges};
-use crate::base::SqlResult;
-use crate::run::contain_panics;
+use crate::base::{SqlResult, contain_panics};
 use crate::syntax::facts::{CodeFacts, CodeFeature};
 use crate::syntax::program::{RowCommand, StatementKind};
 use crate::syntax::source_tokens::SourceTokens;

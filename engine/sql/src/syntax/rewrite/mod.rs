@@ -10,7 +10,7 @@ pub(super) mod from;
 pub(super) mod literal_lists;
 pub(crate) mod normalize;
 
-use crate::catalog::names::{quote_always, quote_string};
+use crate::base::quoting::{quote_always, quote_string};
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use super::tokens::TokenCursor;

@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub use items::{ItemDecoder, ItemEncoder, SpooledItem};
 use items::{SharedObject, report_missing_item};
 
+use crate::base::spool::{SpoolDisk, SpoolFile};
 use crate::base::{SqlResult, sqlstate};
 use crate::value::wire::{pack_values, unpack_values};
-use crate::value::{SpoolDisk, SpoolFile};
 
 /// Where and when lists overflow.
 #[derive(Clone, Copy)]

@@ -20,8 +20,9 @@ pub use packed::{
 };
 pub use reader::{ByteReader, decode_utf8};
 
-use crate::base::{ConversionCharge, SqlLimits, SqlMeter, SqlResult, limit_conversion};
-use crate::run::contain_panics;
+use crate::base::{
+    ConversionCharge, SqlLimits, SqlMeter, SqlResult, contain_panics, limit_conversion,
+};
 use crate::value::canonical::parse_canonical;
 use crate::value::cast::charge_formatting;
 use crate::value::datetime::relative_times::replace_relative_words;

@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 
 use crate::base::{SqlResult, sqlstate};
-use crate::plan::host::LockMode::{Exclusive, Share};
 use crate::plan::host::LockScope::{Session, Transaction};
-use crate::plan::host::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope};
+use crate::plan::host::{AdvisoryKey, LockCall, LockScope};
 use crate::run::builtins::{CallContext, FunctionBody, FunctionRegistry};
+use crate::syntax::keywords::LockMode::{Exclusive, Share};
+use crate::syntax::keywords::{LockMode, LockPolicy};
+use crate::syntax::locking::LOCK_TABLE;
 use crate::syntax::tree::QualifiedName;
 use crate::value::SqlValue;
 
@@ -18,7 +20,6 @@ use crate::value::SqlValue;
 pub(crate) const LOCK_ROW: &str = "pg_catalog.lock_row";
 /// Tests whether a row could be locked, for `SKIP LOCKED`.
 pub(crate) const PROBE_ROW: &str = "pg_catalog.probe_row";
-pub(crate) const LOCK_TABLE: &str = "aerodb_guards.lock_table";
 
 /// The steps that one call of the host costs.
 const LOCK_STEPS: usize = 4;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::context::charge_name;
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::SqlTable;
-use crate::plan::host::RowOperation;
 use crate::run::SqlSession;
 use crate::run::builtins::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
+use crate::syntax::keywords::RowOperation;
 use crate::value::SqlValue::{self, Int};
 use crate::value::{RowType, SqlType};
 

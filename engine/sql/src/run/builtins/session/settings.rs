@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use crate::base::{SqlResult, sqlstate};
 use crate::run::builtins::{CallContext, FunctionBody, FunctionRegistry};
-use crate::run::connection::{ConnectionSettings, SettingLifetime};
+use crate::run::connection::ConnectionSettings;
 use crate::syntax::commands::definitions::is_tuning_setting;
+use crate::syntax::keywords::SettingLifetime;
 use crate::value::SqlValue::*;
 use crate::value::datetime::styles::ValueStyles;
 use crate::value::{JsonValue, SessionZone, SqlValue};

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use crate::base::quoting::{quote_ident, quote_string};
 use crate::base::sqlstate::{INVALID_PARAMETER_VALUE, NULL_VALUE_NOT_ALLOWED};
 use crate::base::{SqlResult, sqlstate};
-use crate::catalog::names::{quote_ident, quote_string};
 use crate::run::builtins::{AggregateKind, CallContext, FunctionRegistry};
 use crate::value::SqlValue::*;
 use crate::value::bytes::decode_escapes;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::base::{SqlError, SqlResult, sqlstate};
-use crate::syntax::commands::protocol_commands::CopyOption;
 use crate::value::wire::WireFormat;
+use crate::value::wire::copy::CopyOption;
 use crate::value::{RowType, SqlType, SqlValue};
 
 /// Which side sends the rows.

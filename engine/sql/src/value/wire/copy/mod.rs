@@ -18,3 +18,12 @@ const BINARY_SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
 const BINARY_TRAILER: u16 = u16::MAX;
 /// The line that ends the text format.
 const END_MARKER: &[u8] = b"\\.";
+
+/// An option of `COPY`, under its name in the syntax with parentheses.
+#[derive(Clone, Debug)]
+pub struct CopyOption {
+    /// Its name.
+    pub name: String,
+    /// Its value, if it has one, or its list of columns. `*` is an empty list.
+    pub values: Vec<String>,
+}

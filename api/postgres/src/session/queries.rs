@@ -41,6 +41,8 @@ use super::{
 /// An autocommit write with more text and parameters runs as a transaction. As one command, it
 /// would delay all other writes, and could not be cancelled.
 const AUTOCOMMIT_BYTES_MAX: usize = 64 << 10;
+/// The packed types or values of most statements fit in a buffer of this size.
+const PACKED_BYTES_TYPICAL: usize = 128;
 /// The statements that always write rows.
 const WRITE_VERBS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
 /// The statements that need the leader like writes, but are allowed in a read-only transaction.
@@ -453,9 +455,9 @@ impl DatabaseSession {
         query: &BoundQuery<'_>,
         known: Option<&ConnectionSettings>,
     ) -> RunSql {
-        let mut types = Vec::new();
+        let mut types = Vec::with_capacity(PACKED_BYTES_TYPICAL);
         pack_parameter_types(query.types, query.details, &mut types);
-        let mut values = Vec::new();
+        let mut values = Vec::with_capacity(PACKED_BYTES_TYPICAL);
         pack_values(query.values, &mut values);
         let mut call = SqlConnectionCall {
             parameter_types: types.into(),

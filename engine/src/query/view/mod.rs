@@ -369,6 +369,9 @@ impl StateView {
         &self,
         keys: &PackedKeys,
     ) -> Result<Vec<Option<DocumentRecord>>, Error> {
+        if keys.len() == 1 {
+            return Ok(vec![self.read_stored_document(keys.get(0))?]);
+        }
         let mut keys: Vec<&[u8]> = keys.iter().collect();
         let found = self
             .document_cache

@@ -55,9 +55,19 @@ async fn postgresql_restores_each_format() -> Result<()> {
     }
 
     // Built-in objects have their initial privileges, so only the app's grants are dumped.
+    let client = login.connect(cluster.node(1)).await?;
+    client.batch_execute("grant select on app.teams to anon").await?;
     let dump = run_client("pg_dump", &source, &["--schema-only"]).await?;
+    assert!(dump.contains("GRANT SELECT ON TABLE app.teams TO anon;"), "{dump}");
     let mut grants = dump.lines().filter(|line| line.starts_with("GRANT"));
     assert_eq!(grants.find(|line| line.contains("pg_catalog") || line.contains("vault")), None);
+
+    let roles = run_client("pg_dumpall", &source, &["--globals-only"]).await?;
+    assert!(roles.contains("CREATE ROLE anon;"), "{roles}");
+    assert_eq!(
+        read_sqlstate(client.batch_execute("set role anon; table pg_authid").await),
+        "42501"
+    );
     Ok(())
 }
 

@@ -19,6 +19,7 @@ mod access;
 mod columns;
 mod constraints;
 mod database;
+mod default_privileges;
 mod dependencies;
 mod indexes;
 mod inert_publications;
@@ -56,6 +57,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_attrdef" => PerRelation(columns::add_defaults),
         "pg_attribute" => PerRelation(columns::add_attributes),
         "pg_auth_members" => Whole(access::add_memberships),
+        "pg_authid" => Whole(access::add_role_attributes),
         "pg_available_extension_versions" => Whole(database::add_extension_versions),
         "pg_available_extensions" => Whole(database::add_available_extensions),
         "pg_class" => PerRelation(relations::add_class),
@@ -63,6 +65,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_constraint" => PerRelation(constraints::add_constraints),
         "pg_database" => Whole(database::add_database),
         "pg_db_role_setting" => Whole(parameter_defaults::add_defaults),
+        "pg_default_acl" => Whole(default_privileges::add_default_privileges),
         "pg_depend" => Whole(dependencies::add_dependencies),
         "pg_description" => Whole(database::add_comments),
         "pg_enum" => Whole(types::add_labels),

@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError};
 
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::system::{SourceAccess, SystemContext};
 use aerodb_sql::{
-    ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest, SqlResult, SqlValue,
-    StoredRow, TableField,
+    ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest, SqlError, SqlResult,
+    SqlValue, StoredRow, TableField,
 };
 
 use super::declarations::{INFORMATION_SCHEMA, SystemRelation, find_declaration};
@@ -188,6 +189,10 @@ fn authorize_scan(
     let relation = find_scanned_relation(request);
     if CONNECTION_RELATIONS.contains(&relation.name) {
         return Err(refuse_connection_state());
+    }
+    if relation.name == "pg_authid" && access != SourceAccess::Full {
+        let message = "permission denied for table pg_authid";
+        return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message));
     }
     for (position, column) in relation.columns.iter().enumerate() {
         if column.is_source && is_read(request, position) && !ROW_FILTERS.contains(&column.name) {

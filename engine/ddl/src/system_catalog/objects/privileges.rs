@@ -7,7 +7,7 @@ use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
 use super::relations::{RelationEntry, RelationKind};
 use super::routines::RoutineEntry;
-use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
+use crate::model::grants::{FutureKind, GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
 use crate::model::roles::{AUTHENTICATOR, CLIENT_ROLES, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, is_key};
@@ -173,6 +173,39 @@ impl CatalogSnapshot {
         for (name, role) in entries.unwrap_or_default().iter().filter_map(|it| it.split_once(' ')) {
             let known = PRIVILEGE_LETTERS.into_iter().find(|(privilege, _)| *privilege == name);
             grants.extend(known.map(|(privilege, _)| (role.to_owned(), privilege)));
+        }
+        grants
+    }
+
+    /// The default privileges in `schema`, or the global ones if that is empty. Supabase's initial
+    /// grants to clients are omitted, because a restored dump would declare them.
+    pub(crate) fn list_future_grants(&self, kind: FutureKind, schema: &str) -> BTreeSet<Grant> {
+        let privileges: &[&str] = match kind {
+            FutureKind::Tables => &TABLE_PRIVILEGES,
+            FutureKind::Functions => &["execute"],
+            FutureKind::Sequences => &SEQUENCE_PRIVILEGES,
+            FutureKind::Types => {
+                let holder = match schema {
+                    "" => ObjectName::of_global_defaults(),
+                    name => ObjectName::Schema(name.to_owned()),
+                };
+                return self.list_annotated_grants(&holder, AnnotationKind::TypePrivileges);
+            }
+        };
+        let mut grants = BTreeSet::new();
+        for default in self.model.grants.list_defaults() {
+            let is_listed = schema.is_empty() || !default.is_built_in();
+            if default.kind == kind && default.schema == schema && is_listed {
+                grants.insert((default.role.to_owned(), default.privilege));
+            }
+        }
+        if schema.is_empty() {
+            // A global list replaces PostgreSQL's initial one, and exists only if it differs.
+            let initial: &[&str] = if kind == FutureKind::Functions { &["public"] } else { &[] };
+            if grants == grant_all(initial, privileges) {
+                return BTreeSet::new();
+            }
+            grants.extend(grant_all(&[OWNER], privileges));
         }
         grants
     }

@@ -2,6 +2,7 @@
 
 use crate::model::PartKind;
 use crate::model::table_parts::PolicyStatement;
+use crate::system_catalog::declarations::find_declaration;
 use crate::system_catalog::objects::{Grant, OWNER, RelationEntry, is_superuser};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
@@ -29,6 +30,19 @@ pub(super) fn add_roles(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             rolcanlogin: can_log_in(name),
             rolbypassrls: is_superuser(name) || is_bypassing,
         });
+    }
+}
+
+/// Fills `pg_authid` from `pg_roles`, for `pg_dumpall`. Password verifiers are never shown.
+pub(super) fn add_role_attributes(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let roles = find_declaration("pg_roles").expect("a declared relation");
+    for role in super::build_rows(catalog, roles, None).rows {
+        rows.add_defaults();
+        for (column, value) in roles.columns.iter().zip(role.values) {
+            if !matches!(column.name, "rolconfig" | "rolpassword") {
+                rows.set(column.name, value.into());
+            }
+        }
     }
 }
 

@@ -1,0 +1,31 @@
+//! Builds `pg_default_acl`, which lists the effects of `ALTER DEFAULT PRIVILEGES`.
+
+use crate::model::grants::FutureKind;
+use crate::system_catalog::objects::{derive_oid, print_acl};
+use crate::system_catalog::row_set::RowSet;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// Each kind of object with its `defaclobjtype`.
+const KINDS: [(FutureKind, &str); 4] = [
+    (FutureKind::Tables, "r"),
+    (FutureKind::Sequences, "S"),
+    (FutureKind::Functions, "f"),
+    (FutureKind::Types, "T"),
+];
+
+pub(super) fn add_default_privileges(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let schemas = catalog.schemas().iter().map(|(name, oid)| (name.as_str(), *oid));
+    for (schema, schema_oid) in schemas.chain([("", 0)]) {
+        for (kind, letter) in KINDS {
+            let grants = catalog.list_future_grants(kind, schema);
+            if !grants.is_empty() {
+                add_row!(rows, {
+                    oid: derive_oid(&["default privileges", schema, letter]),
+                    defaclnamespace: schema_oid,
+                    defaclobjtype: letter,
+                    defaclacl: print_acl(&grants),
+                });
+            }
+        }
+    }
+}

@@ -50,6 +50,7 @@ pub use base::runtime::process_stats::{
     ResourceMonitor, SystemResourceMonitor, required_free_bytes,
 };
 pub use base::runtime::spawn::{Spawner, TaskSpawner, ThreadSpawner};
+pub use base::startup_status::StartupStatus;
 pub use base::time::clock::{Clock, SystemClock};
 pub use checkpoint::Checkpoint;
 pub use connections::{
@@ -70,7 +71,6 @@ pub use read::fresh_view::{FreshView, ReadConsistency};
 pub use start::bootstrap::{REMOVED, SUPERSEDED};
 pub use start::disaster_recovery::{RecoveryError, SurvivingState, recover};
 pub use start::readdress::{AddressChange, readdress};
-pub use start::startup_status::StartupStatus;
 pub use start::{Services, StartError, start};
 pub use storage::log::LogOptions;
 

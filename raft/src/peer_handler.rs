@@ -15,14 +15,14 @@ use tonic::Status;
 
 use crate::base::convert;
 use crate::base::error::Error;
+use crate::base::startup_status::StartupStatus;
 use crate::members::MembershipError;
 use crate::members::promotion::{EligibilityCheck, PromoteError};
+use crate::members::survey::LearnedMembership;
 use crate::network::{GROUP, Lane, NodeIdentity, PeerHandler, RemotePeer};
 use crate::node::maintenance::MaintenanceKind;
 use crate::node::{NodeNetwork, RaftNode};
 use crate::propose::{AttemptId, PendingCommand, ProposeResult, ReplySender};
-use crate::start::startup_status::StartupStatus;
-use crate::start::survey::LearnedMembership;
 
 /// The target size of a batch of responses. The last response in a batch may exceed it.
 const RESPONSE_BATCH_BYTES: usize = 64 << 10;

@@ -6,5 +6,8 @@ pub(crate) mod error;
 pub(crate) mod fence;
 pub(crate) mod metrics;
 pub(crate) mod runtime;
+pub(crate) mod start_error;
+pub(crate) mod startup_status;
 pub(crate) mod time;
+pub(crate) mod transaction_metrics;
 pub(crate) mod types;

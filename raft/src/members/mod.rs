@@ -16,7 +16,6 @@ pub(crate) mod leader_zone;
 mod make_voter;
 mod names;
 pub(crate) mod pause;
-pub(crate) mod peers;
 mod plan;
 pub(crate) mod promotion;
 mod reconcile;
@@ -25,6 +24,7 @@ mod rejoin;
 mod remove;
 pub(crate) mod reports;
 pub(crate) mod settings;
+pub(crate) mod survey;
 pub(crate) mod topology;
 pub(crate) mod vault_keys;
 

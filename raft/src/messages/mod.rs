@@ -38,7 +38,7 @@ use futures::future::join_all;
 use prometheus::IntCounter;
 use tonic::{Code, Status};
 
-use crate::members::peers::Peers;
+use crate::network::peers::Peers;
 use crate::network::{GROUP, Lane};
 
 use inbox::Inboxes;

@@ -12,8 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use super::MessageError;
-use crate::members::peers::Peers;
 use crate::network::Lane;
+use crate::network::peers::Peers;
 
 /// The maximum number of queued messages per node.
 const QUEUE_MESSAGES_MAX: usize = 4_096;

@@ -17,6 +17,7 @@ mod errors;
 mod heartbeat_rounds;
 mod identity;
 mod options;
+pub(crate) mod peers;
 mod pipeline;
 mod refusals;
 mod server;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::start::startup_status::StartupStatus;
+use crate::base::startup_status::StartupStatus;
 use crate::storage::log::LogOptions;
 
 /// Options of a node. Timeouts have the same meaning as in openraft unless noted otherwise.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use crate::members::peers::Peers;
+use crate::network::peers::Peers;
 use crate::network::{Lane, PeerRpcClient};
 
 /// How long a peer without streams gets unary calls. It may have been upgraded after that.

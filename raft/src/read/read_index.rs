@@ -19,8 +19,8 @@ use super::voter_check::{Voter, VoterCheck};
 use crate::Raft;
 use crate::base::error::Error;
 use crate::leadership::Leadership;
-use crate::members::peers::Peers;
 use crate::network::HeartbeatRounds;
+use crate::network::peers::Peers;
 
 /// The log index that a read must wait for, confirmed by a quorum in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -22,7 +22,7 @@ use super::read_index::ReadPoint;
 use crate::Raft;
 use crate::base::error::Error;
 use crate::base::types::TypeConfig;
-use crate::members::peers::Peers;
+use crate::network::peers::Peers;
 use crate::storage::log::LogStore;
 
 /// The last read index that the Raft core confirmed for a sole voter.

@@ -34,7 +34,7 @@ use super::read_index::ReadPoint;
 use crate::Raft;
 use crate::base::error::Error;
 use crate::base::types::TypeConfig;
-use crate::members::peers::Peers;
+use crate::network::peers::Peers;
 use crate::storage::log::LogStore;
 
 /// The largest number of voters of which two are a majority.

@@ -3,7 +3,7 @@
 //!
 //! A member that lost part of its log may have cast votes and acknowledged entries that it does not
 //! remember. If it simply rejoined, nodes that never saw an acknowledged write could form a
-//! majority. It therefore first asks **all** other voters for their term ([`super::survey`]) and
+//! majority. It therefore first asks **all** other voters for their term ([`crate::members::survey`]) and
 //! gives up its vote in the highest one. Only then does it accept entries, and it abstains from
 //! elections until that is safe ([`super::relearn`]).
 //!
@@ -22,20 +22,20 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::storage::RaftLogStorage;
 use tokio::time::sleep;
 
-use super::error::StartError;
 use super::joining::StoredNodeIdentity;
-use super::loss_marker::{self, LossMarker};
 use super::relearn::relearn;
-use super::survey::{LearnedMembership, MemberSurvey, name_nodes};
 use crate::base::convert;
 use crate::base::runtime::Random;
+use crate::base::start_error::StartError;
 use crate::base::types::Vote;
 use crate::integrity::Integrity;
-use crate::members::peers::Peers;
+use crate::members::survey::{LearnedMembership, MemberSurvey, name_nodes};
 use crate::network::NodeIdentity;
+use crate::network::peers::Peers;
 use crate::node::RaftNode;
 use crate::node::options::Options;
 use crate::storage::log::{LogStore, write_cluster_id};
+use crate::storage::loss_marker::{self, LossMarker};
 
 /// How a node starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

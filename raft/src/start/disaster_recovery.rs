@@ -14,11 +14,11 @@ use aerodb_proto as proto;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 
-use super::loss_marker;
 use crate::base::convert;
 use crate::integrity::preserve_quarantine;
 use crate::node::options::Options;
 use crate::storage::log::{self, LOG_SPEC, LogStore};
+use crate::storage::loss_marker;
 use crate::storage::snapshot::{SnapshotStore, remove};
 use crate::storage::state_machine::to_apply;
 

@@ -11,8 +11,8 @@ use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
-use super::error::StartError;
 use crate::base::runtime::Random;
+use crate::base::start_error::StartError;
 use crate::network::{NodeIdentity, PeerConnections};
 use crate::node::options::Options;
 use crate::storage::log::{read_node_record, write_node_record};

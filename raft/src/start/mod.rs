@@ -4,16 +4,12 @@
 pub(crate) mod bootstrap;
 pub(crate) mod deferred;
 pub(crate) mod disaster_recovery;
-mod error;
 pub(crate) mod joining;
-pub(crate) mod loss_marker;
 mod moving;
 mod outdated_copy;
 pub(crate) mod readdress;
 mod relearn;
-pub(crate) mod startup_status;
 mod storage;
-pub(crate) mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -32,11 +28,9 @@ use tokio_util::sync::CancellationToken;
 
 use self::bootstrap::{BootstrapContext, BootstrapMode};
 use self::deferred::DeferredConsensus;
-pub use self::error::StartError;
 use self::joining::StoredNodeIdentity;
 use self::moving::PendingMove;
 use self::storage::OpenStorage;
-use self::survey::LearnedMembership;
 use crate::base::applied_position::AppliedPosition;
 use crate::base::convert;
 use crate::base::fence::Fence;
@@ -44,15 +38,17 @@ use crate::base::metrics::Metrics;
 use crate::base::runtime::Random;
 use crate::base::runtime::process_stats::{ProcessStats, ResourceMonitor};
 use crate::base::runtime::spawn::{Spawner, run_consensus};
+pub use crate::base::start_error::StartError;
 use crate::base::time::clock::Clock;
 use crate::base::time::cluster_clock::ClusterClock;
 use crate::base::types::MemberAddresses;
 use crate::handle::Handle;
 use crate::integrity::{self, SnapshotRequest};
 use crate::members::CertificateNames;
-use crate::members::peers::Peers;
 use crate::members::settings::SettingsMonitor;
+use crate::members::survey::LearnedMembership;
 use crate::messages::Messages;
+use crate::network::peers::Peers;
 use crate::network::{
     Connector, NetworkOptions, NodeIdentity, PeerClientFactory, PeerConnections, PeerListener,
     PeerService, VoteGate, serve,
@@ -362,7 +358,8 @@ impl StartingNode {
     /// Publishes whether the log has lost entries and whether the cluster has been founded.
     fn publish_data_status(&self) -> Result<(), StartError> {
         let OpenStorage { engine, log_db, integrity, .. } = &self.storage;
-        let marker = loss_marker::read(&**log_db).map_err(|e| self.storage.data_error(e))?;
+        let marker =
+            crate::storage::loss_marker::read(&**log_db).map_err(|e| self.storage.data_error(e))?;
         integrity.set_log_loss(marker.map_or(LogLoss::None, |marker| marker.loss));
         if !engine.cluster_id().map_err(|e| self.storage.data_error(e))?.is_empty() {
             self.identity.set_founded();

@@ -18,11 +18,11 @@ use proto::rejoin_response::Result as RejoinResult;
 use tokio::time::{sleep, timeout};
 
 use super::joining::{StoredNodeIdentity, describe_failure, generate_incarnation};
-use super::loss_marker::{self, LossMarker};
-use super::survey::newest_membership;
 use super::{StartError, StartingNode};
 use crate::base::convert;
 use crate::base::types::Vote;
+use crate::members::survey::newest_membership;
+use crate::storage::loss_marker::{self, LossMarker};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(250);

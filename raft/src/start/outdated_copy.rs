@@ -10,10 +10,10 @@ use aerodb_proto::{self as proto, LogLoss};
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::loss_marker::{self, LossMarker};
-use super::survey::LearnedMembership;
 use super::{StartError, StartingNode};
 use crate::base::convert;
+use crate::members::survey::LearnedMembership;
+use crate::storage::loss_marker::{self, LossMarker};
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 

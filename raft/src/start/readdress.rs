@@ -18,10 +18,10 @@ use aerodb_engine::kv::{KvStore, StoreEnv};
 use aerodb_engine::{Engine, Limits};
 use aerodb_proto::{self as proto, LogLoss};
 
-use super::loss_marker;
-use super::survey::{name_nodes, newest_membership};
 use crate::base::convert;
+use crate::members::survey::{name_nodes, newest_membership};
 use crate::storage::log::{self, LOG_SPEC};
+use crate::storage::loss_marker;
 
 /// The move of one member.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]

@@ -14,12 +14,12 @@ use aerodb_proto::{self as proto, LogLoss};
 use tokio::time::sleep;
 
 use super::bootstrap::describe_loss;
-use super::loss_marker;
-use super::survey::{LearnedMembership, MemberSurvey, has_lost_entries, name_nodes};
 use crate::base::convert;
 use crate::base::runtime::spawn::run_blocking;
 use crate::base::types::MemberAddresses;
+use crate::members::survey::{LearnedMembership, MemberSurvey, has_lost_entries, name_nodes};
 use crate::node::RaftNode;
+use crate::storage::loss_marker;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 

@@ -9,12 +9,12 @@ use aerodb_engine::kv::{self, ErrorReportingEnv, KvStore};
 use aerodb_proto::{self as proto, LogLoss};
 
 use super::joining::{DataDirContent, StoredNodeIdentity};
-use super::survey::newest_membership;
 use super::{Services, StartError};
 use crate::base::convert;
 use crate::base::runtime::spawn::{Spawner, run_blocking};
 use crate::checkpoint;
 use crate::integrity::{Integrity, StoreOpener};
+use crate::members::survey::newest_membership;
 use crate::node::options::Options;
 use crate::storage::log::{self, LogHooks, LogMetrics, LogStore, write_cluster_id};
 use crate::storage::snapshot::transfer::SnapshotReceiver;

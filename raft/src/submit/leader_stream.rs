@@ -12,8 +12,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use crate::members::peers::Peers;
 use crate::network::Lane;
+use crate::network::peers::Peers;
 use crate::propose::{AttemptId, ProposeResult};
 
 /// The maximum number of commands buffered for the stream.

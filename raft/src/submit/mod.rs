@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::base::error::Error;
 use crate::base::metrics::Metrics;
 use crate::leadership::Leadership;
-use crate::members::peers::Peers;
+use crate::network::peers::Peers;
 use crate::node::RaftNode;
 use crate::propose::{
     AttemptId, LeaderStages, PendingCommand, ProposeResult, Proposer, ReplySender,

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use crate::base::runtime::spawn::{TaskSpawner, ThreadSpawner};
 use crate::base::types::{LogId, MemberAddresses, Payload, Proposal, ReplicatedEntry, Vote};
-use crate::members::peers::Peers;
+use crate::network::peers::Peers;
 use crate::storage::snapshot::transfer::SnapshotReceiver;
 use crate::storage::snapshot::{Snapshot, SnapshotDir, manifest};
 

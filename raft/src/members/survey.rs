@@ -12,12 +12,12 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::bootstrap::{REMOVED, describe_unsupported_level};
-use super::error::StartError;
 use crate::base::convert;
+use crate::base::start_error::StartError;
 use crate::base::types::MemberAddresses;
-use crate::members::peers::Peers;
+use crate::network::peers::Peers;
 use crate::network::{Lane, NodeIdentity};
+use crate::start::bootstrap::{REMOVED, describe_unsupported_level};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -42,7 +42,7 @@ impl LearnedMembership {
         self.newest().and_then(|newest| newest.log_id).is_some_and(|id| id.index > 0)
     }
 
-    pub(super) fn newest(&self) -> Option<proto::StoredMembership> {
+    pub(crate) fn newest(&self) -> Option<proto::StoredMembership> {
         self.0.lock().clone()
     }
 }
@@ -69,9 +69,9 @@ pub(crate) struct MemberSurvey {
     /// The other voters that did not respond, or responded for another cluster.
     pub(crate) silent: BTreeSet<u64>,
     /// The nodes that responded for another cluster.
-    pub(super) foreign: BTreeSet<u64>,
+    pub(crate) foreign: BTreeSet<u64>,
     /// This node's entry in the membership, without address overrides.
-    pub(super) own_entry: Option<MemberAddresses>,
+    pub(crate) own_entry: Option<MemberAddresses>,
 }
 
 impl MemberSurvey {

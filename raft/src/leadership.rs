@@ -3,7 +3,7 @@
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 
-use crate::Raft;
+use crate::storage::Raft;
 
 /// The term and its leader, once a quorum has confirmed it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -44,12 +44,14 @@ mod upkeep;
 
 pub use base::error::Error;
 pub use base::fence::Fence;
+pub use base::fence::{REMOVED, SUPERSEDED};
 pub use base::runtime::Random;
 pub use base::runtime::openraft_runtime::seed_this_thread;
 pub use base::runtime::process_stats::{
     ResourceMonitor, SystemResourceMonitor, required_free_bytes,
 };
 pub use base::runtime::spawn::{Spawner, TaskSpawner, ThreadSpawner};
+pub use base::start_error::StartError;
 pub use base::startup_status::StartupStatus;
 pub use base::time::clock::{Clock, SystemClock};
 pub use checkpoint::Checkpoint;
@@ -68,12 +70,7 @@ pub use node::maintenance::MaintenanceKind;
 pub use node::options::Options;
 pub use propose::{CommandObserver, LeaderStages};
 pub use read::fresh_view::{FreshView, ReadConsistency};
-pub use start::bootstrap::{REMOVED, SUPERSEDED};
 pub use start::disaster_recovery::{RecoveryError, SurvivingState, recover};
 pub use start::readdress::{AddressChange, readdress};
-pub use start::{Services, StartError, start};
+pub use start::{Services, start};
 pub use storage::log::LogOptions;
-
-/// openraft instantiated with this crate's state machine.
-pub(crate) type Raft =
-    openraft::Raft<base::types::TypeConfig, storage::state_machine::StateMachine>;

@@ -41,16 +41,18 @@ use prost::Message;
 use proto::command::Op;
 use proto::{Command, Effect, Outcome, Refusal, outcome};
 
+use super::Decider;
 use super::admission::idempotency;
 use super::base::error::DecideError;
+use super::base::{CommandVerdict, CommitStamp, OperationDecision, refusal, without_bodies};
 use super::locks::{CommandLocks, LockTable, RunSequence, is_failed_statement, is_migration_step};
 use super::overlay::prefetch::PrefetchedRows;
 use super::overlay::{Overlay, OwnSteps, StagedWrites, quota};
 use super::sql::OverlaySql;
+use super::work_shares::CommandDeferral;
 use super::write::audit;
-use super::write::writer::{CommitStamp, OverlayWriter};
+use super::write::writer::OverlayWriter;
 use super::xmin::RunXmin;
-use super::{CommandDeferral, CommandVerdict, Decider, OperationDecision, refusal, without_bodies};
 use crate::base::limits::Limits;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
@@ -74,9 +76,6 @@ pub(super) use stepped::SteppedRun;
 
 /// The steps that each written document adds to the work limit of a run.
 const DOCUMENT_STEPS: u64 = 40_000;
-/// Advice in the error for a write that exceeds even the limits of a large write.
-pub(super) const BATCH_ADVICE: &str =
-    "To change existing rows in batches, use `aerodb update`, or `aerodb delete` with `--cascade`.";
 
 /// The snapshot and limits of the worker's overlay, which never reads the engine's current state.
 pub(super) struct DetachedState {
@@ -138,32 +137,6 @@ struct StagedRun {
     catalog: Option<StagedCatalog>,
     result: outcome::Result,
     is_large: bool,
-}
-
-/// Whether the operation can run on the worker.
-pub(super) fn can_detach(command: &Command) -> bool {
-    matches!(
-        command.op,
-        Some(
-            Op::Insert(_)
-                | Op::Put(_)
-                | Op::Patch(_)
-                | Op::PatchOrCreate(_)
-                | Op::Upsert(_)
-                | Op::Delete(_)
-                | Op::Transaction(_)
-                | Op::System(_)
-                | Op::Bulk(_)
-                | Op::RunSql(_)
-                | Op::SqlTransaction(_)
-        )
-    )
-}
-
-/// Whether the caller gets the size limits of a large write on the worker. This needs feature level
-/// 9, because older nodes buffer whole revisions.
-pub(super) fn may_write_large(principal: Option<&Principal>, feature_level: u32) -> bool {
-    feature_level >= proto::FEATURE_LEVEL_9 && !matches!(principal, Some(Principal::Anonymous))
 }
 
 impl DetachedRun {
@@ -258,7 +231,7 @@ impl Decider {
     pub(super) fn conclude_run(
         &mut self,
         (number, idempotency_key): (
-            Option<super::CommandNumber>,
+            Option<super::base::CommandNumber>,
             Option<idempotency::IdempotencyDigest>,
         ),
         (command, principal): (&Command, Option<&Principal>),

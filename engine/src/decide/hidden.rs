@@ -14,10 +14,10 @@ use aerodb_proto::hidden_step::Action;
 use aerodb_proto::{Effect, HiddenClear, HiddenStep, HiddenWrites, SqlResults, outcome};
 use aerodb_sql::base::sqlstate;
 
+use super::Decider;
 use super::base::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use super::base::{CommitStamp, OperationDecision};
 use super::overlay::index_entries::{IndexFieldReader, compute_changes};
-use super::write::writer::CommitStamp;
-use super::{Decider, OperationDecision};
 use crate::base::packed_keys::PackedKeys;
 use crate::catalog::Catalog;
 use crate::document::body;

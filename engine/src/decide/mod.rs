@@ -38,7 +38,7 @@ use std::sync::Arc;
 use aerodb_proto as proto;
 use prost::Message;
 use proto::command::Op;
-use proto::{Batch, Command, Effect, Effects, Outcome, Refusal};
+use proto::{Batch, Command, Effects, Outcome, Refusal};
 
 use crate::base::limits::Limits;
 use crate::base::work::WorkMeter;
@@ -47,8 +47,9 @@ use crate::catalog::credential::Principal;
 use crate::engine::Engine;
 use crate::storage::error::Error;
 use access::guard::PolicyGuard;
-pub use admission::sessions::CommandNumber;
 use base::error::DecideError;
+pub use base::{CommandNumber, CommandVerdict};
+use base::{CommitStamp, OperationDecision, refusal, without_bodies};
 pub use definitions::sql_definitions::detach_copy;
 pub use detached::{
     CatalogPreview, DetachedRun, DryRun, OpenTransaction, PreparedCommit, StepProgress,
@@ -66,31 +67,7 @@ pub use write::numbers::{
 };
 pub use write::preview::{preview_insert, preview_update};
 use write::target::TargetCollection;
-use write::writer::{CommitStamp, OnMissing, OverlayWriter};
-
-/// Outcome of a command.
-#[derive(Clone, Debug, PartialEq)]
-pub enum CommandVerdict {
-    /// Its effects are in the entry under construction. The outcome is valid once that entry is
-    /// applied.
-    Proposed(Outcome),
-    /// It writes nothing: a refusal, a no-op, or the response of an earlier attempt. The response
-    /// is a linearizable read (rule 4). It can be sent once the entry `after_seq` is applied and a
-    /// ReadIndex that starts after this decision has succeeded.
-    Read {
-        /// The response.
-        outcome: Outcome,
-        /// The entry that must be applied first.
-        after_seq: u64,
-    },
-    /// The sequence number was already acknowledged, so this is an old message that no caller waits
-    /// for.
-    Stale,
-    /// The session has ended. The outcome of an earlier attempt is unknown.
-    SessionGone,
-    /// Close the entry under construction, and then decide the command again.
-    EntryFull,
-}
+use write::writer::{OnMissing, OverlayWriter};
 
 /// Decides commands during one epoch, which starts when the first entry of a term is applied.
 pub struct Decider {
@@ -123,25 +100,6 @@ struct EntryBuilder {
     bytes: usize,
     /// An entry can open only one session, because its `seq` is the session's ID.
     opens_session: bool,
-}
-
-/// Result of deciding one operation.
-enum OperationDecision {
-    /// It changes documents or the catalog: it takes the next revision.
-    Change { effects: Vec<Effect>, result: proto::outcome::Result },
-    /// It changes only what carries no revision (sessions, watermarks).
-    Internal { effects: Vec<Effect>, result: proto::outcome::Result },
-    /// It changes nothing and succeeds, at this revision.
-    Noop { revision: u64, result: proto::outcome::Result },
-}
-
-impl OperationDecision {
-    fn into_result(self) -> proto::outcome::Result {
-        let (Self::Change { result, .. }
-        | Self::Internal { result, .. }
-        | Self::Noop { result, .. }) = self;
-        result
-    }
 }
 
 impl Decider {
@@ -654,28 +612,4 @@ impl Decider {
             self.overlay.shrink();
         }
     }
-}
-
-fn refusal(code: &str, detail: impl Into<String>) -> Refusal {
-    Refusal { code: code.into(), detail: detail.into(), ..Refusal::default() }
-}
-
-/// Stored outcomes keep only IDs and revisions. A replay reads the bodies from the state (rule 6).
-fn without_bodies(outcome: &Outcome) -> Outcome {
-    let Some(proto::outcome::Result::Documents(documents)) = &outcome.result else {
-        let mut record = outcome.clone();
-        record.documents_mut().for_each(|(_, document)| document.body.clear());
-        return record;
-    };
-    // There can be many documents, so avoid cloning each body only to clear it.
-    let bodiless = |one: &proto::DocumentRef| {
-        let (id, revision, body) = (one.id.clone(), one.revision, bytes::Bytes::new());
-        proto::DocumentRef { id, revision, body }
-    };
-    let record = proto::Documents {
-        collection: documents.collection.clone(),
-        documents: documents.documents.iter().map(bodiless).collect(),
-        ..*documents
-    };
-    Outcome { result: Some(proto::outcome::Result::Documents(record)), ..*outcome }
 }

@@ -14,10 +14,12 @@ use aerodb_sql::SqlState;
 use aerodb_sql::base::sqlstate;
 
 use super::admission::caller;
+use super::base::detachable::{can_detach, may_write_large};
 use super::base::error::{DecideError, refuse_with_sqlstate};
-use super::detached::{DetachedRun, PreparedCommit, WriteHold, can_detach, may_write_large};
+use super::base::{CommandNumber, CommandVerdict, OperationDecision, refusal};
+use super::detached::{DetachedRun, PreparedCommit, WriteHold};
 use super::locks::LockWait;
-use super::{CommandNumber, CommandVerdict, Decider, OperationDecision, refusal, sql};
+use super::{Decider, sql};
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_ERROR;
 use crate::storage::error::Error;

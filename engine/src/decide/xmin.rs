@@ -10,9 +10,12 @@
 
 use aerodb_proto::{FEATURE_LEVEL_10, SqlResults, outcome};
 
+use super::Decider;
+use super::base::OperationDecision;
 use super::base::error::DecideError;
+use super::detached::WriteHold;
+use super::work_shares::CommandDeferral;
 use super::write::writer::OverlayWriter;
-use super::{CommandDeferral, Decider, OperationDecision, WriteHold};
 
 /// The `xmin` of a detached run or an interactive transaction. No savepoint resets it.
 #[derive(Clone, Copy, PartialEq)]

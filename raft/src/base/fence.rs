@@ -82,6 +82,15 @@ impl Fence {
     }
 }
 
+/// The error that a removed node receives.
+pub const REMOVED: &str = "this node was removed from the cluster; to rejoin, move its data \
+    directory away and start it with --join and the address of a member";
+
+/// The error that the former process of a moved node receives.
+pub const SUPERSEDED: &str = "this node has moved to another address, so this copy of its data is \
+    no longer a member; `aerodb cluster status` shows the node; if its move was interrupted, start \
+    it at the new address again; to add another member, use an empty data directory and --join";
+
 #[cfg(test)]
 mod tests {
     use std::task::{Context, Wake, Waker};

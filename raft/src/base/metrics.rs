@@ -4,7 +4,7 @@ use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry,
 };
 
-use crate::connections::TransactionMetrics;
+use crate::base::transaction_metrics::TransactionMetrics;
 
 /// Replication metrics. Created once per process.
 pub(crate) struct Metrics {

@@ -22,7 +22,6 @@ mod revocation;
 mod server;
 mod spool_directory;
 
-pub(crate) use crate::base::transaction_metrics::TransactionMetrics;
 pub use claims::LockWatch;
 pub use client::{LeaderConnection, StatementControl};
 pub use error::TransactionError;

@@ -160,7 +160,7 @@ pub(crate) fn start(node: &Arc<RaftNode>, env: Arc<dyn StoreEnv>, sender: PeerCl
     spawn_until_stopped(node, scrub::accept_requests(node.clone(), scrub_requests));
     spawn_until_stopped(node, scrub::run_schedule(node.clone(), env));
     spawn_until_stopped(node, digests::serve(node.clone(), digest_requests));
-    crate::upkeep::spawn_periodic(node, digests::COMPARE_EVERY, digests::report_divergence);
+    crate::node::spawn_periodic(node, digests::COMPARE_EVERY, digests::report_divergence);
     let node = node.clone();
     tokio::spawn(async move {
         node.upkeep.stop.cancelled().await;

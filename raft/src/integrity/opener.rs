@@ -18,10 +18,10 @@ use tokio::time::sleep;
 
 use super::{Integrity, quarantine};
 use crate::base::runtime::spawn::{Spawner, run_blocking};
+use crate::base::start_error::StartError;
 use crate::base::time::clock::Clock;
 use crate::members::survey::newest_membership;
 use crate::node::options::Options;
-use crate::start::StartError;
 use crate::storage::log::{self, LOG_SPEC, LogExtent, read_node_record, write_node_record};
 use crate::storage::loss_marker;
 use crate::storage::snapshot::{SnapshotStore, manifest};

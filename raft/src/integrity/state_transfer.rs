@@ -12,14 +12,14 @@ use aerodb_proto as proto;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use crate::base::fence::SUPERSEDED;
+use crate::base::start_error::StartError;
 use crate::base::startup_status::StartupStatus;
 use crate::members::survey::{LearnedMembership, MemberSurvey};
 use crate::messages::{Inbox, Messages};
 use crate::network::peers::Peers;
 use crate::network::{NodeIdentity, PeerClientFactory};
 use crate::node::RaftNode;
-use crate::start::StartError;
-use crate::start::bootstrap::SUPERSEDED;
 use crate::storage::snapshot::SnapshotStore;
 use crate::storage::snapshot::transfer::SnapshotReceiver;
 

@@ -28,7 +28,15 @@ pub(crate) mod survey;
 pub(crate) mod topology;
 pub(crate) mod vault_keys;
 
+use crate::base::runtime::Random;
 pub(crate) use names::CertificateNames;
 pub use pause::PauseError;
 pub(crate) use reconcile::reconcile_members;
 pub use remove::MembershipError;
+
+/// A random cluster ID.
+pub(crate) fn generate_cluster_id(random: &Random) -> String {
+    let mut id = [0; 16];
+    random(&mut id);
+    id.iter().map(|byte| format!("{byte:02x}")).collect()
+}

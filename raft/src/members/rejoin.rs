@@ -18,10 +18,10 @@ use tonic::Status;
 
 use super::join::{READ_TIMEOUT, unavailable};
 use super::record::{DesiredRole, MemberRecord, MemberRecords};
+use crate::base::fence::{REMOVED, SUPERSEDED};
 use crate::base::types::{MemberAddresses, StoredMembership};
 use crate::node::RaftNode;
 use crate::read::fresh_view::ReadConsistency;
-use crate::start::bootstrap::{REMOVED, SUPERSEDED};
 
 const CHANGING: &str = "waiting for the cluster to commit the new address";
 

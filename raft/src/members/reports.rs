@@ -9,12 +9,13 @@ use std::time::Duration;
 use aerodb_proto as proto;
 use tokio::time::{sleep, timeout};
 
+use super::survey::describe_unsupported_level;
 use super::topology::{ForeignProcess, MemberReport};
 use crate::base::convert;
+use crate::base::fence::{REMOVED, SUPERSEDED};
 use crate::base::time::cluster_clock::VoterClock;
 use crate::network::Lane;
 use crate::node::{NodeUpkeep, RaftNode};
-use crate::start::bootstrap;
 
 /// How often the leader's status is polled. A follower's view of it is up to this much out of date.
 pub(crate) const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -85,14 +86,14 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         if node.network.identity.check_cluster(&status.cluster_id).is_err() {
             return node.upkeep.record_foreign_process(id, ForeignProcess::OtherCluster);
         }
-        if let Some(problem) = bootstrap::describe_unsupported_level(&status) {
+        if let Some(problem) = describe_unsupported_level(&status) {
             return node.storage.fence.fence(&problem);
         }
         if status.removed {
-            return node.storage.fence.retire(bootstrap::REMOVED);
+            return node.storage.fence.retire(REMOVED);
         }
         if status.requester_generation > node.network.identity.generation() {
-            return node.storage.fence.retire(bootstrap::SUPERSEDED);
+            return node.storage.fence.retire(SUPERSEDED);
         }
         // A recovering node may not know its generation yet, and never counts as healthy.
         let generation = node.network.peers.all().get(&id).map_or(0, |member| member.generation);

@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use crate::base::convert;
+use crate::base::fence::REMOVED;
 use crate::base::start_error::StartError;
 use crate::base::types::MemberAddresses;
 use crate::network::peers::Peers;
 use crate::network::{Lane, NodeIdentity};
-use crate::start::bootstrap::{REMOVED, describe_unsupported_level};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -217,4 +217,15 @@ pub(crate) fn has_lost_entries(status: &proto::StatusResponse) -> bool {
 /// For example, "node 1, node 3".
 pub(crate) fn name_nodes(ids: impl IntoIterator<Item = u64>) -> String {
     ids.into_iter().map(|id| format!("node {id}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Why this binary is too old for the responding member's cluster, if it is.
+pub(crate) fn describe_unsupported_level(member: &proto::StatusResponse) -> Option<String> {
+    let (theirs, known) = (member.cluster_feature_level, proto::FEATURE_LEVEL);
+    (theirs > known).then(|| {
+        format!(
+            "the cluster is at feature level {theirs}, but this binary only supports up to \
+             {known}: upgrade this node"
+        )
+    })
 }

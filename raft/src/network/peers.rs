@@ -9,9 +9,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::RwLock;
 use tokio::time::timeout;
 
-use crate::Raft;
 use crate::base::types::{MemberAddresses, Membership, StoredMembership};
 use crate::network::{Lane, NodeIdentity, PeerConnections, PeerRpcClient};
+use crate::storage::Raft;
 
 /// How long a node may take to respond on a new connection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

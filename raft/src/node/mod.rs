@@ -13,9 +13,10 @@ use aerodb_engine::kv::KvStore;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
-use crate::Raft;
 use crate::base::applied_position::AppliedPosition;
 use crate::base::convert;
 use crate::base::fence::Fence;
@@ -38,6 +39,7 @@ use crate::propose::{CommandObserver, Proposer};
 use crate::read::lease::LeaderLease;
 use crate::read::read_index::{LeaderReads, ReadIndexClient};
 use crate::read::voter_check::Voter;
+use crate::storage::Raft;
 use crate::storage::log::LogStore;
 use crate::storage::snapshot::transfer::{OutgoingTransfers, SnapshotReceiver};
 use crate::submit::Submitter;
@@ -344,4 +346,25 @@ impl RaftNode {
             self.consensus.last_index().saturating_sub(self.storage.log.first_index()) + 1;
         self.storage.log.log_bytes() / entries.max(1)
     }
+}
+
+/// Spawns a task that runs `work` once per `period` until the node stops.
+pub(crate) fn spawn_periodic<F>(
+    node: &Arc<RaftNode>,
+    period: Duration,
+    work: impl Fn(Arc<RaftNode>) -> F + Send + 'static,
+) where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let node = node.clone();
+    tokio::spawn(async move {
+        let mut ticks = interval(period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = node.upkeep.stop.cancelled() => return,
+                _ = ticks.tick() => work(node.clone()).await,
+            }
+        }
+    });
 }

@@ -30,7 +30,6 @@ use aerodb_engine::Engine;
 use aerodb_engine::decide::Decider;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::Raft;
 use crate::base::applied_position::AppliedPosition;
 use crate::base::fence::Fence;
 use crate::base::metrics::Metrics;
@@ -41,6 +40,7 @@ use crate::base::time::sleep_until_deadline;
 use crate::connections::ConnectionHost;
 use crate::leadership::Leadership;
 use crate::read::read_index::LeaderReads;
+use crate::storage::Raft;
 use epoch::{Epoch, EpochEnd};
 use intake::{IntakeQueue, IntakeSender, intake};
 use pipeline_depth::PipelineDepth;

@@ -16,11 +16,11 @@ use super::call_streams::CallStreams;
 use super::rounds::SharedRounds;
 use super::sole_voter::SoleVoter;
 use super::voter_check::{Voter, VoterCheck};
-use crate::Raft;
 use crate::base::error::Error;
 use crate::leadership::Leadership;
 use crate::network::HeartbeatRounds;
 use crate::network::peers::Peers;
+use crate::storage::Raft;
 
 /// The log index that a read must wait for, confirmed by a quorum in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

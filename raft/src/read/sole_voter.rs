@@ -19,10 +19,10 @@ use arc_swap::ArcSwapOption;
 use openraft::RaftState;
 
 use super::read_index::ReadPoint;
-use crate::Raft;
 use crate::base::error::Error;
 use crate::base::types::TypeConfig;
 use crate::network::peers::Peers;
+use crate::storage::Raft;
 use crate::storage::log::LogStore;
 
 /// The last read index that the Raft core confirmed for a sole voter.

@@ -31,10 +31,10 @@ use tokio::sync::watch;
 
 use super::call_streams::CallStreams;
 use super::read_index::ReadPoint;
-use crate::Raft;
 use crate::base::error::Error;
 use crate::base::types::TypeConfig;
 use crate::network::peers::Peers;
+use crate::storage::Raft;
 use crate::storage::log::LogStore;
 
 /// The largest number of voters of which two are a majority.

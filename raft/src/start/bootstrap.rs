@@ -3,9 +3,9 @@
 //!
 //! A member that lost part of its log may have cast votes and acknowledged entries that it does not
 //! remember. If it simply rejoined, nodes that never saw an acknowledged write could form a
-//! majority. It therefore first asks **all** other voters for their term ([`crate::members::survey`]) and
-//! gives up its vote in the highest one. Only then does it accept entries, and it abstains from
-//! elections until that is safe ([`super::relearn`]).
+//! majority. It therefore first asks **all** other voters for their term
+//! ([`crate::members::survey`]) and gives up its vote in the highest one. Only then does it accept
+//! entries, and it abstains from elections until that is safe ([`super::relearn`]).
 //!
 //! A [`LossMarker`] in the log store records such a loss across restarts. `planted!` guards
 //! deliberate bugs that tests must detect, and is false in normal builds.
@@ -25,10 +25,12 @@ use tokio::time::sleep;
 use super::joining::StoredNodeIdentity;
 use super::relearn::relearn;
 use crate::base::convert;
+use crate::base::fence::SUPERSEDED;
 use crate::base::runtime::Random;
 use crate::base::start_error::StartError;
 use crate::base::types::Vote;
 use crate::integrity::Integrity;
+use crate::members::generate_cluster_id;
 use crate::members::survey::{LearnedMembership, MemberSurvey, name_nodes};
 use crate::network::NodeIdentity;
 use crate::network::peers::Peers;
@@ -49,15 +51,6 @@ pub(crate) enum BootstrapMode {
     /// It has lost data and recovers from the rest of the cluster.
     Relearn,
 }
-
-/// The error that a removed node receives.
-pub const REMOVED: &str = "this node was removed from the cluster; to rejoin, move its data \
-    directory away and start it with --join and the address of a member";
-
-/// The error that the former process of a moved node receives.
-pub const SUPERSEDED: &str = "this node has moved to another address, so this copy of its data is \
-    no longer a member; `aerodb cluster status` shows the node; if its move was interrupted, start \
-    it at the new address again; to add another member, use an empty data directory and --join";
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The number of rounds after which a waiting node logs its reason again.
@@ -310,24 +303,6 @@ pub(super) fn describe_loss(loss: LogLoss) -> &'static str {
         LogLoss::Moved => "this node has a new address and its data may be stale",
         LogLoss::None | LogLoss::Entries => "this node has lost its log",
     }
-}
-
-/// A random cluster ID.
-pub(crate) fn generate_cluster_id(random: &Random) -> String {
-    let mut id = [0; 16];
-    random(&mut id);
-    id.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Why this binary is too old for the responding member's cluster, if it is.
-pub(crate) fn describe_unsupported_level(member: &proto::StatusResponse) -> Option<String> {
-    let (theirs, known) = (member.cluster_feature_level, proto::FEATURE_LEVEL);
-    (theirs > known).then(|| {
-        format!(
-            "the cluster is at feature level {theirs}, but this binary only supports up to \
-             {known}: upgrade this node"
-        )
-    })
 }
 
 /// Starts the node's participation in Raft.

@@ -6,13 +6,13 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 
-use crate::Raft;
 use crate::base::runtime::spawn::{Spawner, run_blocking};
 use crate::base::types::{Vote, no_leader_vote};
 use crate::network::{
     Append, AppendResult, Ballot, Consensus, LeaderTransfer, LeaderTransferResult, RaftStopped,
     VoteResult,
 };
+use crate::storage::Raft;
 use crate::storage::snapshot::{Snapshot, SnapshotStore};
 
 /// Raft, once it runs.

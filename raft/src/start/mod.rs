@@ -38,7 +38,7 @@ use crate::base::metrics::Metrics;
 use crate::base::runtime::Random;
 use crate::base::runtime::process_stats::{ProcessStats, ResourceMonitor};
 use crate::base::runtime::spawn::{Spawner, run_consensus};
-pub use crate::base::start_error::StartError;
+use crate::base::start_error::StartError;
 use crate::base::time::clock::Clock;
 use crate::base::time::cluster_clock::ClusterClock;
 use crate::base::types::MemberAddresses;
@@ -62,9 +62,10 @@ use crate::read::lease::LeaderLease;
 use crate::read::read_index::{LeaderReads, ReadIndexClient};
 use crate::read::sole_voter::SoleVoter;
 use crate::read::voter_check::{Voter, VoterCheck};
+use crate::storage::Raft;
 use crate::storage::state_machine::StateMachine;
 use crate::submit::{SubmitWindow, Submitter};
-use crate::{Raft, leadership, upkeep};
+use crate::{leadership, upkeep};
 
 /// A node's injected dependencies, which tests and the simulation can replace.
 pub struct Services {

@@ -17,9 +17,10 @@ use openraft::storage::RaftLogStorage;
 use proto::rejoin_response::Result as RejoinResult;
 use tokio::time::{sleep, timeout};
 
+use super::StartingNode;
 use super::joining::{StoredNodeIdentity, describe_failure, generate_incarnation};
-use super::{StartError, StartingNode};
 use crate::base::convert;
+use crate::base::start_error::StartError;
 use crate::base::types::Vote;
 use crate::members::survey::newest_membership;
 use crate::storage::loss_marker::{self, LossMarker};

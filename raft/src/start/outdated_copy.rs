@@ -10,8 +10,9 @@ use aerodb_proto::{self as proto, LogLoss};
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::{StartError, StartingNode};
+use super::StartingNode;
 use crate::base::convert;
+use crate::base::start_error::StartError;
 use crate::members::survey::LearnedMembership;
 use crate::storage::loss_marker::{self, LossMarker};
 

@@ -8,10 +8,11 @@ use aerodb_engine::Engine;
 use aerodb_engine::kv::{self, ErrorReportingEnv, KvStore};
 use aerodb_proto::{self as proto, LogLoss};
 
+use super::Services;
 use super::joining::{DataDirContent, StoredNodeIdentity};
-use super::{Services, StartError};
 use crate::base::convert;
 use crate::base::runtime::spawn::{Spawner, run_blocking};
+use crate::base::start_error::StartError;
 use crate::checkpoint;
 use crate::integrity::{Integrity, StoreOpener};
 use crate::members::survey::newest_membership;

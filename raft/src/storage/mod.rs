@@ -4,3 +4,6 @@ pub(crate) mod log;
 pub(crate) mod loss_marker;
 pub(crate) mod snapshot;
 pub(crate) mod state_machine;
+
+/// openraft instantiated with this crate's state machine.
+pub(crate) type Raft = openraft::Raft<crate::base::types::TypeConfig, state_machine::StateMachine>;

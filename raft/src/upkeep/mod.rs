@@ -29,7 +29,7 @@ use aerodb_proto as proto;
 use openraft::async_runtime::watch::WatchReceiver;
 use proto::command::Op;
 use proto::{Command, outcome};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, sleep};
 
 use crate::base::applied_position::AppliedPosition;
 use crate::base::metrics::Metrics;
@@ -38,11 +38,11 @@ use crate::base::time::clock::Clock;
 use crate::base::time::cluster_clock::VoterClock;
 use crate::base::time::lag;
 use crate::members;
+use crate::members::generate_cluster_id;
 use crate::members::reports::{self, SILENCE_MAX, STATUS_POLL_INTERVAL};
 use crate::members::topology::{Lag, LagSample};
-use crate::node::RaftNode;
+use crate::node::{RaftNode, spawn_periodic};
 use crate::read::lease;
-use crate::start::bootstrap::generate_cluster_id;
 use crate::storage::log::write_cluster_id;
 
 /// Followers are polled once in this many rounds. The leader is polled in every round.
@@ -91,27 +91,6 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     if node.options.leader_leases {
         spawn_periodic(node, lease::RENEW_EVERY, lease::renew_lease);
     }
-}
-
-/// Spawns a task that runs `work` once per `period` until the node stops.
-pub(crate) fn spawn_periodic<F>(
-    node: &Arc<RaftNode>,
-    period: Duration,
-    work: impl Fn(Arc<RaftNode>) -> F + Send + 'static,
-) where
-    F: Future<Output = ()> + Send + 'static,
-{
-    let node = node.clone();
-    tokio::spawn(async move {
-        let mut ticks = interval(period);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                () = node.upkeep.stop.cancelled() => return,
-                _ = ticks.tick() => work(node.clone()).await,
-            }
-        }
-    });
 }
 
 /// Waits until this node has applied what the cluster had committed. Until then, its state may be

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::spawn_periodic;
 use crate::base::runtime::spawn::run_blocking;
-use crate::node::RaftNode;
+use crate::node::{RaftNode, spawn_periodic};
 
 /// The minimum time between two such flushes, which bounds the extra compactions.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(30);

@@ -16,11 +16,12 @@ use proto::command::Op;
 use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
-use super::{COMMAND_TIMEOUT, MAINTENANCE_INTERVAL, snapshots, spawn_periodic};
+use super::{COMMAND_TIMEOUT, MAINTENANCE_INTERVAL, snapshots};
+use crate::base::error::Error;
 use crate::base::runtime::spawn::{run_blocking, run_in_background};
 use crate::base::time::clock::Clock;
 use crate::messages::Inbox;
-use crate::node::RaftNode;
+use crate::node::{RaftNode, spawn_periodic};
 
 /// A node responds to a message under this topic with the latest request that it has completed, as
 /// a big-endian number.
@@ -40,7 +41,7 @@ enum VacuumError {
     #[error(transparent)]
     Storage(#[from] aerodb_engine::Error),
     #[error(transparent)]
-    Replication(#[from] crate::Error),
+    Replication(#[from] Error),
     #[error("{0}")]
     Refused(String),
 }
@@ -184,7 +185,7 @@ async fn replace_raft_snapshot(node: &RaftNode) -> Result<(), VacuumError> {
         // A new snapshot purges the log entries that the receiver of the current one needs next.
         if node.network.transfers.running().is_empty() {
             let triggered = raft.trigger().snapshot().await;
-            triggered.map_err(|fatal| crate::Error::Fenced(fatal.to_string()))?;
+            triggered.map_err(|fatal| Error::Fenced(fatal.to_string()))?;
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -24,8 +24,8 @@ use crate::catalog::policy::{
     self, AccessPath, DocumentAccess, PolicyOutcome, PolicySide, check_document,
 };
 use crate::decide::base::error::{DecideError, document_not_found};
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::filter::Filter;

@@ -14,12 +14,11 @@ use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::is_system;
 use crate::catalog::policy::{self, CollectionPolicies, MembershipLookup};
-use crate::decide::base::error::DecideError;
+use crate::decide::base::error::{DecideError, refuse_during_restore};
+use crate::decide::base::refusal;
 use crate::decide::base::stored::parse_members;
 use crate::decide::commands::bulk;
-use crate::decide::maintenance::snapshots::refuse_during_restore;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::decide::write::target::TargetCollection;
 use crate::document::date_time::InCollection;
 use crate::document::filter::{

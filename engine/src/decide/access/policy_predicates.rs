@@ -9,7 +9,7 @@ use aerodb_sql::SqlLimits;
 use super::policy_lookups::StatementLookup;
 use crate::catalog::policy::MembershipLookup;
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::decide::sql::source::{OverlaySource, WriteVisibility};
 use crate::document::filter::MembershipQuery;
 use crate::document::json::Value;

@@ -9,8 +9,8 @@ use proto::{Command, Refusal};
 
 use crate::catalog::API_KEYS;
 use crate::catalog::credential::{AccessOperation, Principal, SERVICE_KEYS, identify};
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::storage::error::Error;
 
 /// Returns the authorized caller (`None` for the nodes' own commands), or a refusal. Row-level

@@ -5,8 +5,8 @@ use aerodb_proto as proto;
 use proto::{Command, IdempotencyRecord, Outcome, Refusal, outcome};
 use sha2::{Digest, Sha256};
 
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::planted;
 use crate::storage::error::Error;
 

@@ -13,23 +13,11 @@ use proto::{NumberRange, OpenSession, Outcome, effect::Kind};
 
 use crate::base::ranges::RangeSet;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{CommandNumber, OperationDecision, refusal};
 use crate::decide::overlay::Overlay;
-use crate::decide::{OperationDecision, refusal};
 use crate::planted;
 use crate::storage::error::Error;
 use crate::storage::state::{META, keys, record};
-
-/// A command's session and sequence number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct CommandNumber {
-    /// The session ID. It is the value of the cluster's batch counter (`seq`) for the log entry
-    /// that opened the session.
-    pub session: u64,
-    /// The command's sequence number within the session.
-    pub number: u64,
-    /// True if the command was never sent to a leader before, so it cannot have been decided.
-    pub first_attempt: bool,
-}
 
 /// What the leader knows about a submitted command.
 pub(in crate::decide) enum CommandNumberState {

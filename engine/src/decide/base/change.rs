@@ -4,7 +4,7 @@ use aerodb_proto::Refusal;
 use bytes::Bytes;
 
 use crate::base::limits::Limits;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::document::json::{SpliceResult, Value};
 use crate::document::update::DocumentUpdate;
 use crate::document::{body, json, patch};

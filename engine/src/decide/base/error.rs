@@ -6,7 +6,7 @@ use aerodb_sql::{SqlError, SqlState};
 
 use crate::base::work::WorkExceeded;
 use crate::catalog::sql::to_refusal;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::storage::error::Error;
 
 /// Why an operation did not complete.
@@ -116,4 +116,12 @@ pub(in crate::decide) fn refuse_with_sqlstate(
 ) -> Refusal {
     let message: String = message.into();
     to_refusal(&SqlError::new(code, message))
+}
+
+/// The refusal of a write to a collection that a restore is writing to.
+pub(in crate::decide) fn refuse_during_restore(name: &str) -> Refusal {
+    let detail = format!(
+        "collection {name:?} is being restored and rejects writes until the restore has finished"
+    );
+    refusal("restoring", detail)
 }

@@ -6,7 +6,7 @@ use aerodb_proto as proto;
 use proto::{Command, outcome};
 
 use super::error::DecideError;
-use crate::decide::{OperationDecision, refusal};
+use crate::decide::base::{OperationDecision, refusal};
 
 /// Rejects a decision whose response would contain more than `bytes_max` of documents.
 pub(in crate::decide) fn check_response_size(

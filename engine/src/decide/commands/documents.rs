@@ -5,7 +5,7 @@ use aerodb_proto as proto;
 use proto::{DocumentRef, outcome};
 
 use crate::catalog::credential::AccessOperation;
-use crate::decide::OperationDecision;
+use crate::decide::base::OperationDecision;
 use crate::decide::base::change::DocumentPatch;
 use crate::decide::base::error::DecideError;
 use crate::decide::overlay::FETCH_BATCH_MAX;

@@ -7,11 +7,11 @@ use proto::{Collection, Effect, IndexState, Refusal, SystemCollection, effect::K
 use super::transaction;
 use crate::catalog::is_system;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::overlay::Overlay;
 use crate::decide::write::audit;
 use crate::decide::write::target::TargetCollection;
-use crate::decide::write::writer::{CommitStamp, OverlayWriter};
-use crate::decide::{OperationDecision, refusal};
+use crate::decide::write::writer::OverlayWriter;
 
 pub(in crate::decide) fn write(
     writer: &mut OverlayWriter<'_>,

@@ -4,11 +4,11 @@ use aerodb_proto as proto;
 
 use super::documents::{build_result, checked_version, is_listed};
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{OperationDecision, refusal};
 use crate::decide::overlay::FETCH_BATCH_MAX;
 use crate::decide::sql::native::InsertOptions;
 use crate::decide::write::target::{CREATE_ADVICE, TargetCollection};
 use crate::decide::write::writer::OverlayWriter;
-use crate::decide::{OperationDecision, refusal};
 
 pub(in crate::decide) fn upsert(
     writer: &mut OverlayWriter<'_>,

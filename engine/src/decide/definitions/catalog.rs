@@ -9,13 +9,13 @@ use super::schema;
 use crate::base::limits::Limits;
 use crate::catalog::{API_KEYS, API_KEYS_NAME, index_replacements, is_system};
 use crate::decide::base::error::{DecideError, collection_not_found};
+use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::commands::system;
 use crate::decide::maintenance::snapshots;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::target::TargetCollection;
-use crate::decide::write::writer::{CommitStamp, OverlayWriter};
+use crate::decide::write::writer::OverlayWriter;
 use crate::decide::write::{numbers, references};
-use crate::decide::{OperationDecision, refusal};
 
 pub(in crate::decide) fn create(
     overlay: &mut Overlay,
@@ -33,7 +33,7 @@ pub(in crate::decide) fn create(
         .iter()
         .any(|found| found.restore().is_some_and(|restore| restore.name == create.name))
     {
-        return Err(snapshots::refuse_during_restore(&create.name).into());
+        return Err(crate::decide::base::error::refuse_during_restore(&create.name).into());
     }
     check_collection_limit(overlay, limits)?;
     let mut effects = Vec::new();
@@ -145,7 +145,7 @@ pub(in crate::decide) fn find_droppable(
         return Err(refusal("collection_referenced", detail).into());
     }
     if collection.restore().is_some() {
-        return Err(snapshots::refuse_during_restore(name).into());
+        return Err(crate::decide::base::error::refuse_during_restore(name).into());
     }
     Ok(collection)
 }

@@ -9,9 +9,8 @@ use proto::{Collection, Index, IndexState, TextIndex, outcome};
 
 use super::indexes;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::overlay::Overlay;
-use crate::decide::write::writer::CommitStamp;
-use crate::decide::{OperationDecision, refusal};
 
 /// Sets the latest tokenizer version that `feature_level` supports. An index that uses the
 /// PostgreSQL-compatible tokenizer is returned unchanged.

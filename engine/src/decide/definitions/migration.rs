@@ -6,9 +6,10 @@ use aerodb_proto::{self as proto, ApplyMigration, Command, RunSql};
 
 use super::catalog_change;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{OperationDecision, refusal};
 use crate::decide::overlay::{Overlay, recent_changes};
+use crate::decide::sql;
 use crate::decide::write::writer::OverlayWriter;
-use crate::decide::{OperationDecision, refusal, sql};
 
 pub(in crate::decide) fn apply(
     writer: &mut OverlayWriter<'_>,

@@ -9,10 +9,9 @@ use super::indexes;
 use crate::catalog::is_system;
 use crate::catalog::policy::{self, POLICIES_MAX, SYSTEM_COLLECTIONS};
 use crate::decide::base::error::{DecideError, collection_not_found};
+use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::commands::system;
 use crate::decide::overlay::Overlay;
-use crate::decide::write::writer::CommitStamp;
-use crate::decide::{OperationDecision, refusal};
 
 /// Creates, replaces or drops one policy. `is_created_later` returns whether the same command later
 /// creates a collection with the given name.

@@ -23,11 +23,10 @@ use crate::base::work::{WorkExceeded, WorkMeter};
 use crate::catalog::schema::{Schema, ValidationFailure, integer_references};
 use crate::catalog::{index_replacements, key_conversions};
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::overlay::Overlay;
 use crate::decide::write::references;
 use crate::decide::write::target::TargetCollection;
-use crate::decide::write::writer::CommitStamp;
-use crate::decide::{OperationDecision, refusal};
 use crate::document::body::estimate_parse_steps;
 use crate::storage::state::keys::SCHEMA_WALK;
 

@@ -9,8 +9,8 @@ use crate::base::hash_maps::DocKey;
 use crate::catalog::Catalog;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::decide::write::writer::OverlayWriter;
 use crate::query::sql::sequences::{SequenceLayout, StoredSequence};
 

@@ -19,11 +19,10 @@ use crate::catalog::sql::{
     OBJECTS_COLLECTION, SQL_COLLECTION, SqlSchema, sql_collection, to_refusal,
 };
 use crate::decide::base::error::{DecideError, collection_not_found};
+use crate::decide::base::{CommitStamp, refusal};
 use crate::decide::commands::system;
-use crate::decide::maintenance::snapshots;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
-use crate::decide::write::writer::{CommitStamp, OverlayWriter};
+use crate::decide::write::writer::OverlayWriter;
 use crate::document::order::list_sql_columns;
 use crate::prepare::{SystemCollection, SystemWrite};
 use crate::query::engine_state::decode_meta;
@@ -205,7 +204,7 @@ fn change_table(
         return Err(collection_not_found(name, "no SQL definition was changed").into());
     };
     if collection.restore().is_some() {
-        return Err(snapshots::refuse_during_restore(name).into());
+        return Err(crate::decide::base::error::refuse_during_restore(name).into());
     }
     let mut untyped = change.table.clone().unwrap_or_default();
     if untyped.columns.iter().any(|it| it.collation() != proto::SqlCollation::OfType) {

@@ -6,8 +6,8 @@ use aerodb_sql::{SqlError, SqlState};
 
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::document::index::{CompiledIndex, IndexingError};
 
 /// Fails if the transaction was cancelled. Storage reads check this themselves, but loops over

@@ -13,7 +13,9 @@ use super::{RunResult, StagedRun, WriteHold};
 use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_COLLECTION;
+use crate::decide::Decider;
 use crate::decide::admission::idempotency;
+use crate::decide::base::OperationDecision;
 use crate::decide::base::error::{
     DecideError, refuse_concurrent, refuse_lost_transaction, refuse_with_sqlstate,
 };
@@ -22,7 +24,6 @@ use crate::decide::hidden::list_marked_targets;
 use crate::decide::locks::{ScriptDraws, TransactionLocks};
 use crate::decide::overlay::Overlay;
 use crate::decide::write::numbers::SEQUENCES;
-use crate::decide::{Decider, OperationDecision};
 use crate::planted;
 
 /// A transaction that only needs its commit. It still holds its locks; dropping it is a rollback.

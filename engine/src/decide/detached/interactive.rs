@@ -30,12 +30,13 @@ use super::commit::PreparedCommit;
 use super::open_run::OpenRun;
 use super::savepoints::SavepointStack;
 use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use crate::decide::base::refusal;
 use crate::decide::locks::{
     CommandLocks, LockConflict, LockTable, LockWait, ScriptDraws, StatementSnapshot,
     TransactionLocks,
 };
+use crate::decide::sql;
 use crate::decide::xmin::RunXmin;
-use crate::decide::{refusal, sql};
 use crate::engine::Engine;
 use crate::storage::error::Error;
 

@@ -22,21 +22,23 @@ use super::read_set::ReadSet;
 use super::staged_catalog::StagedCatalog;
 use super::stepped::StepPlan;
 use super::{
-    BATCH_ADVICE, DetachedState, LockingFailure, RecordingSnapshot, RunResult, StagedRun, builds,
-    check_entry_size, is_large_result, may_write_large, measure_effects,
+    DetachedState, LockingFailure, RecordingSnapshot, RunResult, StagedRun, builds,
+    check_entry_size, is_large_result, measure_effects,
 };
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::to_refusal;
+use crate::decide::Decider;
 use crate::decide::admission::caller;
+use crate::decide::base::detachable::{BATCH_ADVICE, may_write_large};
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{CommitStamp, refusal};
 use crate::decide::hidden::ENTRY_BYTES_MAX;
 use crate::decide::locks::{CommandLocks, LockRole};
 use crate::decide::overlay::{Overlay, SpillState};
 use crate::decide::sql::StatementSteps;
-use crate::decide::write::writer::{CommitStamp, OverlayWriter};
-use crate::decide::{Decider, refusal};
+use crate::decide::write::writer::OverlayWriter;
 use crate::engine::Engine;
 use crate::query::sql::{READ_RESULT_BYTES_MAX, WRITE_RESULT_BYTES_MAX};
 use crate::query::view::StateView;

@@ -15,12 +15,13 @@ use aerodb_proto::{ChangeCollection, Collection, DropCollectionEffect, Effect, I
 use super::definitions::DefinitionSteps;
 use crate::catalog::snapshots::hidden_name;
 use crate::catalog::{Catalog, is_system};
+use crate::decide::base::CommitStamp;
 use crate::decide::base::error::DecideError;
 use crate::decide::definitions::catalog_change::CatalogEffects;
 use crate::decide::definitions::schema;
 use crate::decide::maintenance::snapshots;
 use crate::decide::overlay::{Overlay, OwnSteps};
-use crate::decide::write::writer::{CommitStamp, OverlayWriter};
+use crate::decide::write::writer::OverlayWriter;
 use crate::storage::state::keys;
 
 /// The catalog changes of a run.

@@ -13,13 +13,14 @@ use aerodb_proto::{Command, Effect, documents_of, outcome};
 use super::{StagedRun, WriteHold};
 use crate::base::hash_maps::{DocKey, DocRef, HashMap};
 use crate::catalog::credential::Principal;
+use crate::decide::Decider;
 use crate::decide::base::error::{DecideError, refuse_lost_transaction};
+use crate::decide::base::{CommandVerdict, CommitStamp, OperationDecision};
 use crate::decide::hidden::{PlannedStep, StepAction, TransactionSize};
 use crate::decide::locks::{ClaimedSequences, TransactionLocks};
 use crate::decide::overlay::Overlay;
-use crate::decide::write::writer::CommitStamp;
+use crate::decide::work_shares::CommandDeferral;
 use crate::decide::xmin::{RunXmin, reserve_revision};
-use crate::decide::{CommandDeferral, CommandVerdict, Decider, OperationDecision};
 use crate::document::body;
 use crate::storage::error::Error;
 

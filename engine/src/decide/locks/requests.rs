@@ -20,7 +20,7 @@ use super::sequences::SequenceDraws;
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTable, TransactionLocks};
 use crate::base::hash_maps::IndexMap;
 use crate::decide::base::error::refuse_with_sqlstate;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::decide::xmin::RunXmin;
 
 /// The maximum number of locks of a statement that locks explicitly, as with `FOR UPDATE`.

@@ -10,16 +10,15 @@ use std::collections::BTreeSet;
 use aerodb_proto as proto;
 use proto::{BackupDocument, NewDocument};
 
-use super::upkeep::DONE;
 use crate::catalog::sql::row_layout::list_deferrable_key;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::stored::parse_stored;
+use crate::decide::base::{DONE, OperationDecision, refusal};
 use crate::decide::commands::upsert::check_bytes;
 use crate::decide::write::references::ReferenceChecks;
 use crate::decide::write::target::{CREATE_ADVICE, TargetCollection};
 use crate::decide::write::writer::OverlayWriter;
-use crate::decide::{OperationDecision, refusal};
 use crate::document::{body, json};
 use crate::prepare::fields_of;
 use crate::storage::state::record::DocumentRecord;

@@ -5,9 +5,8 @@ use aerodb_proto as proto;
 use proto::effect::Kind;
 use proto::{Effect, FEATURE_LEVEL_6};
 
-use super::upkeep::DONE;
-use crate::decide::OperationDecision;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{DONE, OperationDecision};
 use crate::decide::overlay::Overlay;
 
 /// Allows external side effects to resume (`StateMeta::outside_effects_held`).

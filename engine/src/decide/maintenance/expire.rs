@@ -10,10 +10,10 @@ use proto::outcome;
 
 use crate::decide::base::error::DecideError;
 use crate::decide::base::stored::parse_stored;
+use crate::decide::base::{OperationDecision, refusal};
 use crate::decide::write::references::ReferenceChecks;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
-use crate::decide::{OperationDecision, refusal};
 use crate::storage::state::record::DocumentRecord;
 
 /// Once triggers have used this many SQL steps, the remaining documents are left to the next

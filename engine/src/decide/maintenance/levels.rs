@@ -8,8 +8,8 @@ use proto::{Command, Refusal, outcome};
 use crate::base::levels;
 use crate::catalog::policy::has_custom_claim;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{OperationDecision, refusal};
 use crate::decide::overlay::Overlay;
-use crate::decide::{OperationDecision, refusal};
 use crate::document::json;
 
 /// Whether the command requests a higher feature level. Such a command starts a new log entry,

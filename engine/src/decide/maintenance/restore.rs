@@ -23,7 +23,6 @@ use super::snapshots::{
     BEFORE_RESTORE, drop_collection, ensure_collection, find_snapshot, remove_collection,
     replace_record, stage_automatic,
 };
-use super::upkeep::DONE;
 use crate::base::time::rfc3339;
 use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, RestoreObstacle, RestoreState,
@@ -32,13 +31,13 @@ use crate::catalog::snapshots::{
 };
 use crate::catalog::{Catalog, is_system};
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{DONE, OperationDecision, refusal};
 use crate::decide::definitions::catalog::check_collection_limit;
 use crate::decide::definitions::sql_definitions;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::numbers::IdOrigin;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
-use crate::decide::{OperationDecision, refusal};
 use crate::document::body;
 use crate::document::order::list_sql_columns;
 use crate::storage::state::record::DocumentRecord;

@@ -17,11 +17,11 @@ use crate::catalog::snapshots::{NamedSnapshot, RestoreJob, SnapshotCollection, p
 use crate::catalog::sql::{DEFINITIONS_DIFFER, RowLayout, SQL_COLLECTION};
 use crate::decide::base::error::DecideError;
 use crate::decide::base::stored::parse_stored;
+use crate::decide::base::{OperationDecision, refusal};
 use crate::decide::definitions::{catalog_change, sql_definitions};
 use crate::decide::overlay::Overlay;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
-use crate::decide::{OperationDecision, refusal};
 use crate::document::ids::parse_integer_id;
 use crate::document::json::{self, Value};
 use crate::document::order::list_sql_columns;

@@ -14,10 +14,9 @@ use std::sync::Arc;
 use aerodb_proto as proto;
 use prost::Message;
 use proto::effect::Kind;
-use proto::{Collection, Effect, NewDocument, Refusal};
+use proto::{Collection, Effect, NewDocument};
 
 use super::restore_sql;
-use super::upkeep::DONE;
 use crate::base::time::rfc3339;
 use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
@@ -25,13 +24,13 @@ use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotCollection,
     SnapshotSummary, hidden_name, is_covered, is_file_collection, sort_for_eviction, stored_fields,
 };
-use crate::decide::base::error::{DecideError, collection_not_found};
+use crate::decide::base::error::{DecideError, collection_not_found, refuse_during_restore};
+use crate::decide::base::{DONE, OperationDecision, refusal};
 use crate::decide::commands::system;
 use crate::decide::definitions::sql_definitions;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::target::{CREATE_ADVICE, TargetCollection};
 use crate::decide::write::writer::OverlayWriter;
-use crate::decide::{OperationDecision, refusal};
 use crate::prepare::{self, SystemWrite};
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
@@ -103,14 +102,6 @@ fn add_file_collections<'c>(catalog: &'c Catalog, covered: &mut Vec<&'c Collecti
             covered.push(found);
         }
     }
-}
-
-/// The refusal of a write to a collection that a restore is writing to.
-pub(in crate::decide) fn refuse_during_restore(name: &str) -> Refusal {
-    let detail = format!(
-        "collection {name:?} is being restored and rejects writes until the restore has finished"
-    );
-    refusal("restoring", detail)
 }
 
 /// A system collection, and the effect that creates it if it is missing.

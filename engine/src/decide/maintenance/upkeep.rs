@@ -2,19 +2,15 @@
 
 use aerodb_proto as proto;
 use prost::Message;
-use proto::{Effect, IdempotencyRecord, effect::Kind, outcome};
+use proto::effect::Kind;
+use proto::{Effect, IdempotencyRecord};
 
 use super::snapshots::list_pins;
-use crate::decide::OperationDecision;
 use crate::decide::base::error::DecideError;
-use crate::decide::base::times;
+use crate::decide::base::{CommitStamp, DONE, OperationDecision, times};
 use crate::decide::overlay::Overlay;
-use crate::decide::write::writer::CommitStamp;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
-
-pub(in crate::decide) const DONE: outcome::Result =
-    outcome::Result::Done(proto::Done { kept: Vec::new(), kept_because: String::new() });
 
 /// Advances the collections' watermarks: the revisions below which history can be deleted. A
 /// watermark never decreases or exceeds the current revision. It is never within the range of a

@@ -6,12 +6,10 @@ use aerodb_proto as proto;
 use proto::effect::Kind;
 
 use super::snapshots::list_pins;
-use super::upkeep::DONE;
 use crate::catalog::column_changes::DroppedValues;
-use crate::decide::OperationDecision;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{CommitStamp, DONE, OperationDecision};
 use crate::decide::overlay::Overlay;
-use crate::decide::write::writer::CommitStamp;
 use crate::storage::error::Error;
 use crate::storage::state::record::{RecordView, describe_rewrite};
 use crate::storage::state::{DOC, keys};

@@ -13,7 +13,7 @@ use super::{Overlay, PendingDocument, WriteLog};
 use crate::catalog::Catalog;
 use crate::catalog::column_changes::upgrade_record;
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::document::index::CompiledIndex;
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;

@@ -8,8 +8,8 @@ use proto::{Effect, IndexChange};
 
 use super::Overlay;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::refusal;
 use crate::decide::overlay::index_entries;
-use crate::decide::refusal;
 use crate::decide::write::references;
 use crate::storage::state::record::DocumentRecord;
 

@@ -5,7 +5,7 @@ use aerodb_proto::{IdempotencyRecord, Outcome};
 use prost::Message;
 
 use super::{Overlay, OverlayKey};
-use crate::decide::admission::sessions::CommandNumber;
+use crate::decide::base::CommandNumber;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 

@@ -6,7 +6,7 @@ use aerodb_proto::{Collection, ColumnChange};
 use super::Overlay;
 use crate::catalog::column_changes::{alters_rows, upgrade_body};
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 
 impl Overlay {
     /// Applies the column changes that `after` adds to `before` in the command at `revision`.

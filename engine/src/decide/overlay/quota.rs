@@ -10,7 +10,7 @@ use super::Overlay;
 use crate::base::hash_maps::HashMap;
 use crate::catalog::Catalog;
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{self, DOC, META, keys};

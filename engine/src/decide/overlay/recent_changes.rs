@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::Overlay;
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::storage::error::Error;
 use crate::storage::state::{CHANGE, keys, record};
 

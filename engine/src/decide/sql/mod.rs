@@ -40,7 +40,7 @@ use proto::command::Op;
 use proto::effect::Kind;
 use proto::{Command, Effect, RunSql, outcome};
 
-use super::OperationDecision;
+use super::base::OperationDecision;
 use super::base::error::DecideError;
 use super::commands::system;
 use super::write::audit::DocumentReads;
@@ -366,7 +366,7 @@ pub(super) fn run(
             &Principal::Service
         }
         (None, None) => {
-            return Err(super::refusal("forbidden", "SQL cannot run without a caller").into());
+            return Err(super::base::refusal("forbidden", "SQL cannot run without a caller").into());
         }
     };
     let _settings = is_script(request, principal).then(crate::catalog::policy::SettingScope::begin);
@@ -421,7 +421,7 @@ mod tests {
     use super::*;
     use crate::base::limits::Limits;
     use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
-    use crate::decide::write::writer::CommitStamp;
+    use crate::decide::base::CommitStamp;
     use crate::testing::{TestLeader, insert};
 
     #[test]

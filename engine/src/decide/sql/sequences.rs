@@ -11,9 +11,9 @@ use aerodb_sql::{SequenceRow, SqlError};
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::base::hash_maps::DocKey;
 use crate::catalog::sql::SQL_COLLECTION;
-use crate::decide::NUMBER_MAX;
 use crate::decide::base::error::DecideError;
 use crate::decide::locks::DrawKind;
+use crate::decide::write::numbers::NUMBER_MAX;
 use crate::decide::write::target::TargetCollection;
 use crate::query::sql::sequences::{SequenceLayout, StoredSequence, find_counter_owner};
 

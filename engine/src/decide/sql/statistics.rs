@@ -11,7 +11,7 @@ use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::is_system;
 use crate::decide::Decider;
-use crate::decide::detached::{can_detach, may_write_large};
+use crate::decide::base::detachable::{can_detach, may_write_large};
 use crate::query::sql::SqlOrigin;
 
 impl Decider {

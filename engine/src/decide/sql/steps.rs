@@ -14,8 +14,8 @@ use super::{run_request, stage_system_write, with_host};
 use crate::catalog::Catalog;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::decide::write::writer::OverlayWriter;
 use crate::query::sql::{NoticeLog, SqlOrigin, read_result_part};
 

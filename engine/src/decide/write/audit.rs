@@ -17,14 +17,13 @@ use proto::{
 use serde::{Deserialize, Serialize};
 
 use super::target::TargetCollection;
-use super::writer::{CommitStamp, OverlayWriter};
+use super::writer::OverlayWriter;
 use crate::base::time::rfc3339;
 use crate::catalog::credential::{Principal, USERS};
-use crate::decide::OperationDecision;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::stored::parse_stored;
+use crate::decide::base::{CommitStamp, DONE, OperationDecision};
 use crate::decide::commands::system;
-use crate::decide::maintenance::upkeep::DONE;
 use crate::decide::overlay::Overlay;
 use crate::document::audit_chain::{AUDIT_CHAIN, AUDIT_CHAIN_END, audit_entry_hash};
 use crate::document::body;

@@ -8,7 +8,7 @@ use crate::base::limits::Limits;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::PolicyVariables;
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::document::json::{self, Value};
 use crate::prepare;
 

@@ -7,7 +7,7 @@ use aerodb_proto::{Precondition, Refusal};
 use super::target::TargetCollection;
 use super::writer::OverlayWriter;
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::document::date_time::InCollection;
 use crate::document::filter::Filter;
 use crate::document::json;

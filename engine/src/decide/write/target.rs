@@ -7,7 +7,6 @@ use crate::catalog::is_system;
 use crate::catalog::sql::BUCKETS_COLLECTION;
 use crate::decide::access::file_names::OBJECTS;
 use crate::decide::base::error::collection_not_found;
-use crate::decide::maintenance::snapshots;
 use crate::decide::overlay::Overlay;
 
 /// Advice in the error for a missing collection.
@@ -50,7 +49,7 @@ impl TargetCollection {
     /// Fails while a restore writes to `collection`, because its contents are incomplete.
     fn open(collection: &Collection) -> Result<Self, Refusal> {
         match collection.restore() {
-            Some(_) => Err(snapshots::refuse_during_restore(&collection.name)),
+            Some(_) => Err(crate::decide::base::error::refuse_during_restore(&collection.name)),
             None => Ok(Self::from(collection)),
         }
     }

@@ -18,24 +18,17 @@ use crate::decide::access::guard::PolicyGuard;
 use crate::decide::base::change::DocumentPatch;
 use crate::decide::base::error::{DecideError, already_exists, document_not_found};
 use crate::decide::base::stored::parse_stored;
+use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::definitions::schema;
 use crate::decide::maintenance::snapshots;
 use crate::decide::overlay::Overlay;
 use crate::decide::sql::native::{InsertOptions, WriteOrigin};
-use crate::decide::{OperationDecision, refusal};
 use crate::document::body;
 use crate::document::body::estimate_parse_steps;
 use crate::document::json::{SpliceResult, Value};
 use crate::document::matcher::FilterMatcher;
 use crate::prepare::fields_of;
 use crate::storage::state::record::DocumentRecord;
-
-/// The revision and the time that a command gets if it changes anything.
-#[derive(Clone, Copy)]
-pub(in crate::decide) struct CommitStamp {
-    pub(in crate::decide) revision: u64,
-    pub(in crate::decide) time_ms: u64,
-}
 
 impl From<CommitStamp> for (u64, u64) {
     fn from(stamp: CommitStamp) -> Self {

@@ -16,12 +16,12 @@ pub(in crate::decide) use self::matching::{candidates_by_index, sample_by_index}
 use crate::catalog::credential::AccessOperation;
 use crate::decide::base::change::DocumentPatch;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{OperationDecision, refusal};
 use crate::decide::overlay::FETCH_BATCH_MAX;
 use crate::decide::sql::native::refuse_sql;
 use crate::decide::write::references;
 use crate::decide::write::target::{CREATE_ADVICE, TargetCollection};
 use crate::decide::write::writer::{OverlayWriter, WrittenDocument};
-use crate::decide::{OperationDecision, refusal};
 use crate::query::sql::check_row_counts;
 
 /// Patches or deletes all matching documents. The refusal `prepared_too_early` tells the receiving

@@ -9,11 +9,11 @@ use proto::{CatalogChange, ChangeCatalog, Collection, IndexState, NewReference};
 use super::effects::CatalogEffects;
 use crate::catalog::{index_replacements, key_encodings};
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::definitions::{catalog, indexes, policies, schema};
 use crate::decide::maintenance::snapshots;
 use crate::decide::overlay::Overlay;
-use crate::decide::write::writer::{CommitStamp, OverlayWriter};
-use crate::decide::{OperationDecision, refusal};
+use crate::decide::write::writer::OverlayWriter;
 use crate::storage::error::Error;
 
 /// The state of a command's changes so far.

@@ -26,12 +26,11 @@ use proto::{CatalogChange, ChangeCatalog, Command};
 use super::sequence_moves::SequenceMoves;
 use super::sql_definitions;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{DONE, OperationDecision, refusal};
 use crate::decide::commands::system;
 use crate::decide::maintenance::snapshots;
-use crate::decide::maintenance::upkeep::DONE;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::writer::OverlayWriter;
-use crate::decide::{OperationDecision, refusal};
 use changes::CatalogChanges;
 pub(in crate::decide) use effects::CatalogEffects;
 

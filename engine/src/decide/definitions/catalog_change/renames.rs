@@ -6,9 +6,8 @@ use proto::{Collection, Effect, RenameCollections};
 
 use crate::catalog::is_system;
 use crate::decide::base::error::{DecideError, collection_not_found};
-use crate::decide::maintenance::snapshots;
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 
 pub(super) fn rename_collections(
     overlay: &mut Overlay,
@@ -28,7 +27,7 @@ pub(super) fn rename_collections(
         let is_reserved =
             overlay.catalog().iter().any(|it| it.restore().is_some_and(|it| it.name == *name));
         if collection.restore().is_some() || is_reserved {
-            return Err(snapshots::refuse_during_restore(name).into());
+            return Err(crate::decide::base::error::refuse_during_restore(name).into());
         }
         if overlay.catalog().get(name).is_some() {
             let detail = format!("collection {name:?} already exists");

@@ -11,10 +11,11 @@ use aerodb_sql::LockMode;
 use super::has_sequence;
 use crate::base::hash_maps::DocKey;
 use crate::base::work::WorkMeter;
+use crate::decide::Decider;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::{CommandVerdict, CommitStamp, OperationDecision, refusal};
 use crate::decide::locks::{FIRST_COMMAND_OWNER, LockTarget};
-use crate::decide::write::writer::{CommitStamp, OverlayWriter};
-use crate::decide::{CommandVerdict, Decider, OperationDecision, refusal};
+use crate::decide::write::writer::OverlayWriter;
 use crate::storage::error::Error;
 
 impl Decider {

@@ -11,7 +11,7 @@ use self::packed::EntryBuffers;
 pub(in crate::decide) use self::packed::{bound_entry_bytes, read_unique_value};
 use super::Overlay;
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::decide::write::references;
 use crate::document::body::BodyReader;
 use crate::document::index::{EntryRole, IndexEntries, IndexingError};

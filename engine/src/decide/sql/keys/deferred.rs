@@ -12,7 +12,7 @@ use aerodb_sql::{
 };
 
 use super::changes::DocumentChange;
-use crate::decide::DecideError;
+use crate::decide::base::error::DecideError;
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::sql::native::refuse_sql;
 use crate::decide::sql::with_session;

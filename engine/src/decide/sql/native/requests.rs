@@ -10,7 +10,7 @@ use aerodb_sql::{RowConflict, RowWrite};
 use super::WriteOrigin;
 use crate::catalog::credential::AccessOperation;
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::sql::staging::ProposedRow;
 use crate::decide::write::target::TargetCollection;

@@ -14,7 +14,7 @@ use aerodb_sql::{
 use super::{InsertOptions, RequestedRow, WriteOrigin, refuse_sql};
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::base::error::DecideError;
-use crate::decide::refusal;
+use crate::decide::base::refusal;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::{OverlayWriter, WrittenDocument};
 use crate::document::body::estimate_parse_steps;

@@ -6,8 +6,8 @@ use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
 
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::decide::sql::host::{HostError, OverlayHost, stage_system_document};
 use crate::decide::sql::staging::check_unspilled_memory;
 use crate::document::json;

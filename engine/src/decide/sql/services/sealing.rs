@@ -10,8 +10,8 @@ use crate::catalog::sql::rows::parse_document;
 use crate::catalog::sql::to_refusal;
 use crate::catalog::sql::vault::refuse_key;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::document::json::Value;
 
 const RESULTS_CONTEXT: &str = "results";

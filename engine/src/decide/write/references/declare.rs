@@ -9,10 +9,9 @@ use crate::catalog::credential::USERS;
 use crate::catalog::is_system;
 use crate::catalog::reference_names::name_reference;
 use crate::decide::base::error::collection_not_found;
+use crate::decide::base::{CommitStamp, refusal};
 use crate::decide::overlay::Overlay;
-use crate::decide::refusal;
 use crate::decide::write::target::CREATE_ADVICE;
-use crate::decide::write::writer::CommitStamp;
 
 /// Gives a new collection its references. It has no documents, so they are ready at once.
 pub(in crate::decide) fn create_references(

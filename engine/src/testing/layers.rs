@@ -1,79 +1,239 @@
-//! Each layer of the engine and of the DDL planner imports only the layers below it. Tests may
-//! import any layer.
+//! Each layer of the engine, the SQL interpreter, the DDL planner and `raft` imports only the
+//! layers below it. Tests may import any layer.
 
 use std::path::{Path, PathBuf};
 
-/// From the lowest to the highest.
-const ENGINE_LAYERS: [&str; 9] =
-    ["base", "storage", "document", "catalog", "prepare", "query", "apply", "engine", "decide"];
-
-const DDL_LAYERS: [&str; 11] = [
-    "syntax",
-    "model",
-    "rendering",
-    "translation",
-    "derivation",
-    "system_catalog",
-    "commands",
-    "planning",
-    "migration",
-    "export",
-    "adoption",
-];
-
-/// The files below `directory` that are not tests, each with its depth in the module tree.
-fn list_sources(directory: &Path, depth: usize) -> Vec<(PathBuf, usize)> {
-    let paths = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let is_test = |path: &PathBuf| path.file_stem().unwrap().to_str().unwrap().ends_with("tests");
-    let list = |path: PathBuf| {
-        if path.is_dir() {
-            return list_sources(&path, depth + 1);
-        }
-        if path.extension().is_none_or(|extension| extension != "rs") {
-            return Vec::new();
-        }
-        let depth = depth + usize::from(!path.ends_with("mod.rs"));
-        vec![(path, depth)]
-    };
-    paths.filter(|path| !is_test(path)).flat_map(list).collect()
+/// The submodules of one module, in layers.
+struct LayeredModule {
+    /// The source directory of its crate, relative to this crate.
+    source: &'static str,
+    /// What the paths of its submodules start with, after `crate::`.
+    prefix: &'static str,
+    /// From the lowest to the highest. The submodules of one layer are separated by spaces.
+    layers: &'static [&'static str],
+    /// Submodules, and the paths that they import from above. Both are separated by spaces.
+    exceptions: &'static [(&'static str, &'static str)],
 }
 
-/// The first segments of the paths in `code` that start at the crate root.
-fn list_imports(code: &str, depth: usize) -> Vec<&str> {
-    let root = "super::".repeat(depth);
+/// The entries of a directory that belong to no layer.
+const UNLAYERED: [&str; 5] = ["lib", "mod", "fuzzing", "testing", "tests"];
+
+const ENGINE: LayeredModule = LayeredModule {
+    source: "src",
+    prefix: "",
+    layers: &[
+        "base", "storage", "document", "catalog", "prepare", "query", "apply", "engine", "decide",
+    ],
+    exceptions: &[],
+};
+
+const DDL: LayeredModule = LayeredModule {
+    source: "ddl/src",
+    prefix: "",
+    layers: &[
+        "syntax",
+        "model",
+        "rendering",
+        "translation",
+        "derivation",
+        "system_catalog",
+        "commands",
+        "planning",
+        "migration",
+        "export",
+        "adoption",
+    ],
+    exceptions: &[],
+};
+
+const SQL: LayeredModule = LayeredModule {
+    source: "sql/src",
+    prefix: "",
+    layers: &["base", "value", "syntax", "catalog", "plan", "optimize", "bind", "run", "print"],
+    exceptions: &[
+        // One registry has both the signatures and the bodies of the built-in functions.
+        ("syntax::lower catalog plan optimize bind", "run::builtins"),
+        // The meter measures values, and carries the session's time zone and profile.
+        ("base::limits", "value"),
+        ("base::profile", "catalog::SqlTable"),
+        // A catalog caches the plans that are bound to it, and a view has the type of its query.
+        ("catalog", "plan::BoundQuery run::prepared::StatementCache"),
+        ("catalog::view", "bind::describe_view"),
+        // The system catalog and the host of a `DO` block call back into the session.
+        ("catalog::system", "plan::host run"),
+        ("plan::host::definitions", "run::program::dynamic::BlockQuery"),
+    ],
+};
+
+const DECIDE: LayeredModule = LayeredModule {
+    source: "src",
+    prefix: "decide::",
+    layers: &[
+        "base",
+        "overlay locks hidden xmin",
+        "admission",
+        "access write",
+        "sql",
+        "commands",
+        "definitions maintenance",
+        "detached work_shares",
+    ],
+    exceptions: &[
+        // These add methods to the decider.
+        ("locks hidden xmin sql::statistics detached work_shares", "Decider"),
+        // The overlay holds the pending state of every layer.
+        ("overlay", "admission::sessions::SessionCache detached::DetachedState sql::OverlaySql"),
+        ("overlay", "write::audit write::references"),
+        // Commands also wait for detached runs.
+        ("locks xmin", "detached::WriteHold detached::WriteJournal work_shares::CommandDeferral"),
+        // Sequences and reserved revisions are stored like other writes.
+        ("locks::admission locks::sequences xmin", "write"),
+        // Writes are recursive: they run triggers and policies, and write system documents.
+        ("access write::writer", "sql::native sql::source"),
+        ("access", "commands::bulk"),
+        ("write::audit sql", "commands::system"),
+        ("write::writer", "definitions::schema maintenance::snapshots"),
+    ],
+};
+
+const RAFT: LayeredModule = LayeredModule {
+    source: "../raft/src",
+    prefix: "",
+    layers: &[
+        "base",
+        "storage",
+        "network",
+        "leadership messages",
+        "read",
+        "propose",
+        "submit",
+        "node members checkpoint integrity",
+        "connections upkeep",
+        "handle peer_handler",
+        "start",
+    ],
+    exceptions: &[
+        // These work on a whole running node.
+        ("read::fresh_view read::lease submit", "node::RaftNode node::NodeStorage"),
+        ("checkpoint connections::client integrity::restart", "handle::Handle"),
+        // Open transactions last as long as the leader's epoch.
+        ("propose", "connections::ConnectionHost connections::ConnectionRegistry"),
+        // Storage reports corruption, and what it applies to the node's identity.
+        ("storage::snapshot::verifier", "integrity"),
+        ("storage::state_machine", "network::NodeIdentity"),
+    ],
+};
+
+fn resolve_directory(relative: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(relative)
+}
+
+/// The modules below `directory` that are not tests, each with its path and its source.
+fn list_modules(directory: &Path, prefix: &str) -> Vec<(String, String)> {
+    let mut modules = Vec::new();
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        if name.ends_with("tests") {
+            continue;
+        }
+        if path.is_dir() {
+            modules.extend(list_modules(&path, &format!("{prefix}{name}::")));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let module = format!("{prefix}{name}").trim_end_matches("::mod").to_owned();
+            modules.push((module, std::fs::read_to_string(&path).unwrap()));
+        }
+    }
+    modules
+}
+
+/// The paths in `code`, outside its comments and tests. `a::{b, c}` has `a::b` and `a::c`.
+fn list_paths(code: &str) -> Vec<String> {
+    let is_separator = |c: char| !c.is_alphanumeric() && !"_:".contains(c);
     let lines = code.lines().take_while(|line| !line.ends_with("mod tests {"));
     let lines = lines.filter(|line| !line.trim_start().starts_with("//"));
-    let paths = lines.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)));
+    let mut prefixes: Vec<String> = Vec::new();
+    let mut paths = Vec::new();
+    for piece in lines.flat_map(|line| line.split_inclusive(is_separator)) {
+        let word = piece.trim_end_matches(is_separator);
+        let prefix = prefixes.last().map_or("", String::as_str);
+        if word.contains("::") || (!prefix.is_empty() && !word.is_empty()) {
+            let path = format!("{prefix}{word}");
+            if piece.ends_with("::{") {
+                prefixes.push(path);
+            } else {
+                paths.push(path);
+            }
+        }
+        if piece.ends_with('}') {
+            prefixes.pop();
+        }
+    }
     paths
-        .filter_map(|path| path.strip_prefix("crate::").or_else(|| path.strip_prefix(&root)))
-        .filter_map(|path| path.split("::").next())
-        .collect()
+}
+
+/// Makes a path in `module` relative to the crate root, if it starts with `crate` or `super`.
+fn resolve_path(path: &str, module: &str) -> Option<String> {
+    if !path.starts_with("super::") {
+        return path.strip_prefix("crate::").map(str::to_owned);
+    }
+    let mut segments: Vec<&str> = module.split("::").collect();
+    segments.truncate(segments.len().saturating_sub(path.matches("super::").count()));
+    segments.push(path.trim_start_matches("super::"));
+    Some(segments.join("::"))
+}
+
+/// Whether `path` is, or is inside, one of the space-separated `parents`.
+fn is_within(path: &str, parents: &str) -> bool {
+    let mut rests = parents.split(' ').filter_map(|parent| path.strip_prefix(parent));
+    rests.any(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+impl LayeredModule {
+    fn find_layer(&self, path: &str) -> Option<usize> {
+        self.layers.iter().position(|layer| is_within(path, layer))
+    }
+
+    fn is_exception(&self, module: &str, import: &str) -> bool {
+        self.exceptions.iter().any(|(from, to)| is_within(module, from) && is_within(import, to))
+    }
+
+    fn list_violations(&self) -> Vec<String> {
+        let directory = resolve_directory(self.source).join(self.prefix.replace("::", "/"));
+        let mut violations = Vec::new();
+        for (module, code) in list_modules(&directory, "") {
+            let Some(layer) = self.find_layer(&module) else {
+                let is_known = UNLAYERED.iter().any(|name| is_within(&module, name));
+                assert!(is_known, "move {module} of {} into a layer", directory.display());
+                continue;
+            };
+            let full_name = format!("{}{module}", self.prefix);
+            for path in list_paths(&code).iter().filter_map(|it| resolve_path(it, &full_name)) {
+                let Some(import) = path.strip_prefix(self.prefix) else { continue };
+                // The root's re-exports would hide a layer. Only the `planted!` macro must use one.
+                let is_lower = self.find_layer(import).is_some_and(|it| it <= layer);
+                if !is_lower && !is_within(import, "planted") && !self.is_exception(&module, import)
+                {
+                    violations.push(format!("{}: {full_name} imports {path}", self.source));
+                }
+            }
+        }
+        violations
+    }
 }
 
 #[test]
 fn layers_import_only_lower_layers() {
-    check_layers("src", &ENGINE_LAYERS, &["lib.rs", "fuzzing.rs", "testing"]);
-    check_layers("ddl/src", &DDL_LAYERS, &["lib.rs", "tests"]);
+    let modules = [ENGINE, DDL, SQL, DECIDE, RAFT];
+    let violations: Vec<_> = modules.iter().flat_map(LayeredModule::list_violations).collect();
+    assert!(violations.is_empty(), "imports that do not name a lower layer: {violations:#?}");
 }
 
-fn check_layers(directory: &str, layers: &[&str], other_entries: &[&str]) {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
-    for entry in std::fs::read_dir(&source).unwrap() {
-        let name = entry.unwrap().file_name().into_string().unwrap();
-        let is_known = layers.iter().chain(other_entries).any(|it| *it == name);
-        assert!(is_known, "move {name} into a layer");
+/// The printer is exempt, because it prints syntax that the interpreter's own tree does not keep.
+#[test]
+fn only_the_syntax_layer_names_sqlparser() {
+    for (module, code) in list_modules(&resolve_directory(SQL.source), "") {
+        let names_parser = list_paths(&code).iter().any(|path| is_within(path, "sqlparser"));
+        assert!(!names_parser || is_within(&module, "syntax print"), "{module} names sqlparser");
     }
-    let mut violations = Vec::new();
-    for (position, layer) in layers.iter().enumerate() {
-        for (path, depth) in list_sources(&source.join(layer), 1) {
-            let code = std::fs::read_to_string(&path).unwrap();
-            for import in list_imports(&code, depth) {
-                // The root's re-exports would hide a layer. Only the `planted!` macro must use one.
-                if import != "planted" && !layers[..=position].contains(&import) {
-                    violations.push(format!("{}: crate::{import}", path.display()));
-                }
-            }
-        }
-    }
-    assert!(violations.is_empty(), "imports that do not name a lower layer: {violations:#?}");
 }

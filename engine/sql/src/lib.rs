@@ -4,8 +4,9 @@
 //! A [`SqlCatalog`] holds tables, functions and triggers, and caches their plans. A [`SqlSession`]
 //! runs one call against a host, under [`SqlLimits`]. `docs/design/sql.md` describes the design.
 //!
-//! A statement passes through three stages: `syntax` parses it, `bind` resolves its names and types
-//! and produces a `plan`, and `run` executes that plan. Terms used throughout:
+//! `syntax` parses a statement, `bind` resolves its names and types and produces a `plan`,
+//! `optimize` rewrites that plan, and `run` executes it. `ARCHITECTURE.md` lists all layers, and
+//! says where a change goes. Terms used throughout:
 //!
 //! - Host: the [`SqlHost`] that embeds the interpreter and owns the data.
 //! - Program: the body of a function, a `DO` block or a single statement, with its variables.

@@ -1,5 +1,5 @@
 //! The executor. This file runs one statement: it finds or binds the plan, checks privileges and
-//! creates the [`QueryFrame`]. The submodules implement the operators.
+//! creates the [`QueryFrame`]. [`operators`] runs the nodes of the plan.
 //!
 //! Execution is push-based. An operator writes a row into the frame's *slots*, which hold the
 //! current value of each column, and calls its [`RowSink`]. A sink returns false to stop early, and

@@ -2,6 +2,7 @@
 //! same limit on every machine. The exception is a [timed](SqlLimits::timed) read, which runs until
 //! its host interrupts it, as does a [streaming](SqlLimits::STREAMING) call.
 
+use super::memory_pool::is_memory_contended;
 use crate::base::profile::ScanPath;
 use crate::base::{MemoryLease, QueryProfile, SqlError, SqlResult, sqlstate};
 use crate::value::{SessionZone, SqlValue};
@@ -117,6 +118,33 @@ pub fn limit_conversion() -> impl FnMut(usize) -> SqlResult<()> {
     }
 }
 
+/// When the operators of a call move their rows to temporary files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpillThreshold {
+    /// The memory that all operators share.
+    pub memory_bytes: usize,
+    /// The rows that one operator keeps in memory. Only tests need a low value.
+    pub rows_max: usize,
+}
+
+impl SpillThreshold {
+    /// Operators leave this fraction of the memory to values, and to each other's minimum.
+    const RESERVE_DIVISOR: usize = 4;
+    /// An operator can always keep this fraction. Spilling less would free too little.
+    const MINIMUM_DIVISOR: usize = 64;
+    /// The fraction that an operator uses as its buffer once it has spilled.
+    const BUFFER_DIVISOR: usize = 8;
+    /// The size of a row by which a low `rows_max` reduces that buffer.
+    const BUFFERED_ROW_BYTES: usize = 1 << 10;
+
+    pub(crate) fn choose_buffer_bytes(self) -> usize {
+        let row_bytes = self.rows_max.saturating_mul(Self::BUFFERED_ROW_BYTES);
+        let divisor =
+            if is_memory_contended() { Self::MINIMUM_DIVISOR } else { Self::BUFFER_DIVISOR };
+        row_bytes.min(self.memory_bytes / divisor)
+    }
+}
+
 /// The limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SqlLimits {
@@ -133,6 +161,8 @@ pub struct SqlLimits {
     /// Whether the host enforces a deadline. `steps_max` then limits only the work between two
     /// checks of that deadline, so that no single operation can run far beyond it.
     pub is_timed: bool,
+    /// Set if the host provides temporary files. Otherwise operators fail at `memory_bytes_max`.
+    pub spill: Option<SpillThreshold>,
 }
 
 impl SqlLimits {
@@ -168,6 +198,7 @@ impl SqlLimits {
         memory_bytes_max: 16 << 20,
         call_depth_max: 64,
         is_timed: false,
+        spill: None,
     };
     /// For calls that can write, and run on a snapshot while other writes continue.
     pub const DETACHED: Self =
@@ -192,7 +223,15 @@ impl SqlLimits {
         memory_bytes_max: 64 << 20,
         call_depth_max: 64,
         is_timed: false,
+        spill: None,
     };
+
+    /// Lets operators continue in temporary files from `threshold` on.
+    #[must_use]
+    pub fn with_spilling(self, threshold: SpillThreshold) -> Self {
+        let memory_bytes_max = self.memory_bytes_max.max(threshold.memory_bytes);
+        Self { memory_bytes_max, spill: Some(threshold), ..self }
+    }
 
     /// For reads that are limited only by memory and by [`crate::SessionHost::check_interrupt`].
     pub fn timed(memory_bytes_max: usize) -> Self {
@@ -395,10 +434,43 @@ impl SqlMeter {
         Ok(())
     }
 
+    #[inline]
+    fn count_held_bytes(&self) -> usize {
+        self.statement_bytes + self.computed_bytes + self.function_bytes + self.session_bytes
+    }
+
+    /// The memory that is left.
+    pub(crate) fn count_free_bytes(&self) -> usize {
+        self.limits.memory_bytes_max.saturating_sub(self.count_held_bytes())
+    }
+
+    /// Whether an operator that has retained `bytes` for its rows must move them to a file.
+    #[inline]
+    pub(crate) fn must_spill(&self, row_count: usize, bytes: usize) -> bool {
+        self.must_spill_before(row_count, bytes, 0)
+    }
+
+    /// Like [`Self::must_spill`], for an operator that will retain `further_bytes` for these rows.
+    #[inline]
+    pub(crate) fn must_spill_before(
+        &self,
+        row_count: usize,
+        bytes: usize,
+        further_bytes: usize,
+    ) -> bool {
+        let Some(SpillThreshold { memory_bytes, rows_max }) = self.limits.spill else {
+            return false;
+        };
+        let shared_bytes = memory_bytes - memory_bytes / SpillThreshold::RESERVE_DIVISOR;
+        row_count > rows_max
+            || (bytes + further_bytes > memory_bytes / SpillThreshold::MINIMUM_DIVISOR
+                && (self.count_held_bytes() + further_bytes > shared_bytes
+                    || is_memory_contended()))
+    }
+
     /// Fails unless `bytes` more can be allocated.
     pub fn check_memory(&self, bytes: usize) -> SqlResult<()> {
-        let held =
-            self.statement_bytes + self.computed_bytes + self.function_bytes + self.session_bytes;
+        let held = self.count_held_bytes();
         if held.saturating_add(bytes) > self.limits.memory_bytes_max {
             return Err(self.build_memory_error());
         }

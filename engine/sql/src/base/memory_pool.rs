@@ -24,6 +24,17 @@ struct MemoryPool {
 
 thread_local! {
     static POOL: RefCell<Option<MemoryPool>> = const { RefCell::new(None) };
+    static IS_CONTENDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Tells this thread's query whether other queries need the rest of the budget. Its operators then
+/// spill early, because queries that all wait for more memory would block each other.
+pub fn set_memory_contended(is_contended: bool) {
+    IS_CONTENDED.set(is_contended);
+}
+
+pub(super) fn is_memory_contended() -> bool {
+    IS_CONTENDED.get()
 }
 
 /// Runs `query`, and calls `reserve` with the additional bytes whenever it needs more memory.
@@ -37,6 +48,7 @@ pub fn with_memory_pool<T>(
     impl Drop for PoolGuard {
         fn drop(&mut self) {
             POOL.set(None);
+            IS_CONTENDED.set(false);
         }
     }
     let reserve = Box::new(reserve);

@@ -16,8 +16,8 @@ pub(crate) mod spool;
 pub mod sqlstate;
 
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
-pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
-pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, with_memory_pool};
+pub use limits::{ConversionCharge, SpillThreshold, SqlLimits, SqlMeter, limit_conversion};
+pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, set_memory_contended, with_memory_pool};
 pub use panics::{contain_panics, is_panic_contained};
 pub use prefix_block::{PrefixDecoder, PrefixEncoder};
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};

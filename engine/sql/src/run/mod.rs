@@ -94,7 +94,9 @@ struct QueryFrame<'p> {
     /// requests an order by inserting 0, and the scan then stores the actual count.
     ordered_keys: BTreeMap<usize, usize>,
     /// The results of CTEs and uncorrelated subqueries, once they are computed.
-    buffers: Vec<Option<Rc<operators::row_table::PackedRows>>>,
+    buffers: Vec<Option<Rc<operators::spill::RowStore>>>,
+    /// The values of the `IN`, `ANY` and `ALL` subqueries that have spilled, by buffer number.
+    stored_lists: BTreeMap<usize, operators::subquery_lists::StoredList>,
     /// Whether scans must finish before their rows are used, because writes invalidate cursors.
     /// Under streaming limits, the cursors of ordinary table scans stay valid.
     drains_scans: bool,
@@ -123,7 +125,7 @@ impl QueryFrame<'_> {
 
     /// The size of the computed values that the frame keeps from one row to the next.
     fn count_live_bytes(&self) -> usize {
-        let buffers = self.buffers.iter().flatten().filter_map(|rows| rows.first());
+        let buffers = self.buffers.iter().flatten().filter_map(|rows| rows.in_memory()?.first());
         let cached = buffers.flatten().chain(self.stable_values.values());
         self.slots.iter().chain(cached).map(|value| value.measure().0).sum()
     }

@@ -53,6 +53,8 @@ pub struct MemoryHost {
     pub examined_rows: usize,
     /// The tables that have statistics, by name, with a factor that exaggerates their size.
     pub size_factors: BTreeMap<String, usize>,
+    /// Where operators spill, if the limits allow that.
+    pub spill_disk: Arc<dyn crate::value::SpoolDisk>,
     /// Where the queued triggers of a streaming call overflow.
     pub spool: Option<crate::value::SpoolTarget<'static>>,
     pub(super) tables: Vec<Arc<SqlTable>>,
@@ -79,6 +81,7 @@ impl Default for MemoryHost {
             requests: Vec::new(),
             examined_rows: 0,
             spool: None,
+            spill_disk: Arc::new(super::MemoryDisk),
             size_factors: BTreeMap::new(),
             tables: Vec::new(),
             foreign_keys: Vec::new(),

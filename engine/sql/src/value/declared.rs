@@ -52,7 +52,7 @@ impl TextOrder {
     }
 
     /// The order within a field. It stays [`Self::Fields`] unless the field is ordered by bytes.
-    fn of_field(declared: &DeclaredType) -> Self {
+    pub(super) fn of_field(declared: &DeclaredType) -> Self {
         if declared.string_type == Some(StringType::Char) {
             Self::Char
         } else if declared.effective_collation() == Self::Bytes {

@@ -139,6 +139,24 @@ pub(crate) enum AggregateKind {
     Extreme(Ordering),
     /// Builds the result from the arguments of all rows.
     Collect(ScalarBody),
+    /// Like `Collect`, for a small result. The arguments can then be in a temporary file.
+    Summarize(SummaryBody),
+}
+
+pub(crate) type SummaryBody =
+    fn(&mut CallContext<'_, '_>, CollectedValues<'_>) -> SqlResult<SqlValue>;
+
+/// The arguments of all rows of an aggregate, one after the other.
+#[derive(Clone, Copy)]
+pub(crate) struct CollectedValues<'v> {
+    pub(crate) count: usize,
+    pub(crate) read: &'v dyn Fn(usize) -> SqlResult<SqlValue>,
+}
+
+impl CollectedValues<'_> {
+    fn get(self, index: usize) -> SqlResult<SqlValue> {
+        (self.read)(index)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -11,13 +11,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::QueryFrame;
-use super::operators::row_table::PackedRows;
 use crate::base::limits::{BYTES_PER_STEP, with_stack};
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::SearchPath;
 use crate::plan::*;
 use crate::run::SqlSession;
 use crate::run::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
+use crate::run::operators::spill::RowStore;
 use crate::syntax::tree::SubqueryKind;
 use crate::value::{JsonValue, SqlType, SqlValue};
 
@@ -360,7 +360,7 @@ impl SqlSession<'_> {
         }
         let all = self.eval_subquery(frame, keys)?;
         self.charge_lookup(std::slice::from_ref(key))?;
-        Ok(all.items().binary_search(key).is_ok())
+        frame.open_list(&all)?.contains(key)
     }
 
     /// Evaluates `subject op ANY (array)`, or `ALL` if `is_all` is set.
@@ -372,31 +372,34 @@ impl SqlSession<'_> {
         subject: &SqlValue,
         array: &SqlValue,
     ) -> SqlResult<SqlValue> {
-        let items = array.items();
+        let list = frame.open_list(array)?;
         match test {
             _ if array.is_null() => Ok(SqlValue::Null),
             ElementTest::Compare(comparison) => fold_truths(
                 !is_all,
-                items.iter().map(|item| self.compare(comparison, subject, item)),
+                (0..list.count()).map(|at| {
+                    list.test_value(self, at, |it, item| it.compare(comparison, subject, item))
+                }),
             ),
             ElementTest::Search => {
                 self.meter.spend(8 + subject.measure().0 / BYTES_PER_STEP)?;
-                let is_found = !subject.is_null() && items.binary_search(subject).is_ok();
-                // A miss is null if either side has a null. Nulls sort last.
-                let is_certain = is_found
-                    || items.last().is_none_or(|last| !last.is_null() && !subject.is_null());
+                let is_found = !subject.is_null() && list.contains(subject)?;
+                // A miss is null if either side has a null.
+                let is_certain =
+                    is_found || list.count() == 0 || (!list.has_null() && !subject.is_null());
                 Ok(from_truth(is_certain.then_some(is_found)))
             }
             ElementTest::BuiltIn(function) => {
-                let call = |item: &SqlValue| {
-                    self.call_built_in(
+                let call = |session: &mut Self, item: &SqlValue| {
+                    session.call_built_in(
                         frame.path,
                         function,
                         &[subject.clone(), item.clone()],
                         &SqlType::Bool,
                     )
                 };
-                fold_truths(!is_all, items.iter().map(call).map(|value| Ok(to_truth(&value?))))
+                let values = (0..list.count()).map(|at| list.test_value(self, at, call));
+                fold_truths(!is_all, values.map(|value| Ok(to_truth(&value?))))
             }
         }
     }
@@ -455,13 +458,11 @@ impl SqlSession<'_> {
         subquery: &BoundSubquery,
     ) -> SqlResult<SqlValue> {
         if let Some(cached) = &frame.buffers[subquery.buffer] {
-            return Ok(cached.get(0)[0].clone());
+            return Ok(cached.get(0)?[0].clone());
         }
         let value = self.eval_correlated(frame, subquery)?;
         if subquery.outer_slots.is_empty() {
-            let mut cached: PackedRows = PackedRows::default();
-            cached.push(std::iter::once(value.clone()));
-            frame.buffers[subquery.buffer] = Some(Rc::new(cached));
+            frame.buffers[subquery.buffer] = Some(Rc::new(RowStore::with_value(value.clone())));
         }
         Ok(value)
     }
@@ -482,31 +483,7 @@ impl SqlSession<'_> {
                 // The sink stops at the first row, so the plan finishes only if it has no rows.
                 SqlValue::Bool(!self.run_plan(frame, plan, &mut |_, _| Ok(false))?)
             }
-            SubqueryKind::Array | SubqueryKind::Rows => {
-                let mut items = Vec::new();
-                self.drain_plan(frame, plan, &mut |session, frame| {
-                    let item = session.eval(frame, &subquery.output)?;
-                    session.meter.retain(SqlValue::count_bytes(std::slice::from_ref(&item)))?;
-                    items.push(item);
-                    Ok(true)
-                })?;
-                // The array is counted instead of its items.
-                self.meter.release(SqlValue::count_bytes(&items));
-                if subquery.kind == SubqueryKind::Rows {
-                    self.charge_sort(items.len(), SqlValue::count_bytes(&items))?;
-                    self.sort_interruptibly(&mut items, &SqlValue::cmp)?;
-                    items.dedup();
-                    items.shrink_to_fit();
-                }
-                let is_nested = subquery.kind == SubqueryKind::Array
-                    && subquery.output.result.element().is_some();
-                let array = if is_nested {
-                    SqlValue::accumulate_arrays(items)?
-                } else {
-                    SqlValue::array(items)
-                };
-                self.meter.charge_value(array)?
-            }
+            SubqueryKind::Array | SubqueryKind::Rows => self.collect_list(frame, subquery, plan)?,
         };
         Ok(value)
     }

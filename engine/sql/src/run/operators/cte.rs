@@ -3,17 +3,18 @@
 //!
 //! The methods that take a consumer return whether it wants more rows.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::row_batch::{BATCH_COLUMNS_MAX, BATCH_ROWS_MIN, RowBatch, RowConsumer};
-use super::row_table::PackedRows;
+use super::spill::{RowStore, SpillOwner};
 use crate::base::SqlResult;
 use crate::base::limits::PAGE_ROWS_MAX;
 use crate::plan::{BoundCte, PlanNode};
 use crate::run::eval::batch::BatchValues;
-use crate::run::{QueryFrame, SqlSession, count_row_bytes};
+use crate::run::{QueryFrame, SqlSession};
 
 /// Copies the `sources` slots of a streamed CTE to those of its reader, which start at `base`.
 struct CopyConsumer<'s, 'a> {
@@ -78,7 +79,7 @@ impl<'a> SqlSession<'a> {
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         // Discard the rows of an earlier run, such as that for another outer row of a subquery.
-        ctes.iter().for_each(|cte| frame.buffers[cte.buffer] = None);
+        ctes.iter().for_each(|cte| self.discard_buffer(frame, cte.buffer));
         // A write whose rows are read runs before any scan is open. As in PostgreSQL, the other
         // writes follow the main statement, in reverse order.
         let writes = ctes.iter().filter(|cte| cte.is_write);
@@ -92,15 +93,20 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
+    pub(super) fn discard_buffer(&mut self, frame: &mut QueryFrame<'_>, buffer: usize) {
+        if let Some(rows) = frame.buffers[buffer].take() {
+            rows.release(&mut self.meter);
+        }
+    }
+
     fn load_cte(&mut self, frame: &mut QueryFrame<'_>, cte: &BoundCte) -> SqlResult<()> {
         if frame.buffers[cte.buffer].is_none() {
-            let mut rows: PackedRows = PackedRows::default();
+            let mut rows = RowStore::default();
             let is_read = !cte.is_write || cte.reader_count.load(Relaxed) > 0;
             frame.rows_wanted = None;
             self.drain_plan(frame, &cte.plan, &mut |session, frame| {
                 if is_read {
-                    let number = rows.push(frame.read_slots(&cte.slots));
-                    session.meter.retain(count_row_bytes(rows.get(number)))?;
+                    rows.push(session, SpillOwner::Cte, frame.read_slots(&cte.slots))?;
                 }
                 Ok(true)
             })?;
@@ -128,12 +134,18 @@ impl<'a> SqlSession<'a> {
             self.load_cte(frame, cte)?;
         } else if let Some(partition) = frame.partitions.get(&buffer).cloned() {
             // A decorrelated subquery reads only the rows that match the current outer row.
-            let rows = partition.list_rows().map(|row| row.iter().cloned());
-            return self
-                .emit_rows(frame, rows, base.., &mut |it, frame| consumer.push_row(it, frame));
+            return self.emit_matching_rows(frame, &partition, base, &mut |it, frame| {
+                consumer.push_row(it, frame)
+            });
         }
 
-        let rows = frame.buffers[buffer].clone().unwrap_or_default();
+        let store = frame.buffers[buffer].clone().unwrap_or_default();
+        let Some(rows) = store.in_memory() else {
+            let mut rows = (0..store.count()).map(|number| store.get(number).map(Cow::into_owned));
+            return self.emit_stored_rows(frame, &mut rows, base.., &mut |it, frame| {
+                consumer.push_row(it, frame)
+            });
+        };
         let width = rows.first().map_or(0, |row| row.len());
         let is_batched = rows.count() >= BATCH_ROWS_MIN
             && width <= BATCH_COLUMNS_MAX

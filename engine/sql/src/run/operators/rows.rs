@@ -219,6 +219,26 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
+    /// Like [`Self::emit_rows`], for rows that are read from a temporary file.
+    pub(in crate::run) fn emit_stored_rows(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        rows: &mut dyn Iterator<Item = SqlResult<Vec<SqlValue>>>,
+        slots: impl Iterator<Item = usize> + Clone,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let outer_bytes = self.meter.computed_bytes;
+        for row in rows {
+            self.charge_stored_row()?;
+            frame.restore(slots.clone(), row?);
+            if !sink(self, frame)? {
+                return Ok(false);
+            }
+            self.recount_computed_bytes(frame, outer_bytes, outer_bytes);
+        }
+        Ok(true)
+    }
+
     /// Runs `plan` to its end, and buffers what `read` returns for each row.
     pub(in crate::run) fn collect_rows(
         &mut self,
@@ -262,7 +282,9 @@ impl<'a> SqlSession<'a> {
 
     fn open_call(&mut self, frame: &mut QueryFrame<'_>, set: &SetCall) -> SqlResult<CallRows> {
         let call = &set.call;
-        if self.meter.limits.is_streaming() && is_call_of(call, "generate_series") {
+        let limits = &self.meter.limits;
+        if (limits.is_streaming() || limits.spill.is_some()) && is_call_of(call, "generate_series")
+        {
             let arguments = self.eval_all(frame, &call.operands)?;
             let context = CallContext {
                 session: self,

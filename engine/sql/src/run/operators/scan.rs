@@ -27,13 +27,17 @@ pub(in crate::run) struct ScanConditions<'p> {
 }
 
 impl TestPlan {
-    fn with_value(&self, value: SqlValue) -> ScanCondition<'_> {
+    /// `None` if `value` stands for a subquery's list in a temporary file, which no host can read.
+    fn with_value(&self, value: SqlValue) -> Option<ScanCondition<'_>> {
         let Self { field, functions, operator, .. } = self;
+        if *operator == ScanOperator::In && matches!(value, SqlValue::Int(_)) {
+            return None;
+        }
         // `= ANY` ignores dimensions, unless it compares with the rows of a subquery of arrays.
         let has_arrays = self.value.result.element().is_some_and(|it| it.element().is_some());
         let value =
             if *operator == ScanOperator::In && !has_arrays { value.flatten() } else { value };
-        ScanCondition::Test(ScanTest { field, functions, operator: *operator, value })
+        Some(ScanCondition::Test(ScanTest { field, functions, operator: *operator, value }))
     }
 
     /// Whether the test compares a plain column with a value. An error in computing that value
@@ -126,7 +130,7 @@ impl<'a> SqlSession<'a> {
                     matches!(test.operator, ScanOperator::IsNull | ScanOperator::IsNotNull);
                 match self.speculate(frame, |it, frame| it.eval(frame, &test.value))? {
                     Some(SqlValue::Null) if !is_unary => conditions.is_impossible = true,
-                    value => conditions.list.extend(value.map(|it| test.with_value(it))),
+                    value => conditions.list.extend(value.and_then(|it| test.with_value(it))),
                 }
             }
             ConditionPlan::AnyOf(plans) => {
@@ -174,7 +178,7 @@ impl<'a> SqlSession<'a> {
                     if value.is_null() {
                         return Ok(None);
                     }
-                    conditions.list.push(test.with_value(value));
+                    conditions.list.extend(test.with_value(value));
                 }
                 _ => self.add_condition(frame, plan, &mut conditions)?,
             }

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::row_batch::{RowBatch, RowConsumer, SinkConsumer};
-use super::row_table::{KeyTable, PackedRows};
 use super::rows::count_lookup_steps;
-use crate::base::{SqlMeter, SqlResult};
+use super::spill::{KeyCounts, RowStore, SpillOwner};
+use crate::base::SqlResult;
 use crate::plan::PlanNode;
 use crate::run::eval::batch::{BatchValues, gather_values};
-use crate::run::{QueryFrame, SqlSession, count_row_bytes};
+use crate::run::{QueryFrame, SqlSession};
 use crate::syntax::tree::SetOperator;
 use crate::value::SqlValue;
 
@@ -25,7 +25,7 @@ pub(in crate::run) struct SetOperationRun<'p> {
 }
 
 /// Looks up the key of a row, and returns whether the row is kept.
-type KeyTest<'s> = &'s mut dyn FnMut(&[SqlValue], &mut SqlMeter) -> SqlResult<bool>;
+type KeyTest<'s> = &'s mut dyn FnMut(&[SqlValue], &mut SqlSession<'_>) -> SqlResult<bool>;
 
 /// Passes on the rows whose key passes `test`, and charges one lookup for each row.
 struct KeyFilterConsumer<'s, 'a> {
@@ -45,11 +45,7 @@ impl<'a> RowConsumer<'a> for KeyFilterConsumer<'_, 'a> {
         self.key.clear();
         self.key.extend(frame.read_slots(self.slots));
         session.charge_lookup(&self.key)?;
-        if (self.test)(&self.key, &mut session.meter)? {
-            self.next.push_row(session, frame)
-        } else {
-            Ok(true)
-        }
+        if (self.test)(&self.key, session)? { self.next.push_row(session, frame) } else { Ok(true) }
     }
 
     fn accepts_batches(&self) -> bool {
@@ -67,7 +63,7 @@ impl<'a> RowConsumer<'a> for KeyFilterConsumer<'_, 'a> {
         let mut kept = Vec::with_capacity(batch.selected.len());
         session.visit_batch(batch, |session, batch, position| {
             let key = gather_values(&columns, batch, position, &mut self.key);
-            if (self.test)(key, &mut session.meter)? {
+            if (self.test)(key, session)? {
                 kept.push(batch.selected[position]);
             }
             Ok(count_lookup_steps(key))
@@ -98,11 +94,12 @@ impl<'a> SqlSession<'a> {
         slots: &[usize],
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
-        let mut seen = KeyTable::default();
-        let wants_more = self.filter_by_key(frame, input, slots, consumer, &mut |key, meter| {
-            seen.add_if_new(key, meter)
-        })?;
-        self.meter.release(seen.bytes);
+        let mut seen = KeyCounts::default();
+        let wants_more =
+            self.filter_by_key(frame, input, slots, consumer, &mut |key, session| {
+                seen.add_if_new(session, key)
+            })?;
+        self.meter.release(seen.count_bytes());
         Ok(wants_more)
     }
 
@@ -113,7 +110,7 @@ impl<'a> SqlSession<'a> {
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         // The rows that have been returned, unless `ALL` keeps duplicates.
-        let mut seen = KeyTable::default();
+        let mut seen = KeyCounts::default();
         let wants_more = if run.operator != SetOperator::Union {
             self.run_intersect_or_except(frame, run, &mut seen, consumer)?
         } else if let Some(buffer) = run.work_buffer {
@@ -122,7 +119,7 @@ impl<'a> SqlSession<'a> {
             self.run_union_side(frame, run, &run.sides[0], &mut seen, consumer)?
                 && self.run_union_side(frame, run, &run.sides[1], &mut seen, consumer)?
         };
-        self.meter.release(seen.bytes);
+        self.meter.release(seen.count_bytes());
         Ok(wants_more)
     }
 
@@ -131,15 +128,15 @@ impl<'a> SqlSession<'a> {
         frame: &mut QueryFrame<'_>,
         run: &SetOperationRun<'_>,
         side: &PlanNode,
-        seen: &mut KeyTable,
+        seen: &mut KeyCounts,
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         if run.is_all {
             return self.feed_consumer(frame, side, consumer);
         }
         let slots: Vec<usize> = run.slots.clone().collect();
-        self.filter_by_key(frame, side, &slots, consumer, &mut |key, meter| {
-            seen.add_if_new(key, meter)
+        self.filter_by_key(frame, side, &slots, consumer, &mut |key, session| {
+            seen.add_if_new(session, key)
         })
     }
 
@@ -150,23 +147,24 @@ impl<'a> SqlSession<'a> {
         frame: &mut QueryFrame<'_>,
         run: &SetOperationRun<'_>,
         buffer: usize,
-        seen: &mut KeyTable,
+        seen: &mut KeyCounts,
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let mut side = &run.sides[0];
         loop {
-            let mut produced: PackedRows = PackedRows::default();
+            let mut produced = RowStore::default();
             let mut recorder: SinkConsumer<'_, 'a> = SinkConsumer {
                 reads_all: false,
                 sink: &mut |session, frame| {
                     let row = &frame.slots[run.slots.clone()];
-                    session.meter.retain(count_row_bytes(row))?;
-                    produced.push(row.iter().cloned());
+                    produced.push(session, SpillOwner::Cte, row.iter().cloned())?;
                     consumer.push_row(session, frame)
                 },
             };
             let wants_more = self.run_union_side(frame, run, side, seen, &mut recorder)?;
+            self.discard_buffer(frame, buffer);
             if !wants_more || produced.count() == 0 {
+                produced.release(&mut self.meter);
                 return Ok(wants_more);
             }
             frame.buffers[buffer] = Some(Rc::new(produced));
@@ -178,35 +176,33 @@ impl<'a> SqlSession<'a> {
         &mut self,
         frame: &mut QueryFrame<'_>,
         run: &SetOperationRun<'_>,
-        seen: &mut KeyTable,
+        seen: &mut KeyCounts,
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let slots: Vec<usize> = run.slots.clone().collect();
         // Count the right rows of each key. None of them is passed on.
-        let mut right = KeyTable::default();
-        let mut counts: Vec<usize> = Vec::new();
+        let mut right = KeyCounts::default();
         frame.rows_wanted = None;
-        self.filter_by_key(frame, &run.sides[1], &slots, consumer, &mut |key, meter| {
-            let number = right.find_or_add(key, meter)?;
-            counts.resize(right.count(), 0);
-            counts[number] += 1;
+        self.filter_by_key(frame, &run.sides[1], &slots, consumer, &mut |key, session| {
+            if run.is_all {
+                right.set(session, key, right.get(key)? + 1)?;
+            } else {
+                right.add_if_new(session, key)?;
+            }
             Ok(false)
         })?;
 
         let keeps_common = run.operator == SetOperator::Intersect;
         let wants_more =
-            self.filter_by_key(frame, &run.sides[0], &slots, consumer, &mut |key, meter| {
-                let common = right.find(key).filter(|number| counts[*number] > 0);
+            self.filter_by_key(frame, &run.sides[0], &slots, consumer, &mut |key, session| {
+                let count = right.get(key)?;
                 // With `ALL`, each right row matches only one left row.
-                if run.is_all
-                    && let Some(number) = common
-                {
-                    counts[number] -= 1;
+                if run.is_all && count > 0 {
+                    right.set(session, key, count - 1)?;
                 }
-                Ok(common.is_some() == keeps_common
-                    && (run.is_all || seen.add_if_new(key, meter)?))
+                Ok((count > 0) == keeps_common && (run.is_all || seen.add_if_new(session, key)?))
             })?;
-        self.meter.release(right.bytes);
+        self.meter.release(right.count_bytes());
         Ok(wants_more)
     }
 }

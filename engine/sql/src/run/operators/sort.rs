@@ -9,6 +9,7 @@
 use std::cmp::Ordering;
 
 use super::rows::compare_rows;
+use super::spill::{RowSorter, SpillOwner, write_row_key};
 use crate::base::limits::{BYTES_PER_STEP, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN};
 use crate::base::{OperatorWork, SqlResult};
 use crate::plan::SortPlan;
@@ -23,7 +24,12 @@ pub(in crate::run) const MERGED_PARTS: usize = 8;
 /// The state of one run of a sort.
 struct SortRun<'p> {
     sort: &'p SortPlan,
+    /// Once there is a `sorter`, this has only a copy of one row, with which new rows are compared.
     rows: RowList,
+    /// The memory that the meter counts for `rows`.
+    bytes: usize,
+    /// Set if the current batch has outgrown memory.
+    sorter: Option<Box<RowSorter>>,
     /// How many more rows the limit allows.
     rows_max: usize,
     /// The position in `rows` of the last row within the limit. New rows must sort before it.
@@ -31,6 +37,12 @@ struct SortRun<'p> {
     /// How many leading sort keys the input is already ordered by.
     ordered_keys: usize,
     work: OperatorWork,
+}
+
+impl SortRun<'_> {
+    fn count_rows(&self) -> usize {
+        self.sorter.as_ref().map_or(self.rows.len(), |sorter| sorter.count())
+    }
 }
 
 impl SortPlan {
@@ -61,11 +73,13 @@ impl<'a> SqlSession<'a> {
     /// Sorts the collected rows, and drops those beyond the limit.
     fn trim_rows(&mut self, run: &mut SortRun<'_>) -> SqlResult<()> {
         let (rows, keys) = (&mut run.rows, &run.sort.keys);
-        self.charge_sort(rows.len(), rows.iter().map(|row| count_row_bytes(row)).sum())?;
+        self.charge_sort(rows.len(), run.bytes)?;
         let collator = self.prepare_collator(keys, rows)?;
         self.sort_collated(&collator, rows, &|a, b| collator.compare(a, b))?;
         if rows.len() >= run.rows_max {
-            self.meter.release(rows.drain(run.rows_max..).map(|row| count_row_bytes(&row)).sum());
+            let bytes: usize = rows.drain(run.rows_max..).map(|row| count_row_bytes(&row)).sum();
+            self.meter.release(bytes);
+            run.bytes -= bytes;
             run.cutoff = run.rows_max.checked_sub(1);
         }
         Ok(())
@@ -84,6 +98,43 @@ impl<'a> SqlSession<'a> {
         sink(self, frame)
     }
 
+    /// Moves the buffered rows to a sorter.
+    fn spill_rows(&mut self, run: &mut SortRun<'_>) -> SqlResult<()> {
+        let mut sorter = RowSorter::open(self, SpillOwner::Sort)?;
+        for row in &run.rows {
+            sorter.push(self, row, &|key| write_row_key(&run.sort.keys, row, key))?;
+        }
+        run.rows = vec![run.rows.swap_remove(run.cutoff.unwrap_or(0))];
+        run.cutoff = run.cutoff.and(Some(0));
+        run.sorter = Some(Box::new(sorter));
+        self.meter.release(std::mem::take(&mut run.bytes));
+        Ok(())
+    }
+
+    /// Sends a batch that has spilled to `sink`.
+    fn flush_sorter(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut SortRun<'_>,
+        sorter: RowSorter,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        run.rows.clear();
+        run.cutoff = None;
+        let mut sorted = sorter.finish(self)?;
+        let mut row = Vec::new();
+        let outer_bytes = self.meter.computed_bytes;
+        while run.rows_max > 0 && sorted.read_next(self, &[], &mut row)? {
+            run.rows_max -= 1;
+            frame.restore(run.sort.list_slots(), row.drain(..));
+            if !self.emit_sorted_row(frame, run, sink)? {
+                return Ok(false);
+            }
+            self.recount_computed_bytes(frame, outer_bytes, outer_bytes);
+        }
+        Ok(true)
+    }
+
     /// Sorts the buffered batch, and sends it to `sink`.
     fn flush_rows(
         &mut self,
@@ -91,9 +142,12 @@ impl<'a> SqlSession<'a> {
         run: &mut SortRun<'_>,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
+        if let Some(sorter) = run.sorter.take() {
+            return self.flush_sorter(frame, run, *sorter, sink);
+        }
         self.trim_rows(run)?;
         let (sort, rows) = (run.sort, std::mem::take(&mut run.rows));
-        let bytes = rows.iter().map(|row| count_row_bytes(row)).sum();
+        let bytes = std::mem::take(&mut run.bytes);
         run.rows_max -= rows.len();
         run.cutoff = None;
         let wants_more =
@@ -142,10 +196,21 @@ impl<'a> SqlSession<'a> {
                 return Ok(true);
             }
         }
-        run.rows.push(self.retain_row(frame.save(sort.list_slots()))?);
+        let row = frame.save(sort.list_slots());
+        if let Some(sorter) = &mut run.sorter {
+            sorter.push(self, &row, &|key| write_row_key(&sort.keys, &row, key))?;
+            return Ok(true);
+        }
+        let bytes = count_row_bytes(&row);
+        self.meter.retain(bytes)?;
+        run.bytes += bytes;
+        run.rows.push(row);
         // Trim only once the buffer has twice the rows needed, which amortizes the sorting.
         if run.rows.len() / 2 > run.rows_max.max(16) {
             self.trim_rows(run)?;
+        }
+        if self.meter.must_spill(run.rows.len(), run.bytes) {
+            self.spill_rows(run)?;
         }
         Ok(true)
     }
@@ -160,8 +225,16 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let (rows_max, work) =
             (limit.unwrap_or(usize::MAX), OperatorWork { runs: 1, ..OperatorWork::default() });
-        let mut run =
-            SortRun { sort, rows: Vec::new(), rows_max, cutoff: None, ordered_keys: 0, work };
+        let mut run = SortRun {
+            sort,
+            rows: Vec::new(),
+            bytes: 0,
+            sorter: None,
+            rows_max,
+            cutoff: None,
+            ordered_keys: 0,
+            work,
+        };
         // For a vector search, how many nearest rows to request from the index.
         let mut candidates = (sort.is_by_distance && rows_max <= NEAREST_ROWS_MAX)
             .then(|| (2 * rows_max).clamp(NEAREST_ROWS_MIN, NEAREST_ROWS_MAX));
@@ -182,7 +255,7 @@ impl<'a> SqlSession<'a> {
                 self.drain_plan(frame, &sort.input, add_row)?
             };
             // Finish unless a vector search was cut short, left too few rows and can be widened.
-            if run.rows.len() >= rows_max
+            if run.count_rows() >= rows_max
                 || truncated == self.truncated_searches
                 || candidates.is_none_or(|count| count == NEAREST_ROWS_MAX)
             {
@@ -190,6 +263,8 @@ impl<'a> SqlSession<'a> {
             }
             // Conditions that the index cannot apply have removed too many candidates.
             run.rows.clear();
+            run.sorter = None;
+            self.meter.release(std::mem::take(&mut run.bytes));
             candidates = Some(NEAREST_ROWS_MAX);
         };
         if let Some(profile) = self.host.profile().filter(|_| run.ordered_keys < sort.keys.len()) {

@@ -5,16 +5,19 @@
 //! the partitions that `bind::decorrelation` has planned. A *partition* holds the rows for one
 //! value of the correlation key: for `WHERE item.order_id = orders.id`, the items of one order.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use super::row_table::{KeyTable, PackedRows};
+use super::spill::{KeyedRows, KeyedWriter, SpillOwner};
 use crate::base::{OperatorWork, SqlResult};
 use crate::plan::patterns::is_call_of;
 use crate::plan::{
     BoundExpr, BoundSubquery, DecorrelatedPlan, ExprKind, PartitionSource, SubqueryReuse,
 };
 use crate::run::planning::estimate::LookupCost;
-use crate::run::{QueryFrame, SqlSession, count_row_bytes};
+use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
+use crate::syntax::tree::SubqueryKind;
 use crate::value::SqlValue;
 
 /// The maximum number of results that are memoized before any is reused. Each reuse allows one
@@ -56,6 +59,8 @@ struct LoadedPartitions {
     /// The successor of each row in its chain.
     next_rows: Vec<usize>,
     bytes: usize,
+    /// The rows of all keys, if they have spilled. Only `unmatched` is then in memory.
+    stored: Option<KeyedRows>,
 }
 
 /// The rows of one partition, as a linked list in the order in which they were read.
@@ -90,6 +95,26 @@ impl LoadedPartitions {
         chain.row_count += 1;
         count_row_bytes(self.rows.get(added))
     }
+
+    fn list_rows(&self, chain: PartitionChain) -> impl Iterator<Item = &[SqlValue]> {
+        let mut next = chain.first;
+        (0..chain.row_count).map(move |_| {
+            let row = self.rows.get(next);
+            next = self.next_rows[next];
+            row
+        })
+    }
+
+    fn spill(self, session: &mut SqlSession<'_>) -> SqlResult<KeyedWriter> {
+        let mut writer = KeyedWriter::open(session, SpillOwner::Subquery)?;
+        for (number, chain) in self.chains.iter().enumerate() {
+            for row in self.list_rows(*chain) {
+                writer.push(session, self.keys.get(number), row)?;
+            }
+        }
+        session.meter.release(self.bytes);
+        Ok(writer)
+    }
 }
 
 /// The rows that a decorrelated subquery reads for the current outer row.
@@ -97,20 +122,13 @@ impl LoadedPartitions {
 pub(in crate::run) struct RowPartition {
     all: Rc<LoadedPartitions>,
     chain: PartitionChain,
+    /// The numbers of its rows in the file. If there are any, they replace `chain`.
+    stored: Range<usize>,
 }
 
 impl RowPartition {
     pub(in crate::run) fn count_rows(&self) -> usize {
-        self.chain.row_count
-    }
-
-    pub(in crate::run) fn list_rows(&self) -> impl Iterator<Item = &[SqlValue]> {
-        let mut next = self.chain.first;
-        (0..self.chain.row_count).map(move |_| {
-            let row = self.all.rows.get(next);
-            next = self.all.next_rows[next];
-            row
-        })
+        if self.stored.is_empty() { self.chain.row_count } else { self.stored.len() }
     }
 }
 
@@ -127,7 +145,25 @@ fn can_memoize(value: &SqlValue) -> bool {
     }
 }
 
-impl SqlSession<'_> {
+impl<'a> SqlSession<'a> {
+    /// Sends the rows of `partition` to `sink`, in the slots from `base` on.
+    pub(super) fn emit_matching_rows(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        partition: &RowPartition,
+        base: usize,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        if let Some(stored) = &partition.all.stored
+            && !partition.stored.is_empty()
+        {
+            let mut rows = partition.stored.clone().map(|number| stored.get(number));
+            return self.emit_stored_rows(frame, &mut rows, base.., sink);
+        }
+        let rows = partition.all.list_rows(partition.chain).map(|row| row.iter().cloned());
+        self.emit_rows(frame, rows, base.., sink)
+    }
+
     /// Drops what subqueries have shared, if the volatile `expr` can have changed a setting.
     pub(in crate::run) fn forget_subqueries(
         &mut self,
@@ -178,6 +214,10 @@ impl SqlSession<'_> {
             return Ok(state.results[number].clone());
         }
         let value = self.run_cheaper_plan(frame, subquery, state)?;
+        // The next run replaces a list that has spilled.
+        if subquery.kind == SubqueryKind::Rows && matches!(value, SqlValue::Int(_)) {
+            return Ok(value);
+        }
         let bytes =
             count_row_bytes(&state.memo_key) + SqlValue::count_bytes(std::slice::from_ref(&value));
         if state.results.len() < UNUSED_RESULTS_MAX + state.reuse_count && self.can_cache_rows() {
@@ -241,10 +281,13 @@ impl SqlSession<'_> {
         self.charge_lookup(key)?;
         let chain =
             partitions.keys.find(key).map_or(partitions.unmatched, |it| partitions.chains[it]);
+        let stored = partitions.stored.as_ref().map(|rows| rows.find(key)).transpose()?;
+        let rows =
+            RowPartition { all: partitions.clone(), chain, stored: stored.unwrap_or_default() };
         // An index can find a few rows of a large partition, as for `ORDER BY ... LIMIT 1`.
         let is_cheaper =
-            chain.row_count <= (state.cost.average_rows() + 1) * BUFFERED_ROWS_PER_READ;
-        Ok(is_cheaper.then(|| RowPartition { all: partitions.clone(), chain }))
+            rows.count_rows() <= (state.cost.average_rows() + 1) * BUFFERED_ROWS_PER_READ;
+        Ok(is_cheaper.then_some(rows))
     }
 
     /// Returns `None` if the rows need too much memory, or if one of them raises an error: the
@@ -278,6 +321,7 @@ impl SqlSession<'_> {
         let mut work = OperatorWork { runs: 1, ..OperatorWork::default() };
         frame.rows_wanted = None;
         let mut key = Vec::new();
+        let mut writer: Option<KeyedWriter> = None;
         let is_complete = self.drain_plan(frame, &source.rows, &mut |session, frame| {
             work.rows_read += 1;
             key.clear();
@@ -287,6 +331,10 @@ impl SqlSession<'_> {
                 return Ok(true);
             }
             session.charge_lookup(&key)?;
+            if let Some(writer) = &mut writer {
+                writer.push(session, &key, &frame.save(source.slots.iter().copied()))?;
+                return Ok(true);
+            }
             let mut bytes = 0;
             let number = partitions.keys.find(&key).unwrap_or_else(|| {
                 bytes += size_of::<PartitionChain>() + count_row_bytes(&key);
@@ -296,8 +344,12 @@ impl SqlSession<'_> {
             bytes += partitions.add_row(Some(number), frame.read_slots(&source.slots));
             session.meter.retain(bytes)?;
             partitions.bytes += bytes;
-            Ok(session.can_cache_rows())
+            if session.meter.must_spill(partitions.rows.count(), partitions.bytes) {
+                writer = Some(std::mem::take(partitions).spill(session)?);
+            }
+            Ok(session.meter.limits.spill.is_some() || session.can_cache_rows())
         })?;
+        partitions.stored = writer.map(|writer| writer.finish(self)).transpose()?;
 
         // A key without matches can still have a result, such as 0 for `count(*)`.
         let unmatched = self.collect_rows(frame, &source.unmatched, |_, frame| {

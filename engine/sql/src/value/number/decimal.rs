@@ -349,7 +349,7 @@ impl ExactDecimal {
     }
 
     /// The decimal digits of the units, without a sign.
-    fn write_digits(&self) -> String {
+    pub(in crate::value) fn write_digits(&self) -> String {
         match self.0 {
             Small { units, .. } => units.unsigned_abs().to_string(),
             _ => self.units().magnitude().to_string(),

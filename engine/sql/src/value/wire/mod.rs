@@ -14,6 +14,7 @@ mod text_search;
 use std::borrow::Cow;
 use std::io::Write;
 
+pub(crate) use packed::local::LocalPacker;
 pub use packed::{
     pack_parameter_types, pack_rows, pack_types, pack_values, unpack_parameter_types, unpack_rows,
     unpack_types, unpack_values,

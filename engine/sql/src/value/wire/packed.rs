@@ -5,6 +5,7 @@
 //! change. An enum or row type is written once per message, and then referred to by its position.
 
 pub(super) mod copy_batch;
+pub(super) mod local;
 
 use std::fmt::Display;
 use std::io::Write;

@@ -7,16 +7,17 @@
 use crate::base::SqlResult;
 use crate::base::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
 use crate::run::builtins::{
-    AggregateKind, CallContext, FunctionBody, FunctionRegistry, WindowKind, add_values,
+    AggregateKind, CallContext, CollectedValues, FunctionBody, FunctionRegistry, WindowKind,
+    add_values,
 };
 use crate::value::SqlValue;
 
 /// Applies `compute` to a fraction, or to each one of an array.
 fn map_fractions(
     context: &mut CallContext<'_, '_>,
-    pairs: &[SqlValue],
+    pairs: CollectedValues<'_>,
     fractions: &SqlValue,
-    compute: fn(&[SqlValue], f64) -> SqlResult<SqlValue>,
+    compute: fn(CollectedValues<'_>, f64) -> SqlResult<SqlValue>,
 ) -> SqlResult<SqlValue> {
     context.spend(4)?;
     match fractions {
@@ -32,9 +33,10 @@ fn map_fractions(
     }
 }
 
-fn interpolate_percentile(pairs: &[SqlValue], fraction: f64) -> SqlResult<SqlValue> {
-    let position = fraction * (pairs.len() / 2 - 1) as f64;
-    let (low, high) = (&pairs[2 * position.floor() as usize], &pairs[2 * position.ceil() as usize]);
+fn interpolate_percentile(pairs: CollectedValues<'_>, fraction: f64) -> SqlResult<SqlValue> {
+    let position = fraction * (pairs.count / 2 - 1) as f64;
+    let low = &pairs.get(2 * position.floor() as usize)?;
+    let high = &pairs.get(2 * position.ceil() as usize)?;
     match low {
         _ if position.fract() == 0.0 => Ok(low.clone()),
         SqlValue::Interval(start) => {
@@ -46,31 +48,46 @@ fn interpolate_percentile(pairs: &[SqlValue], fraction: f64) -> SqlResult<SqlVal
     }
 }
 
-fn pick_percentile(pairs: &[SqlValue], fraction: f64) -> SqlResult<SqlValue> {
-    let rank = (fraction * (pairs.len() / 2) as f64).ceil() as usize;
-    Ok(pairs[2 * rank.saturating_sub(1)].clone())
+fn pick_percentile(pairs: CollectedValues<'_>, fraction: f64) -> SqlResult<SqlValue> {
+    let rank = (fraction * (pairs.count / 2) as f64).ceil() as usize;
+    pairs.get(2 * rank.saturating_sub(1))
 }
 
 /// The first of the most frequent values.
-fn find_mode(values: &[SqlValue]) -> SqlValue {
-    let longest = values.chunk_by(|a, b| a == b).rev().max_by_key(|run| run.len());
-    longest.map(|run| run[0].clone()).unwrap_or_default()
+fn find_mode(values: CollectedValues<'_>) -> SqlResult<SqlValue> {
+    let mut mode = SqlValue::Null;
+    let mut mode_count = 0;
+    let mut current = SqlValue::Null;
+    let mut current_count = 0_usize;
+    for at in 0..values.count {
+        let value = values.get(at)?;
+        if value != current {
+            current = value;
+            current_count = 0;
+        }
+        current_count += 1;
+        if current_count > mode_count {
+            mode.clone_from(&current);
+            mode_count = current_count;
+        }
+    }
+    Ok(mode)
 }
 
 pub(in crate::run::builtins) fn register(registry: &mut FunctionRegistry) {
-    use AggregateKind::Collect;
+    use AggregateKind::Summarize;
     registry.add_aggregate(
         "percentile_cont",
         "float8, float8 -> float8; interval, float8 -> interval; \
          float8, float8[] -> float8[]; interval, float8[] -> interval[]",
-        Collect(|c, pairs| map_fractions(c, pairs, &pairs[1], interpolate_percentile)),
+        Summarize(|c, pairs| map_fractions(c, pairs, &pairs.get(1)?, interpolate_percentile)),
     );
     registry.add_aggregate(
         "percentile_disc",
         "T, float8 -> T; T, float8[] -> T[]",
-        Collect(|c, pairs| map_fractions(c, pairs, &pairs[1], pick_percentile)),
+        Summarize(|c, pairs| map_fractions(c, pairs, &pairs.get(1)?, pick_percentile)),
     );
-    registry.add_aggregate("mode", "T -> T", Collect(|_, values| Ok(find_mode(values))));
+    registry.add_aggregate("mode", "T -> T", Summarize(|_, values| find_mode(values)));
     registry.register("ntile", "int4 -> int4", FunctionBody::Window(WindowKind::Tile), |_| {});
     registry.register("nth_value", "T, int4 -> T", FunctionBody::Window(WindowKind::Nth), |_| {});
 }

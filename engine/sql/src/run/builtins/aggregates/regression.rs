@@ -2,7 +2,7 @@
 
 use crate::base::SqlResult;
 use crate::base::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
-use crate::run::builtins::{AggregateKind, FunctionRegistry, ScalarBody};
+use crate::run::builtins::{AggregateKind, CollectedValues, FunctionRegistry, SummaryBody};
 use crate::value::SqlValue;
 
 /// The sums of `x` and `y`, and of the products of their deviations from their means.
@@ -32,22 +32,34 @@ impl DeviationSums {
 }
 
 /// Fails if a sum is not finite although all `inputs` are. Otherwise such a sum is `NaN`.
-pub(in crate::run::builtins) fn check_deviation(sum: f64, inputs: &[SqlValue]) -> SqlResult<f64> {
+pub(in crate::run::builtins) fn check_deviation(
+    sum: f64,
+    inputs: CollectedValues<'_>,
+) -> SqlResult<f64> {
     if sum.is_finite() {
         return Ok(sum);
     }
-    if inputs.iter().all(|it| it.is_null() || it.float().is_finite()) {
-        bail!(NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow");
+    for at in 0..inputs.count {
+        let input = inputs.get(at)?;
+        if !input.is_null() && !input.float().is_finite() {
+            return Ok(f64::NAN);
+        }
     }
-    Ok(f64::NAN)
+    bail!(NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow")
 }
 
 /// Applies `formula` to the arguments `[y, x, y, x, ...]`. The executor has already dropped the
 /// rows with a null `y`, and those with a null `x` are skipped here.
-fn evaluate(pairs: &[SqlValue], formula: fn(&DeviationSums) -> Option<f64>) -> SqlResult<SqlValue> {
+fn evaluate(
+    pairs: CollectedValues<'_>,
+    formula: fn(&DeviationSums) -> Option<f64>,
+) -> SqlResult<SqlValue> {
     let mut sums = DeviationSums::default();
-    for pair in pairs.chunks(2).filter(|pair| !pair[1].is_null()) {
-        sums.add(pair[1].float(), pair[0].float());
+    for at in (0..pairs.count).step_by(2) {
+        let x = pairs.get(at + 1)?;
+        if !x.is_null() {
+            sums.add(x.float(), pairs.get(at)?.float());
+        }
     }
     if sums.count == 0.0 {
         return Ok(SqlValue::Null);
@@ -73,8 +85,8 @@ fn compute_determination(sums: &DeviationSums) -> Option<f64> {
 
 pub(in crate::run::builtins) fn register(registry: &mut FunctionRegistry) {
     registry.add_aggregate("regr_count", "float8, float8 -> int8", AggregateKind::Count);
-    let mut add = |name: &str, body: ScalarBody| {
-        registry.add_aggregate(name, "float8, float8 -> float8", AggregateKind::Collect(body));
+    let mut add = |name: &str, body: SummaryBody| {
+        registry.add_aggregate(name, "float8, float8 -> float8", AggregateKind::Summarize(body));
     };
     add("corr", |_, a| evaluate(a, compute_correlation));
     add("covar_pop", |_, a| evaluate(a, |it| divide(it.xy, it.count)));

@@ -3,7 +3,8 @@
 //!
 //! Each group also keeps the *carried* columns of its first row, for the operators after it.
 
-use super::{GroupTable, RowGrouping};
+use super::sorted::GroupSorter;
+use super::{GroupTable, RowGrouping, collects_arguments};
 use crate::base::SqlResult;
 use crate::plan::AggregateCall;
 use crate::run::eval::batch::{can_eval_batch, gather_values, has_row_effects};
@@ -13,11 +14,21 @@ use crate::run::operators::rows::count_lookup_steps;
 use crate::run::{QueryFrame, SqlSession};
 use crate::value::SqlValue;
 
+/// With less free memory, rows are added singly, so that the groups spill before it runs out.
+const BATCH_HEADROOM_BYTES: usize = 16 << 20;
+/// Computing a result from collected arguments can copy them this often.
+const ARGUMENT_COPIES: usize = 2;
+
 /// Adds each row to one group of each grouping set.
 pub(super) struct GroupConsumer<'p> {
     grouping: RowGrouping<'p>,
     calls: &'p [AggregateCall],
     pub(super) table: GroupTable,
+    /// Replaces `table` once that has outgrown memory.
+    pub(super) sorter: Option<Box<GroupSorter<'p>>>,
+    /// The number of rows or batches that have enlarged `table`, and its size after the last.
+    growth_count: usize,
+    known_bytes: usize,
     /// The groups of the current rows. Each row has one consecutive entry for each grouping set.
     row_groups: Vec<usize>,
     /// Reused for the keys of a row, and for the input of a call.
@@ -45,6 +56,9 @@ impl<'p> GroupConsumer<'p> {
             grouping,
             calls,
             table,
+            sorter: None,
+            growth_count: 0,
+            known_bytes: 0,
             row_groups: Vec::new(),
             values: Vec::new(),
             set_key: Vec::new(),
@@ -54,6 +68,32 @@ impl<'p> GroupConsumer<'p> {
     /// A plain `GROUP BY` counts as one grouping set.
     fn count_sets(&self) -> usize {
         self.grouping.sets.len().max(1)
+    }
+
+    #[inline]
+    fn spill_if_full(&mut self, session: &mut SqlSession<'_>) -> SqlResult<()> {
+        let bytes = self.table.keys.bytes + self.table.bytes;
+        if bytes == self.known_bytes || session.meter.limits.spill.is_none() {
+            return Ok(());
+        }
+        self.known_bytes = bytes;
+        self.growth_count += 1;
+        let row_count = self.table.keys.count().max(self.growth_count);
+        let copies = if self.calls.iter().any(collects_arguments) { ARGUMENT_COPIES } else { 0 };
+        if session.meter.must_spill_before(row_count, bytes, copies * self.table.bytes) {
+            let table = std::mem::take(&mut self.table);
+            let sorter = GroupSorter::open(session, self.grouping, self.calls, table)?;
+            self.sorter = Some(Box::new(sorter));
+        }
+        Ok(())
+    }
+
+    /// Whether the groups have spilled, or could have to within `batch`.
+    fn is_near_spilling(&self, session: &SqlSession<'_>, batch: &RowBatch) -> bool {
+        let Some(threshold) = session.meter.limits.spill else { return false };
+        self.sorter.is_some()
+            || batch.selected.len() > threshold.rows_max
+            || session.meter.count_free_bytes() < BATCH_HEADROOM_BYTES
     }
 
     fn can_group_batches(&self) -> bool {
@@ -158,6 +198,10 @@ impl<'a> RowConsumer<'a> for GroupConsumer<'_> {
     ) -> SqlResult<bool> {
         self.values.clear();
         session.eval_into(frame, self.grouping.keys, &mut self.values)?;
+        if let Some(sorter) = &mut self.sorter {
+            sorter.add_row(session, frame, &self.values)?;
+            return Ok(true);
+        }
         self.row_groups.clear();
         for set in 0..self.count_sets() {
             // Groups are numbered in order, so only a new key gets this number.
@@ -174,6 +218,7 @@ impl<'a> RowConsumer<'a> for GroupConsumer<'_> {
         for call_index in 0..self.calls.len() {
             self.accumulate_row(session, frame, call_index, 0)?;
         }
+        self.spill_if_full(session)?;
         Ok(true)
     }
 
@@ -183,7 +228,7 @@ impl<'a> RowConsumer<'a> for GroupConsumer<'_> {
         frame: &mut QueryFrame<'_>,
         batch: &mut RowBatch,
     ) -> SqlResult<bool> {
-        if !self.can_group_batches() {
+        if !self.can_group_batches() || self.is_near_spilling(session, batch) {
             return session.push_each_row(frame, batch, self);
         }
         self.assign_groups(session, frame, batch)?;
@@ -196,6 +241,7 @@ impl<'a> RowConsumer<'a> for GroupConsumer<'_> {
                 })?;
             }
         }
+        self.spill_if_full(session)?;
         Ok(true)
     }
 }

@@ -7,16 +7,19 @@
 //! A call's input for one row is a flat list: `[sort keys.., passes FILTER, arguments..]`.
 
 mod consumer;
+mod sorted;
+mod summaries;
 
 use std::iter::repeat_n;
 
 use self::consumer::GroupConsumer;
+use self::summaries::HypotheticalRank;
+pub(in crate::run) use self::summaries::SpillingAggregate;
 use super::row_table::{KeyTable, PackedRows};
-use super::rows::compare_rows;
 use crate::base::limits::BYTES_PER_STEP;
 use crate::base::{SqlMeter, SqlResult};
 use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
-use crate::run::builtins::{AggregateKind, CallContext, FunctionBody, WindowKind, add_values};
+use crate::run::builtins::{AggregateKind, CallContext, CollectedValues, FunctionBody, add_values};
 use crate::run::eval::collation::count_collation_steps;
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
 use crate::syntax::tree::SortDirection;
@@ -45,6 +48,20 @@ impl RowGrouping<'_> {
         }
         buffer.push(SqlValue::Int(number as i64));
         buffer
+    }
+
+    /// Replaces `head` with the `carried` values of a group, and with its `key` if that has slots.
+    fn write_head(
+        &self,
+        carried: impl Iterator<Item = SqlValue>,
+        key: &[SqlValue],
+        head: &mut Vec<SqlValue>,
+    ) {
+        head.clear();
+        head.extend(carried);
+        if !self.sets.is_empty() {
+            head.extend_from_slice(key);
+        }
     }
 
     fn is_empty_set(&self, number: usize) -> bool {
@@ -95,7 +112,7 @@ impl AggregateState {
         let mut steps = 1 + value.measure().0 / BYTES_PER_STEP;
         match kind {
             AggregateKind::Count => {}
-            AggregateKind::Collect(_) => {
+            AggregateKind::Collect(_) | AggregateKind::Summarize(_) => {
                 meter.retain(SqlValue::count_bytes(arguments))?;
                 self.open_buffers(meter)?.collected.extend_from_slice(arguments);
             }
@@ -165,34 +182,32 @@ impl GroupTable {
     }
 }
 
-/// The result of a ranking function for a row with the call's arguments as its sort keys, if it
-/// were added to the sorted `inputs`.
-fn rank_hypothetical_row(
-    kind: WindowKind,
-    call: &AggregateCall,
-    inputs: &[&[SqlValue]],
-) -> SqlValue {
-    let key_count = call.order.len();
-    let compare =
-        |input: &[SqlValue]| compare_rows(&call.directions, input, &inputs[0][key_count + 1..]);
-    let before = &inputs[..inputs.partition_point(|input| compare(input).is_lt())];
-    match kind {
-        WindowKind::DenseRank => {
-            let groups = before.chunk_by(|a, b| a[..key_count] == b[..key_count]);
-            SqlValue::Int(groups.count() as i64 + 1)
-        }
-        WindowKind::PercentRank => {
-            SqlValue::Float(before.len() as f64 / inputs.len().max(1) as f64)
-        }
-        WindowKind::CumulativeShare => {
-            let with_peers = inputs.partition_point(|input| compare(input).is_le());
-            SqlValue::Float((with_peers + 1) as f64 / (inputs.len() + 1) as f64)
-        }
-        _ => SqlValue::Int(before.len() as i64 + 1),
-    }
+fn is_count(call: &AggregateCall) -> bool {
+    matches!(call.function.body, FunctionBody::Aggregate(AggregateKind::Count))
+}
+
+/// Whether the result of `call` is computed from a list of all arguments.
+fn collects_arguments(call: &AggregateCall) -> bool {
+    use AggregateKind::{Collect, Summarize};
+    matches!(call.function.body, FunctionBody::Aggregate(Collect(_) | Summarize(_)))
+}
+
+/// Whether the memory of `call` grows with the rows of a group.
+fn keeps_inputs(call: &AggregateCall) -> bool {
+    call.is_distinct || collects_arguments(call) || !(call.order.is_empty() || is_count(call))
+}
+
+/// The keys that sort the inputs of `call` by their arguments.
+fn list_argument_keys(call: &AggregateCall) -> Vec<(usize, SortDirection)> {
+    let directions = call.arguments.iter().map(|it| SortDirection::default().for_key(it));
+    (call.order.len() + 1..).zip(directions).collect()
 }
 
 impl<'a> SqlSession<'a> {
+    fn build_aggregate_context<'c>(&'c mut self, call: &'c AggregateCall) -> CallContext<'c, 'a> {
+        CallContext { session: self, result: &call.result, path: None, has_ascii_rules: false }
+    }
+
     /// Evaluates the input of `call` for the current row. If `FILTER` rejects the row, `input` is
     /// left empty, except that a window call still gets its sort keys and the flag.
     pub(in crate::run) fn read_input(
@@ -235,8 +250,7 @@ impl<'a> SqlSession<'a> {
         state: &mut AggregateState,
         input: &[SqlValue],
     ) -> SqlResult<()> {
-        let is_count = matches!(call.function.body, FunctionBody::Aggregate(AggregateKind::Count));
-        if is_count || !call.is_distinct && call.order.is_empty() {
+        if is_count(call) || !call.is_distinct && call.order.is_empty() {
             return self.accumulate(call, state, input);
         }
         self.meter.retain(count_row_bytes(input))?;
@@ -276,32 +290,33 @@ impl<'a> SqlSession<'a> {
         if call.is_distinct {
             // PostgreSQL removes duplicates by sorting, so the inputs are ordered by their
             // arguments. The stable sort below then applies `ORDER BY`.
-            let directions = call.arguments.iter().map(|it| SortDirection::default().for_key(it));
-            let keys: Vec<_> = (call.order.len() + 1..).zip(directions).collect();
+            let keys = list_argument_keys(call);
             let collator = self.prepare_collator(&keys, &inputs)?;
             self.sort_collated(&collator, &mut inputs, &|a, b| collator.compare(a, b))?;
         }
         let collator = self.prepare_collator(&call.directions, &inputs)?;
         self.sort_collated(&collator, &mut inputs, &|a, b| collator.compare(a, b))?;
         if let FunctionBody::Window(kind) = call.function.body {
-            return Ok(rank_hypothetical_row(kind, call, &inputs));
+            let mut rank = HypotheticalRank::default();
+            inputs.iter().for_each(|input| rank.add_input(call, input));
+            return Ok(rank.finish(kind));
         }
         inputs.iter().try_for_each(|input| self.accumulate(call, state, input))?;
+        let collected = state.buffers.as_ref().map_or(&[][..], |it| &it.collected[..]);
         let value = match (call.function.body, &state.value) {
             (FunctionBody::Aggregate(AggregateKind::Count), _) => SqlValue::Int(state.count),
             _ if state.count == 0 => SqlValue::Null,
             (FunctionBody::Aggregate(AggregateKind::Collect(build)), _) => {
-                let collected = state.buffers.as_ref().map_or(&[][..], |it| &it.collected[..]);
                 self.meter.reserve(SqlValue::count_bytes(collected))?;
-                build(
-                    &mut CallContext {
-                        session: self,
-                        result: &call.result,
-                        path: None,
-                        has_ascii_rules: false,
-                    },
-                    collected,
-                )?
+                build(&mut self.build_aggregate_context(call), collected)?
+            }
+            (FunctionBody::Aggregate(AggregateKind::Summarize(summarize)), _) => {
+                self.meter.reserve(SqlValue::count_bytes(collected))?;
+                let values = CollectedValues {
+                    count: collected.len(),
+                    read: &|at| Ok(collected[at].clone()),
+                };
+                summarize(&mut self.build_aggregate_context(call), values)?
             }
             (FunctionBody::Aggregate(AggregateKind::Average), sum) => match sum {
                 SqlValue::Numeric(sum) => SqlValue::Numeric(sum.divide(&state.count.into())?),
@@ -313,6 +328,26 @@ impl<'a> SqlSession<'a> {
             (_, value) => value.clone(),
         };
         self.meter.charge_value(value)
+    }
+
+    /// Sends a group whose results are in their slots to `sink`. `head` comes from
+    /// [`RowGrouping::write_head`].
+    #[inline]
+    fn emit_group(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        grouping: RowGrouping<'_>,
+        head: &mut Vec<SqlValue>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let mut key_slots: &[usize] = &[];
+        if let Some(number) = head.get(grouping.carried.len() + grouping.keys.len()) {
+            let set = &grouping.sets[number.int() as usize];
+            set.masks.iter().for_each(|(slot, mask)| frame.slots[*slot] = SqlValue::Int(*mask));
+            key_slots = &set.key_slots;
+        }
+        let slots = grouping.carried.iter().chain(key_slots).copied();
+        self.emit_rows(frame, [head.drain(..)], slots, sink)
     }
 
     /// Groups the rows of `input` by `keys`, and sends one row for each group to `sink`, in key
@@ -329,6 +364,9 @@ impl<'a> SqlSession<'a> {
         let mut consumer = GroupConsumer::new(grouping, calls);
         frame.rows_wanted = None;
         self.feed_consumer(frame, input, &mut consumer)?;
+        if let Some(sorter) = consumer.sorter {
+            return sorter.emit_groups(self, frame, sink);
+        }
         let mut table = consumer.table;
         // A set without keys has one group even if the input is empty.
         if table.keys.count() == 0 {
@@ -346,22 +384,16 @@ impl<'a> SqlSession<'a> {
         let mut groups: Vec<usize> = (0..table.keys.count()).collect();
         self.sort_interruptibly(&mut groups, &|a, b| table.keys.get(*a).cmp(table.keys.get(*b)))?;
         let mut wants_more = true;
-        let mut row = Vec::new();
+        let mut head = Vec::new();
         for group in groups {
-            row.extend_from_slice(table.carried.get(group));
-            let key = table.keys.get(group);
-            let mut key_slots: &[usize] = &[];
-            if let Some(number) = key.get(keys.len()) {
-                let set = &sets[number.int() as usize];
-                set.masks.iter().for_each(|(slot, mask)| frame.slots[*slot] = SqlValue::Int(*mask));
-                key_slots = &set.key_slots;
-                row.extend_from_slice(key);
-            }
+            let carried = table.carried.get(group).iter().cloned();
+            grouping.write_head(carried, table.keys.get(group), &mut head);
+            let held_bytes = self.meter.statement_bytes;
             for (call, state) in calls.iter().zip(table.states.get_mut(group)) {
                 frame.slots[call.slot] = self.finish_aggregate(call, &mut std::mem::take(state))?;
             }
-            let slots = carried.iter().chain(key_slots).copied();
-            wants_more = self.emit_rows(frame, [row.drain(..)], slots, sink)?;
+            table.bytes += self.meter.statement_bytes.saturating_sub(held_bytes);
+            wants_more = self.emit_group(frame, grouping, &mut head, sink)?;
             if !wants_more {
                 break;
             }

@@ -9,6 +9,7 @@ use crate::plan::{BoundExpr, JoinPlan};
 use crate::run::eval::batch::{BatchValues, can_eval_batch, gather_values};
 use crate::run::operators::row_batch::{BATCH_COLUMNS_MAX, RowBatch, RowConsumer};
 use crate::run::operators::rows::count_lookup_steps;
+use crate::run::operators::spill::{KeyedWriter, SpillOwner};
 use crate::run::{QueryFrame, SqlSession};
 use crate::syntax::tree::JoinKind;
 use crate::value::SqlValue;
@@ -25,12 +26,29 @@ pub(super) struct BuildConsumer<'s> {
     pub(super) buffer: &'s mut JoinBuffer,
     /// Reused for the key of each row.
     pub(super) key: Vec<SqlValue>,
+    /// Set once the rows have outgrown memory. `buffer` then collects a page at a time for it.
+    pub(super) writer: Option<KeyedWriter>,
 }
 
 impl BuildConsumer<'_> {
-    /// A join that can use lookups instead stops building when memory runs short.
-    fn wants_more(&self, session: &SqlSession<'_>) -> bool {
-        self.join.lookup.is_none() || session.can_cache_rows()
+    /// Charges for the added rows or spills them, and returns whether the join wants more. Without
+    /// temporary files, a join that can use lookups stops building when memory runs short.
+    fn finish_additions(&mut self, session: &mut SqlSession<'_>) -> SqlResult<bool> {
+        let buffer = &mut *self.buffer;
+        let row_count = buffer.rows.count();
+        if session.meter.must_spill_before(row_count, buffer.bytes, buffer.unpaid_bytes)
+            || (self.writer.is_some() && row_count >= PAGE_ROWS_MAX)
+        {
+            let writer = match &mut self.writer {
+                Some(writer) => writer,
+                empty => empty.insert(KeyedWriter::open(session, SpillOwner::Join)?),
+            };
+            std::mem::take(buffer).spill(session, writer)?;
+        }
+        buffer.charge_additions(&mut session.meter)?;
+        Ok(self.join.lookup.is_none()
+            || session.meter.limits.spill.is_some()
+            || session.can_cache_rows())
     }
 }
 
@@ -43,8 +61,7 @@ impl<'a> RowConsumer<'a> for BuildConsumer<'_> {
         self.key.clear();
         session.eval_into(frame, &self.join.keys[1], &mut self.key)?;
         self.buffer.add_keyed_row(&self.key, frame.read_slots(self.slots));
-        self.buffer.charge_additions(&mut session.meter)?;
-        Ok(self.wants_more(session))
+        self.finish_additions(session)
     }
 
     fn push_batch(
@@ -65,8 +82,7 @@ impl<'a> RowConsumer<'a> for BuildConsumer<'_> {
             self.buffer.add_keyed_row(key, row);
             Ok(std::mem::take(&mut self.buffer.unpaid_steps))
         })?;
-        self.buffer.charge_additions(&mut session.meter)?;
-        Ok(self.wants_more(session))
+        self.finish_additions(session)
     }
 }
 
@@ -96,6 +112,7 @@ impl<'a> ProbeConsumer<'_, '_, 'a> {
         let is_supported = join.kind == JoinKind::Inner
             || (join.kind == JoinKind::Left && join.conditions.is_empty());
         is_supported
+            && self.run.stored.is_none()
             && left_width + self.run.slots.len() <= BATCH_COLUMNS_MAX
             && can_batch_keys(&join.keys[0])
             && join.conditions.iter().all(can_eval_batch)

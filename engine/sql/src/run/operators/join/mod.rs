@@ -12,18 +12,20 @@
 
 mod batch;
 mod consumers;
+mod stored;
 
 use std::iter::repeat_n;
 
 use self::batch::LookupBatch;
 use self::consumers::{BuildConsumer, ProbeConsumer};
+use self::stored::StoredSide;
 use super::row_batch::RowConsumer;
 use super::row_table::{KeyTable, PackedRows};
 use crate::base::limits::BYTES_PER_STEP;
 use crate::base::{OperatorWork, SqlMeter, SqlResult};
 use crate::plan::{JoinPlan, PlanNode};
 use crate::run::planning::estimate::LookupCost;
-use crate::run::{QueryFrame, SqlSession, count_row_bytes};
+use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
 use crate::syntax::tree::JoinKind;
 use crate::value::SqlValue;
 
@@ -115,6 +117,8 @@ struct JoinRun<'p> {
     /// The slots of the right side that the statement uses.
     slots: Vec<usize>,
     buffer: JoinBuffer,
+    /// The right side, if it has spilled. `buffer` is then complete and empty.
+    stored: Option<StoredSide>,
     /// The key of the current left row.
     key: Vec<SqlValue>,
     lookups: LookupCost,
@@ -131,15 +135,24 @@ impl<'a> SqlSession<'a> {
         self.meter.statement_bytes < self.meter.limits.cache_bytes_max()
     }
 
-    /// Reads the whole right side into the buffer. If that takes too much memory and the join has a
-    /// lookup plan, the rows are discarded and the join continues with lookups.
+    /// Reads the whole right side into the buffer or a file. If the call cannot spill and memory
+    /// runs short, a join with a lookup plan discards the rows and continues with lookups.
     fn fill_buffer(&mut self, frame: &mut QueryFrame<'_>, run: &mut JoinRun<'_>) -> SqlResult<()> {
         let join = run.join;
         let mut buffer = JoinBuffer::default();
-        let mut build =
-            BuildConsumer { join, slots: &run.slots, buffer: &mut buffer, key: Vec::new() };
+        let mut build = BuildConsumer {
+            join,
+            slots: &run.slots,
+            buffer: &mut buffer,
+            key: Vec::new(),
+            writer: None,
+        };
         frame.rows_wanted = None;
         if self.feed_consumer(frame, &join.sides[1], &mut build)? {
+            if let Some(mut writer) = build.writer {
+                std::mem::take(&mut buffer).spill(self, &mut writer)?;
+                run.stored = Some(StoredSide::new(join, writer.finish(self)?));
+            }
             buffer.is_complete = true;
             std::mem::swap(&mut buffer, &mut run.buffer);
         } else {
@@ -222,7 +235,7 @@ impl<'a> SqlSession<'a> {
                 Some(lookup) if !run.buffer.is_complete => {
                     self.look_up_matches(frame, run, lookup, consumer)
                 }
-                _ => Ok(true),
+                _ => self.emit_stored_matches(frame, run, consumer),
             };
         };
         let mut at = run.buffer.chains[number].first;
@@ -288,6 +301,7 @@ impl<'a> SqlSession<'a> {
             join,
             slots: join.slots[1].iter().copied().filter(|slot| frame.is_used(*slot)).collect(),
             buffer: JoinBuffer::default(),
+            stored: None,
             key: Vec::new(),
             lookups: LookupCost::for_join(join),
             batch: None,
@@ -316,14 +330,23 @@ impl<'a> SqlSession<'a> {
                 self.fill_buffer(frame, &mut run)?;
             }
             frame.restore(left_slots, std::iter::repeat(SqlValue::Null));
-            let JoinBuffer { rows, is_matched, .. } = &run.buffer;
-            let unmatched = (0..is_matched.len()).filter(|at| !is_matched[*at]);
-            run.work.rows_returned += unmatched.clone().count() as u64;
-            let unmatched = unmatched.map(|at| rows.get(at).iter().cloned());
             let slots = run.slots.iter().copied();
-            wants_more = self.emit_rows(frame, unmatched, slots, &mut |session, frame| {
+            let sink: RowSink<'_, 'a> = &mut |session, frame| {
+                run.work.rows_returned += 1;
                 consumer.push_row(session, frame)
-            })?;
+            };
+            wants_more = if let Some(stored) = &run.stored {
+                self.emit_stored_rows(frame, &mut stored.list_unmatched(), slots, sink)?
+            } else {
+                let JoinBuffer { rows, is_matched, .. } = &run.buffer;
+                let unmatched = (0..is_matched.len()).filter(|at| !is_matched[*at]);
+                self.emit_rows(
+                    frame,
+                    unmatched.map(|at| rows.get(at).iter().cloned()),
+                    slots,
+                    sink,
+                )?
+            };
         }
         self.meter.release(run.buffer.bytes);
         if let Some(profile) = self.host.profile() {

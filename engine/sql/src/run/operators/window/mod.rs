@@ -6,10 +6,16 @@
 //! As in `aggregate`, a call's input for one row is `[sort keys.., passes FILTER, arguments..]`.
 //! The partition keys are the first sort keys, and the offsets of the frame follow the last.
 
+mod frame;
+mod partition;
+mod sorted;
+
 use std::ops::Range;
 
-use super::aggregate::AggregateState;
-use super::window_frame::{FrameRows, RowPosition, WindowPartition};
+use self::frame::{FrameRows, RowPosition, WindowPartition};
+use self::partition::{PartitionRows, count_input_values};
+use super::aggregate::SpillingAggregate;
+use super::spill::{RowSorter, SpillOwner};
 use crate::base::sqlstate::{
     INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION, INVALID_ARGUMENT_FOR_NTILE_FUNCTION,
 };
@@ -18,6 +24,9 @@ use crate::plan::{AggregateCall, PlanNode};
 use crate::run::builtins::{FunctionBody, WindowKind};
 use crate::run::{QueryFrame, RowList, RowSink, SqlSession, count_row_bytes};
 use crate::value::SqlValue;
+
+/// The memory that is expected for a result, besides a copy of its input.
+const RESULT_BYTES: usize = 64;
 
 /// The result of `ntile` for one of `count` rows. The first tiles have one more row than the rest.
 fn find_tile(row: i64, count: i64, tiles: i64) -> SqlResult<i64> {
@@ -42,13 +51,17 @@ fn compute_function(
     meter: &mut SqlMeter,
 ) -> SqlResult<Option<SqlValue>> {
     use SqlValue::{Float, Int};
-    let first_argument = partition.call.order.len() + 1;
+    let call = partition.call;
+    let count = partition.rows.count();
     // Returns argument `index` of the call as evaluated for `row`, if both exist.
-    let argument =
-        |row: usize, index: usize| partition.rows.get(row)?.get(first_argument + index).cloned();
-    let read_value = |row: Option<usize>| argument(row?, 0);
-    let peers = partition.find_peers(at);
-    let count = partition.rows.len();
+    let argument = |row: usize, index: usize| -> SqlResult<Option<SqlValue>> {
+        if row >= count || index >= call.arguments.len() {
+            return Ok(None);
+        }
+        Ok(partition.rows.get(row)?.get(call.order.len() + 1 + index).cloned())
+    };
+    let read_value = |row: Option<usize>| row.map_or(Ok(None), |row| argument(row, 0));
+    let peers = partition.find_peers(at.group)?;
     Ok(match kind {
         WindowKind::RowNumber => Some(Int(at.row as i64 + 1)),
         WindowKind::Rank => Some(Int(peers.start as i64 + 1)),
@@ -56,28 +69,32 @@ fn compute_function(
         WindowKind::PercentRank => Some(Float(peers.start as f64 / (count - 1).max(1) as f64)),
         WindowKind::CumulativeShare => Some(Float(peers.end as f64 / count as f64)),
         // `lag` and `lead` take a value, an offset and a default.
-        WindowKind::Shift(direction) => match argument(at.row, 1).unwrap_or(Int(1)) {
-            Int(offset) => read_value(at.row.checked_add_signed((direction * offset) as isize))
-                .or_else(|| argument(at.row, 2)),
+        WindowKind::Shift(direction) => match argument(at.row, 1)?.unwrap_or(Int(1)) {
+            Int(offset) => {
+                match read_value(at.row.checked_add_signed((direction * offset) as isize))? {
+                    None => argument(at.row, 2)?,
+                    value => value,
+                }
+            }
             _ => None,
         },
-        WindowKind::Tile => match argument(0, 0) {
+        WindowKind::Tile => match argument(0, 0)? {
             Some(Int(tiles)) => Some(Int(find_tile(at.row as i64, count as i64, tiles)?)),
             _ => None,
         },
-        WindowKind::Nth => match argument(at.row, 1) {
+        WindowKind::Nth => match argument(at.row, 1)? {
             Some(Int(..=0)) => bail!(
                 INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION,
                 "argument of nth_value must be greater than zero"
             ),
             Some(Int(nth)) => {
-                read_value(find_nth_row(partition.find_frame(at, meter)?, nth as usize - 1))
+                read_value(find_nth_row(partition.find_frame(at, meter)?, nth as usize - 1))?
             }
             _ => None,
         },
-        WindowKind::First => read_value(find_nth_row(partition.find_frame(at, meter)?, 0)),
+        WindowKind::First => read_value(find_nth_row(partition.find_frame(at, meter)?, 0))?,
         WindowKind::Last => {
-            read_value(partition.find_frame(at, meter)?.into_iter().flatten().next_back())
+            read_value(partition.find_frame(at, meter)?.into_iter().flatten().next_back())?
         }
     })
 }
@@ -85,7 +102,7 @@ fn compute_function(
 /// An aggregate over the frame of the previous row.
 #[derive(Default)]
 struct FrameAggregate {
-    state: AggregateState,
+    state: SpillingAggregate,
     frame: FrameRows,
     result: Option<SqlValue>,
     /// The memory that `state` retains.
@@ -104,14 +121,39 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let mut inputs = vec![RowList::new(); calls.len()];
-        let mut rows = self.collect_rows(frame, input, |session, frame| {
+        let mut rows = RowList::new();
+        let mut bytes = 0;
+        let mut sorter = None;
+        frame.rows_wanted = None;
+        self.drain_plan(frame, input, &mut |session, frame| {
+            let row_count = rows.len() + 1;
             for (call, inputs) in calls.iter().zip(&mut inputs) {
-                let mut input = Vec::with_capacity(call.order.len() + 1 + call.arguments.len());
+                let mut input = Vec::with_capacity(count_input_values(call));
                 session.read_input(frame, call, &mut input)?;
-                inputs.push(session.retain_row(input)?);
+                bytes += session.buffer_window_row(input, inputs)?;
             }
-            Ok(frame.save(carried.iter().copied()))
+            bytes += session.buffer_window_row(frame.save(carried.iter().copied()), &mut rows)?;
+            let result_bytes = bytes + row_count * calls.len() * RESULT_BYTES;
+            if sorter.is_none() && session.meter.must_spill_before(row_count, bytes, result_bytes) {
+                sorter = Some(RowSorter::open(session, SpillOwner::Window)?);
+            }
+            if let Some(sorter) = &mut sorter {
+                session.spill_window_rows(sorter, calls, &mut inputs, &mut rows)?;
+                session.meter.release(std::mem::take(&mut bytes));
+            }
+            Ok(true)
         })?;
+        let slots = carried.iter().copied().chain(calls.iter().map(|call| call.slot));
+        if let Some(sorter) = sorter {
+            return self.emit_sorted_windows(
+                frame,
+                sorter,
+                calls,
+                &slots.collect::<Vec<_>>(),
+                sink,
+            );
+        }
+        let held_bytes = self.meter.statement_bytes;
         let mut order: Vec<_> = (0..rows.len()).collect();
         for (call, inputs) in calls.iter().zip(&inputs) {
             self.charge_sort(
@@ -132,8 +174,18 @@ impl<'a> SqlSession<'a> {
                 }
             }
         }
-        let slots = carried.iter().copied().chain(calls.iter().map(|call| call.slot));
-        self.emit_rows(frame, order.iter().map(|at| std::mem::take(&mut rows[*at])), slots, sink)
+        bytes += self.meter.statement_bytes.saturating_sub(held_bytes);
+        let sorted = order.iter().map(|at| std::mem::take(&mut rows[*at]));
+        let wants_more = self.emit_rows(frame, sorted, slots, sink)?;
+        self.meter.release(bytes);
+        Ok(wants_more)
+    }
+
+    /// Adds `row` to `rows`, and returns the memory that is retained for it.
+    fn buffer_window_row(&mut self, row: Vec<SqlValue>, rows: &mut RowList) -> SqlResult<usize> {
+        let bytes = count_row_bytes(&row);
+        rows.push(row);
+        self.meter.retain(bytes).map(|()| bytes)
     }
 
     /// The value of `call` for each row of a sorted partition.
@@ -142,21 +194,32 @@ impl<'a> SqlSession<'a> {
         call: &AggregateCall,
         rows: &[&[SqlValue]],
     ) -> SqlResult<Vec<SqlValue>> {
-        let partition = WindowPartition::new(call, rows, &self.meter.zone)?;
+        let inputs = PartitionRows::from_inputs(call, rows, &self.meter.zone)?;
+        let partition = WindowPartition::new(call, inputs)?;
         let mut running = FrameAggregate::default();
         let mut values = Vec::with_capacity(rows.len());
-        for at in partition.list_positions() {
+        partition.visit_rows(&mut |at| {
             self.poll_interrupt()?;
-            let value = if let FunctionBody::Window(kind) = call.function.body {
-                compute_function(kind, &partition, at, &mut self.meter)?.unwrap_or_default()
-            } else {
-                let frame = partition.find_frame(at, &mut self.meter)?;
-                self.aggregate_frame(&partition, frame, &mut running)?
-            };
+            let value = self.compute_window_value(&partition, at, &mut running)?;
             self.meter.retain(size_of::<SqlValue>() + value.measure().0)?;
             values.push(value);
-        }
+            Ok(true)
+        })?;
+        self.meter.release(running.bytes);
         Ok(values)
+    }
+
+    fn compute_window_value(
+        &mut self,
+        partition: &WindowPartition<'_>,
+        at: RowPosition,
+        running: &mut FrameAggregate,
+    ) -> SqlResult<SqlValue> {
+        if let FunctionBody::Window(kind) = partition.call.function.body {
+            return Ok(compute_function(kind, partition, at, &mut self.meter)?.unwrap_or_default());
+        }
+        let frame = partition.find_frame(at, &mut self.meter)?;
+        self.aggregate_frame(partition, frame, running)
     }
 
     /// Aggregates the rows of `frame`. While frames only grow at their end, it adds the new rows to
@@ -181,11 +244,14 @@ impl<'a> SqlSession<'a> {
         let held = self.meter.statement_bytes;
         for row in added.into_iter().flatten() {
             running.result = None;
-            self.accumulate(partition.call, &mut running.state, partition.rows[row])?;
+            self.poll_interrupt()?;
+            let row = partition.rows.get(row)?;
+            let input = &row[..row.len().min(count_input_values(partition.call))];
+            running.state.add_input(self, partition.call, input)?;
         }
-        running.bytes += self.meter.statement_bytes.saturating_sub(held);
+        running.bytes = (running.bytes + self.meter.statement_bytes).saturating_sub(held);
         if running.result.is_none() {
-            running.result = Some(self.finish_aggregate(partition.call, &mut running.state)?);
+            running.result = Some(running.state.finish(self, partition.call)?);
         }
         Ok(running.result.clone().unwrap_or_default())
     }

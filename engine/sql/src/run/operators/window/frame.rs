@@ -5,13 +5,16 @@
 //! `GROUPS` in groups of peers. `RANGE` adds the offset to the current key, and searches for the
 //! sum.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use super::partition::PartitionRows;
 use crate::base::sqlstate::{INVALID_PRECEDING_OR_FOLLOWING_SIZE, NULL_VALUE_NOT_ALLOWED};
 use crate::base::{SqlMeter, SqlResult};
 use crate::plan::AggregateCall;
 use crate::run::builtins::shift;
+use crate::run::operators::spill::search_numbers;
 use crate::syntax::tree::SortDirection;
 use crate::syntax::window_frame::{FrameBound, FrameExclusion, FrameUnit, WindowFrame};
 use crate::value::{SessionZone, SqlValue, TimeInterval};
@@ -22,13 +25,13 @@ const RANGE_SEARCH_STEPS: usize = 12;
 
 /// The rows of a frame: those before the excluded rows, the current row if only its peers are
 /// excluded, and those after.
-pub(in crate::run) type FrameRows = [Range<usize>; 3];
+pub(super) type FrameRows = [Range<usize>; 3];
 
 /// A row of a partition, and the number of its group of peers. Both count from 0.
 #[derive(Clone, Copy)]
-pub(in crate::run) struct RowPosition {
-    pub(in crate::run) row: usize,
-    pub(in crate::run) group: usize,
+pub(super) struct RowPosition {
+    pub(super) row: usize,
+    pub(super) group: usize,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -38,22 +41,20 @@ enum FrameEdge {
 }
 
 /// The inputs of one window call for the rows of one partition, which is never empty.
-pub(in crate::run) struct WindowPartition<'p> {
-    pub(in crate::run) call: &'p AggregateCall,
+pub(super) struct WindowPartition<'p> {
+    pub(super) call: &'p AggregateCall,
     /// The sorted inputs. Each begins with the sort keys, followed by the offsets of the frame.
-    pub(in crate::run) rows: &'p [&'p [SqlValue]],
+    pub(super) rows: PartitionRows<'p>,
     frame: WindowFrame,
-    /// The first row of each group of peers, and then the number of rows.
-    group_starts: Vec<usize>,
     /// The offsets of `n PRECEDING` and `n FOLLOWING`: none, one, or those of the start and the
     /// end.
-    offsets: &'p [SqlValue],
-    /// For `RANGE` with an offset, the key of each group in the type of its sum with the offset.
-    range_keys: Vec<SqlValue>,
+    offsets: Vec<SqlValue>,
+    /// The last result of [`Self::search_range`] for each edge. The next one is usually near it.
+    last_edges: [Cell<usize>; 2],
 }
 
 /// Converts a sort key to the type that [`add_offset`] returns.
-fn widen_key(zone: &SessionZone, key: &SqlValue) -> SqlResult<SqlValue> {
+pub(super) fn widen_key(zone: &SessionZone, key: &SqlValue) -> SqlResult<SqlValue> {
     Ok(match key {
         SqlValue::Real(_) => SqlValue::Float(key.float()),
         SqlValue::Date(_) => shift(zone, key, NO_TIME)?,
@@ -102,7 +103,7 @@ fn read_integer_offset(offset: &SqlValue) -> i64 {
     if let SqlValue::Interval(interval) = offset { interval.micros } else { offset.int() }
 }
 
-/// Rejects a null, negative or NaN offset. `keys` are the sort keys of a `RANGE` frame.
+/// Rejects a null, negative or NaN offset. `keys` are the first and last range keys.
 fn check_offset(offset: &SqlValue, keys: &[SqlValue]) -> SqlResult<()> {
     let has_integer_keys = keys.iter().any(|key| matches!(key, SqlValue::Int(_)));
     let is_negative = match offset {
@@ -119,51 +120,46 @@ fn check_offset(offset: &SqlValue, keys: &[SqlValue]) -> SqlResult<()> {
 }
 
 impl<'p> WindowPartition<'p> {
-    pub(in crate::run) fn new(
-        call: &'p AggregateCall,
-        rows: &'p [&'p [SqlValue]],
-        zone: &SessionZone,
-    ) -> SqlResult<Self> {
+    pub(super) fn new(call: &'p AggregateCall, rows: PartitionRows<'p>) -> SqlResult<Self> {
         let frame = call.window.map_or(WindowFrame::DEFAULT, |(_, frame)| frame);
-        let key_count = call.directions.len();
-        let offsets = &rows[0][key_count..call.order.len()];
-        let mut group_starts = vec![0];
-        let mut range_keys = Vec::new();
-        for (group, peers) in rows.chunk_by(|a, b| a[..key_count] == b[..key_count]).enumerate() {
-            group_starts.push(group_starts[group] + peers.len());
-            if frame.unit == FrameUnit::Range && !offsets.is_empty() {
-                range_keys.push(widen_key(zone, &peers[0][key_count - 1])?);
+        let offsets = rows.get(0)?[call.directions.len()..call.order.len()].to_vec();
+        for offset in &offsets {
+            let keys = [rows.read_range_key(0)?, rows.read_range_key(rows.count_groups() - 1)?];
+            check_offset(offset, &keys)?;
+        }
+        Ok(Self { call, rows, frame, offsets, last_edges: Default::default() })
+    }
+
+    /// Calls `visit` for each row, and returns false as soon as it does.
+    pub(super) fn visit_rows(
+        &self,
+        visit: &mut dyn FnMut(RowPosition) -> SqlResult<bool>,
+    ) -> SqlResult<bool> {
+        for group in 0..self.rows.count_groups() {
+            for row in self.find_peers(group)? {
+                if !visit(RowPosition { row, group })? {
+                    return Ok(false);
+                }
             }
         }
-        offsets.iter().try_for_each(|offset| check_offset(offset, &range_keys))?;
-        Ok(Self { call, rows, frame, group_starts, offsets, range_keys })
+        Ok(true)
     }
 
-    pub(in crate::run) fn list_positions(&self) -> impl Iterator<Item = RowPosition> {
-        let groups = self.group_starts.windows(2).enumerate();
-        groups
-            .flat_map(|(group, ends)| (ends[0]..ends[1]).map(move |row| RowPosition { row, group }))
-    }
-
-    /// The rows that have the sort keys of the row `at`.
-    pub(in crate::run) fn find_peers(&self, at: RowPosition) -> Range<usize> {
-        self.group_starts[at.group]..self.group_starts[at.group + 1]
+    /// The rows of a group of peers.
+    pub(super) fn find_peers(&self, group: usize) -> SqlResult<Range<usize>> {
+        Ok(self.rows.find_group_start(group)?..self.rows.find_group_start(group + 1)?)
     }
 
     /// The rows in the frame of the row `at`, after `EXCLUDE` is applied.
-    pub(in crate::run) fn find_frame(
-        &self,
-        at: RowPosition,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<FrameRows> {
+    pub(super) fn find_frame(&self, at: RowPosition, meter: &mut SqlMeter) -> SqlResult<FrameRows> {
         let start = self.find_edge(FrameEdge::Start, at, meter)?;
         let end = self.find_edge(FrameEdge::End, at, meter)?.max(start);
         // `kept` is 1 if the current row stays in the frame although its peers are excluded.
         let (excluded, kept) = match self.frame.exclusion {
             FrameExclusion::NoOthers => (end..end, 0),
             FrameExclusion::CurrentRow => (at.row..at.row + 1, 0),
-            FrameExclusion::Group => (self.find_peers(at), 0),
-            FrameExclusion::Ties => (self.find_peers(at), 1),
+            FrameExclusion::Group => (self.find_peers(at.group)?, 0),
+            FrameExclusion::Ties => (self.find_peers(at.group)?, 1),
         };
         let parts = [start..excluded.start, at.row..at.row + kept, excluded.end..end];
         Ok(parts.map(|part| part.start.clamp(start, end)..part.end.clamp(start, end)))
@@ -182,7 +178,7 @@ impl<'p> WindowPartition<'p> {
         };
         let sign: i32 = match bound {
             FrameBound::UnboundedPreceding => return Ok(0),
-            FrameBound::UnboundedFollowing => return Ok(self.rows.len()),
+            FrameBound::UnboundedFollowing => return Ok(self.rows.count()),
             FrameBound::Preceding => -1,
             FrameBound::CurrentRow => 0,
             FrameBound::Following => 1,
@@ -191,12 +187,11 @@ impl<'p> WindowPartition<'p> {
         let distance = match offset {
             Some(offset) if self.frame.unit != FrameUnit::Range => offset.int() * i64::from(sign),
             // `RANGE` with an offset finds the edge by value instead of by distance.
-            Some(offset) if sign != 0 && !self.range_keys[at.group].is_null() => {
-                let key = &self.range_keys[at.group];
+            Some(offset) if sign != 0 && !self.rows.read_range_key(at.group)?.is_null() => {
+                let key = &self.rows.read_range_key(at.group)?;
                 meter.spend(RANGE_SEARCH_STEPS + (key.measure().0 + offset.measure().0) / 4)?;
-                return Ok(
-                    self.group_starts[self.search_range(edge, key, offset, sign, &meter.zone)?]
-                );
+                let group = self.search_range(edge, key, offset, sign, &meter.zone)?;
+                return self.rows.find_group_start(group);
             }
             // `CURRENT ROW`, or `RANGE` from a null key, whose edge is that of its peers.
             _ => 0,
@@ -206,9 +201,9 @@ impl<'p> WindowPartition<'p> {
             (index + usize::from(edge == FrameEdge::End)).saturating_add_signed(distance as isize)
         };
         Ok(if self.frame.unit == FrameUnit::Rows {
-            step_from(at.row).min(self.rows.len())
+            step_from(at.row).min(self.rows.count())
         } else {
-            self.group_starts.get(step_from(at.group)).copied().unwrap_or(self.rows.len())
+            self.rows.find_group_start(step_from(at.group))?
         })
     }
 
@@ -224,25 +219,30 @@ impl<'p> WindowPartition<'p> {
         let direction = self.call.directions.last().map_or(SortDirection::default(), |it| it.1);
         let sign = if direction.is_descending { -sign } else { sign };
         // Counts the groups before the edge. A key equal to the edge is inside the frame.
-        let count_before = |compare_to_edge: &dyn Fn(&SqlValue) -> Ordering| {
-            self.range_keys.partition_point(|other| match other {
-                SqlValue::Null => direction.nulls_first,
-                _ => match compare_to_edge(other) {
-                    Ordering::Equal => edge == FrameEdge::End,
-                    ordering => ordering.is_lt() != direction.is_descending,
-                },
-            })
+        let count_before = |compare_to_edge: &dyn Fn(&SqlValue) -> Ordering| -> SqlResult<usize> {
+            let is_before = |group: usize| {
+                self.rows.read_range_key(group).map(|other| match other {
+                    SqlValue::Null => direction.nulls_first,
+                    _ => match compare_to_edge(&other) {
+                        Ordering::Equal => edge == FrameEdge::End,
+                        ordering => ordering.is_lt() != direction.is_descending,
+                    },
+                })
+            };
+            let last = &self.last_edges[edge as usize];
+            let start = if last.get() > 0 && is_before(last.get() - 1)? { last.get() } else { 0 };
+            search_numbers(start..self.rows.count_groups(), &is_before).inspect(|it| last.set(*it))
         };
         if let SqlValue::Int(key) = key {
             let sum = i128::from(*key) + i128::from(sign) * i128::from(read_integer_offset(offset));
-            return Ok(count_before(&|other| i128::from(other.int()).cmp(&sum)));
+            return count_before(&|other| i128::from(other.int()).cmp(&sum));
         }
-        Ok(match add_offset(zone, key, offset, sign)? {
+        match add_offset(zone, key, offset, sign)? {
             Some(sum) => count_before(&|other| other.cmp(&sum)),
             // The edge is unbounded, so it admits every key except NaN, which sorts above all.
             None => count_before(&|other| {
                 if is_nan(other) { Ordering::Greater } else { Ordering::Equal }
             }),
-        })
+        }
     }
 }

@@ -1,0 +1,139 @@
+//! Counts keys for `DISTINCT` and set operations. Beyond its memory, it becomes a log-structured
+//! merge tree, so these operators still decide about each row as it arrives. A recursive `UNION`
+//! depends on that.
+
+use std::hash::BuildHasher;
+
+use hashbrown::DefaultHashBuilder;
+
+use super::{KeyedRows, KeyedWriter, SpillOwner};
+use crate::base::{MemoryLease, SqlResult};
+use crate::run::SqlSession;
+use crate::run::operators::row_table::KeyTable;
+use crate::value::SqlValue;
+
+/// The bits that a key sets in its word of the Bloom filter.
+const FILTER_BITS_PER_KEY: u32 = 3;
+
+/// The keys that have left memory.
+#[derive(Default)]
+struct StoredCounts {
+    /// Each level is newer and smaller than the one before it. The first row of a key in the newest
+    /// level that has it holds its count.
+    levels: Vec<KeyedRows>,
+    /// A Bloom filter, so that a new key rarely reads a file.
+    filter: Vec<u64>,
+    hasher: DefaultHashBuilder,
+    lease: MemoryLease,
+}
+
+impl StoredCounts {
+    /// The word of the filter for `key`, and its bits in that word.
+    fn locate_bits(&self, key: &[SqlValue]) -> (usize, u64) {
+        let mut hash = self.hasher.hash_one(key);
+        let mut bits = 0;
+        for _ in 0..FILTER_BITS_PER_KEY {
+            bits |= 1_u64 << (hash % u64::from(u64::BITS));
+            hash /= u64::from(u64::BITS);
+        }
+        (hash as usize % self.filter.len(), bits)
+    }
+
+    fn get(&self, key: &[SqlValue]) -> SqlResult<usize> {
+        let (word, bits) = self.locate_bits(key);
+        if self.filter[word] & bits == bits {
+            for level in self.levels.iter().rev() {
+                if let Some(number) = level.find(key)?.next() {
+                    return Ok(level.get(number)?[0].int() as usize);
+                }
+            }
+        }
+        Ok(0)
+    }
+}
+
+/// A count for each key, which is 0 at first. Nulls are equal.
+#[derive(Default)]
+pub(in crate::run) struct KeyCounts {
+    recent: KeyTable,
+    /// The counts of the leading `recent` keys. The others have the count 1.
+    counts: Vec<usize>,
+    stored: Option<Box<StoredCounts>>,
+}
+
+impl KeyCounts {
+    /// The memory that the meter counts for the keys.
+    pub(in crate::run) fn count_bytes(&self) -> usize {
+        self.recent.bytes
+    }
+
+    pub(in crate::run) fn get(&self, key: &[SqlValue]) -> SqlResult<usize> {
+        match (self.recent.find(key), &self.stored) {
+            (Some(number), _) => Ok(self.counts.get(number).copied().unwrap_or(1)),
+            (None, Some(stored)) => stored.get(key),
+            (None, None) => Ok(0),
+        }
+    }
+
+    pub(in crate::run) fn set(
+        &mut self,
+        session: &mut SqlSession<'_>,
+        key: &[SqlValue],
+        count: usize,
+    ) -> SqlResult<()> {
+        let number = self.recent.find_or_add(key, &mut session.meter)?;
+        self.counts.resize(self.recent.count(), 1);
+        self.counts[number] = count;
+        self.spill_if_full(session)
+    }
+
+    /// Gives a new `key` the count 1, and returns whether it is new. Do not combine this with
+    /// [`Self::set`].
+    #[inline]
+    pub(in crate::run) fn add_if_new(
+        &mut self,
+        session: &mut SqlSession<'_>,
+        key: &[SqlValue],
+    ) -> SqlResult<bool> {
+        let is_new = (self.stored.is_none() || self.get(key)? == 0)
+            && self.recent.add_if_new(key, &mut session.meter)?;
+        if is_new {
+            self.spill_if_full(session)?;
+        }
+        Ok(is_new)
+    }
+
+    #[inline]
+    fn spill_if_full(&mut self, session: &mut SqlSession<'_>) -> SqlResult<()> {
+        if session.meter.must_spill(self.recent.count(), self.recent.bytes) {
+            self.write_level(session)?;
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn write_level(&mut self, session: &mut SqlSession<'_>) -> SqlResult<()> {
+        let mut writer = KeyedWriter::open(session, SpillOwner::Distinct)?;
+        let stored = self.stored.get_or_insert_default();
+        if stored.filter.is_empty() {
+            let filter_bytes = session.meter.limits.spill.map_or(0, |it| it.choose_buffer_bytes());
+            stored.lease.cover(filter_bytes)?;
+            stored.filter.resize(1 + filter_bytes / size_of::<u64>(), 0);
+        }
+
+        let mut counts = std::mem::take(&mut self.counts).into_iter();
+        for number in 0..self.recent.count() {
+            let key = self.recent.get(number);
+            let (word, bits) = stored.locate_bits(key);
+            stored.filter[word] |= bits;
+            writer.push(session, key, &[SqlValue::Int(counts.next().unwrap_or(1) as i64)])?;
+        }
+        session.meter.release(std::mem::take(&mut self.recent).bytes);
+        // Each level keeps at least twice the rows of the next, so there are few.
+        while let Some(level) = stored.levels.pop_if(|level| level.count() < 2 * writer.count()) {
+            writer.append(session, &level)?;
+        }
+        stored.levels.push(writer.finish(session)?);
+        Ok(())
+    }
+}

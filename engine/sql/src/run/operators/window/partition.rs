@@ -1,0 +1,107 @@
+//! Reads the rows of a sorted partition, and its groups of peers, from memory or from row stores.
+
+use std::borrow::Cow;
+
+use super::frame::widen_key;
+use crate::base::SqlResult;
+use crate::plan::AggregateCall;
+use crate::run::operators::spill::RowStore;
+use crate::syntax::window_frame::FrameUnit;
+use crate::value::{SessionZone, SqlValue};
+
+/// The width of a complete input of `call`.
+pub(super) fn count_input_values(call: &AggregateCall) -> usize {
+    call.order.len() + 1 + call.arguments.len()
+}
+
+/// For `RANGE` with an offset, the sort key of `input` in the type of its sum with the offset.
+pub(super) fn find_range_key(
+    call: &AggregateCall,
+    input: &[SqlValue],
+    zone: &SessionZone,
+) -> SqlResult<Option<SqlValue>> {
+    let key_count = call.directions.len();
+    let is_range = call.window.is_some_and(|(_, frame)| frame.unit == FrameUnit::Range);
+    if is_range && call.order.len() > key_count {
+        widen_key(zone, &input[key_count - 1]).map(Some)
+    } else {
+        Ok(None)
+    }
+}
+
+/// The rows of a partition. Each begins with the input of the call.
+pub(super) enum PartitionRows<'p> {
+    Memory {
+        rows: &'p [&'p [SqlValue]],
+        /// The first row of each group.
+        group_starts: Vec<usize>,
+        /// The result of [`find_range_key`] for each group, if there is one.
+        range_keys: Vec<SqlValue>,
+    },
+    Stored {
+        rows: &'p RowStore,
+        /// The first row and the range key of each group.
+        groups: &'p RowStore,
+    },
+}
+
+impl<'p> PartitionRows<'p> {
+    pub(super) fn from_inputs(
+        call: &AggregateCall,
+        rows: &'p [&'p [SqlValue]],
+        zone: &SessionZone,
+    ) -> SqlResult<Self> {
+        let key_count = call.directions.len();
+        let mut group_starts = Vec::new();
+        let mut range_keys = Vec::new();
+        let mut start = 0;
+        for peers in rows.chunk_by(|a, b| a[..key_count] == b[..key_count]) {
+            group_starts.push(start);
+            start += peers.len();
+            range_keys.extend(find_range_key(call, peers[0], zone)?);
+        }
+        Ok(Self::Memory { rows, group_starts, range_keys })
+    }
+
+    #[inline]
+    pub(super) fn count(&self) -> usize {
+        match self {
+            Self::Memory { rows, .. } => rows.len(),
+            Self::Stored { rows, .. } => rows.count(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn count_groups(&self) -> usize {
+        match self {
+            Self::Memory { group_starts, .. } => group_starts.len(),
+            Self::Stored { groups, .. } => groups.count(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn get(&self, row: usize) -> SqlResult<Cow<'_, [SqlValue]>> {
+        match self {
+            Self::Memory { rows, .. } => Ok(Cow::Borrowed(rows[row])),
+            Self::Stored { rows, .. } => rows.get(row),
+        }
+    }
+
+    /// The first row of `group`, or the number of rows if there is no such group.
+    #[inline]
+    pub(super) fn find_group_start(&self, group: usize) -> SqlResult<usize> {
+        Ok(match self {
+            _ if group >= self.count_groups() => self.count(),
+            Self::Memory { group_starts, .. } => group_starts[group],
+            Self::Stored { groups, .. } => groups.get(group)?[0].int() as usize,
+        })
+    }
+
+    /// The range key of `group`, or null if the frame needs none.
+    pub(super) fn read_range_key(&self, group: usize) -> SqlResult<SqlValue> {
+        Ok(match self {
+            Self::Memory { range_keys, .. } => range_keys.get(group).cloned().unwrap_or_default(),
+            Self::Stored { groups, .. } => groups.get(group)?[1].clone(),
+        })
+    }
+}

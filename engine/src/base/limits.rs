@@ -81,6 +81,10 @@ pub struct Limits {
     pub query_ms_max: u64,
     /// A query's memory for IDs, groups and rows to sort, in addition to its page.
     pub query_bytes_max: usize,
+    /// The rows that a SQL operator keeps in memory before it spills. Tests lower it.
+    pub query_memory_rows_max: usize,
+    /// The total size of the temporary files of all queries.
+    pub query_disk_bytes_max: u64,
     /// Helper threads for parallel scans, shared by all queries.
     pub query_helpers_max: usize,
     /// Collections of a cluster.
@@ -189,6 +193,8 @@ impl Default for Limits {
             changes_page_max: 1_000,
             query_ms_max: 30_000,
             query_bytes_max: 64 << 20,
+            query_memory_rows_max: 1_000_000_000,
+            query_disk_bytes_max: 64 << 30,
             query_helpers_max: *DEFAULT_QUERY_HELPERS,
             collections_max: 1_000,
             indexes_max: 64,

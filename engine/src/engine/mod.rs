@@ -102,6 +102,11 @@ impl Engine {
         *self.voters_without_vault_key.lock() = voters;
     }
 
+    /// Lets SQL queries continue in temporary files on `disk`. Later calls have no effect.
+    pub fn set_spill_disk(&self, disk: Arc<dyn aerodb_sql::SpoolDisk>) {
+        self.uses.spill_disk.get_or_init(|| disk);
+    }
+
     /// Reports all SQL that runs on this node to `observer`. Later calls have no effect.
     pub fn observe_sql(&self, observer: Arc<dyn SqlObserver>) {
         self.uses.observe_sql(observer);

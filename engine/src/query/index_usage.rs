@@ -14,6 +14,8 @@ use crate::query::sql::SqlObserver;
 pub(crate) struct IndexUsage {
     counts: Mutex<HashMap<(u32, u32), u64>>,
     sql_observer: OnceLock<Arc<dyn SqlObserver>>,
+    /// Provides the temporary files of queries. Like the observer, it outlives a snapshot install.
+    pub(crate) spill_disk: OnceLock<Arc<dyn aerodb_sql::SpoolDisk>>,
 }
 
 impl IndexUsage {

@@ -30,8 +30,12 @@ pub(crate) struct Limits {
     /// `query_too_expensive`.
     pub(crate) query_ms_max: u64,
     /// Maximum memory per query for IDs, grouping and sorting, in bytes. Queries that need more
-    /// return 400 `query_too_expensive`.
+    /// return 400 `query_too_expensive`. SQL with full or read-only rights spills to disk instead.
     pub(crate) query_bytes_max: u64,
+    /// Rows that a SQL operator keeps in memory before it spills to disk. For tests.
+    pub(crate) query_memory_rows_max: u64,
+    /// Maximum total size of the temporary files of SQL queries, in bytes.
+    pub(crate) query_disk_bytes_max: u64,
     /// Changed rows that a transaction with full rights keeps in memory. Beyond that, it locks the
     /// table against other writers and spills the rows to disk.
     pub(crate) transaction_memory_rows_max: u64,
@@ -120,6 +124,8 @@ impl Limits {
             request_ms_max: 10_000,
             query_ms_max: 30_000,
             query_bytes_max: 64 << 20,
+            query_memory_rows_max: 1_000_000_000,
+            query_disk_bytes_max: 64 << 30,
             transaction_memory_rows_max: 101_000,
             packed_rows_percent: 100,
             requests_in_flight_max: 4_096,

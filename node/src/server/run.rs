@@ -314,6 +314,8 @@ fn engine_limits(config: &ServerConfig) -> EngineLimits {
         command_bytes_max: config.limits.command_bytes_max as usize,
         query_ms_max: config.limits.query_ms_max,
         query_bytes_max: config.limits.query_bytes_max as usize,
+        query_memory_rows_max: config.limits.query_memory_rows_max as usize,
+        query_disk_bytes_max: config.limits.query_disk_bytes_max,
         transaction_memory_rows_max: config.limits.transaction_memory_rows_max as usize,
         packed_rows_percent: config.limits.packed_rows_percent,
         idempotency_bytes_max: config.limits.idempotency_bytes_max,

@@ -17,6 +17,8 @@ use crate::base::runtime::process_stats::{ResourceMonitor, required_free_bytes};
 const FLUSH_INTERVAL_BYTES: u64 = 4 << 20;
 /// An export leaves this fraction of the reserved space, so that the node can still write its log.
 const EXPORT_RESERVE_DIVISOR: u64 = 8;
+/// A query leaves this multiple of the reserved space, below which the node refuses writes.
+const QUERY_RESERVE_FACTOR: u64 = 2;
 
 /// A directory whose temporary files can use all disk space that the node does not reserve.
 #[derive(Clone)]
@@ -75,6 +77,12 @@ impl SpoolDirectory {
         self.check_remainder(bytes, reserved / EXPORT_RESERVE_DIVISOR)
     }
 
+    /// Like [`Self::check_space`], but also leaves space for the writes that run beside a query.
+    pub(super) fn check_query_space(&self, bytes: usize) -> SqlResult<()> {
+        let reserved = required_free_bytes(self.machine.disk_size_bytes(&self.path));
+        self.check_remainder(bytes, reserved * QUERY_RESERVE_FACTOR)
+    }
+
     fn check_remainder(&self, bytes: usize, reserved: u64) -> SqlResult<()> {
         if self.machine.disk_free_bytes(&self.path).saturating_sub(bytes as u64) < reserved {
             return Err(report_io_error(io::ErrorKind::StorageFull.into()));
@@ -110,6 +118,7 @@ mod tests {
     use aerodb_engine::sql::interpreter::ParameterSpool;
 
     use super::*;
+    use crate::connections::QueryDisk;
 
     const DISK_BYTES: u64 = 100 << 30;
     const LARGE_BYTES: usize = 9 << 20;
@@ -183,6 +192,32 @@ mod tests {
         spool.append(&vec![b'b'; LARGE_BYTES + 1]).unwrap();
         assert_eq!(spool.measure_memory(), 2 * LARGE_BYTES + 1);
         assert_eq!(spool.read(boundary - 1..boundary + 1).unwrap(), b"ab");
+    }
+
+    fn open_query_disk(path: &Path, free_bytes: u64, bytes_max: u64) -> QueryDisk {
+        let directory = SpoolDirectory::new(path.to_owned(), Arc::new(FixedDisk { free_bytes }));
+        QueryDisk::new(directory, bytes_max, &prometheus::Registry::new()).unwrap()
+    }
+
+    #[test]
+    fn queries_share_a_budget_until_their_files_are_dropped() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = open_query_disk(directory.path(), DISK_BYTES, 100);
+        let first = disk.create_file().unwrap();
+        first.write(0, &[0; 60]).unwrap();
+        let error = disk.create_file().unwrap().write(0, &[0; 60]).unwrap_err();
+        assert!(error.message.contains("query_disk_bytes_max (100)"), "{error}");
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+        drop(first);
+        disk.create_file().unwrap().write(0, &[0; 100]).unwrap();
+    }
+
+    #[test]
+    fn a_query_stops_before_the_node_refuses_writes() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = open_query_disk(directory.path(), required_free_bytes(DISK_BYTES) + 1_000, 100);
+        let error = disk.create_file().unwrap().write(0, b"row").unwrap_err();
+        assert_eq!(error.code, sqlstate::DISK_FULL);
     }
 
     #[test]

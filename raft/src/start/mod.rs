@@ -42,6 +42,7 @@ use crate::base::start_error::StartError;
 use crate::base::time::clock::Clock;
 use crate::base::time::cluster_clock::ClusterClock;
 use crate::base::types::MemberAddresses;
+use crate::connections::{QueryDisk, SpoolDirectory};
 use crate::handle::Handle;
 use crate::integrity::{self, SnapshotRequest};
 use crate::members::CertificateNames;
@@ -180,6 +181,11 @@ impl StartingNode {
         let process = Arc::new(ProcessStats::new(machine.clone()));
         let metrics = Metrics::new(registry).map_err(|e| StartError::Options(e.to_string()))?;
         let metrics = Arc::new(metrics);
+        let directory = SpoolDirectory::new(options.data_dir.clone(), machine.clone());
+        let disk =
+            QueryDisk::new(directory, storage.engine.limits().query_disk_bytes_max, registry)
+                .map_err(|e| StartError::Options(e.to_string()))?;
+        storage.engine.set_spill_disk(Arc::new(disk));
 
         let own = StoredNodeIdentity::load(&*storage.log_db, &options, random, storage.content()?)?;
         options.node_id = own.node_id();

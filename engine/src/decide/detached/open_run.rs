@@ -123,8 +123,11 @@ impl StepContext {
         overlay.spill.is_allowed = overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
             && self.principal.as_ref().is_some_and(Principal::is_developer);
         if let Some(state) = &mut overlay.detached {
-            state.sql_limits =
-                if overlay.spill.is_allowed { SqlLimits::STREAMING } else { SqlLimits::LARGE };
+            state.sql_limits = if overlay.spill.is_allowed {
+                state.view.allow_spilling(SqlLimits::STREAMING)
+            } else {
+                SqlLimits::LARGE
+            };
         }
     }
 }

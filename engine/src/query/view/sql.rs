@@ -150,11 +150,26 @@ impl StateView {
         })
     }
 
+    pub(crate) fn find_spill_disk(&self) -> Option<Arc<dyn aerodb_sql::SpoolDisk>> {
+        self.uses.spill_disk.get().cloned()
+    }
+
+    /// Extends `limits` by temporary files, if the node has them.
+    pub(crate) fn allow_spilling(&self, limits: SqlLimits) -> SqlLimits {
+        if self.uses.spill_disk.get().is_none() {
+            return limits;
+        }
+        limits.with_spilling(aerodb_sql::SpillThreshold {
+            memory_bytes: self.limits.query_bytes_max,
+            rows_max: self.limits.query_memory_rows_max,
+        })
+    }
+
     /// The limits of a read by `who`. Service keys, read-only keys and admins are limited only by
-    /// memory and by the deadline of their request.
+    /// disk space and by the deadline of their request.
     pub fn choose_read_limits(&self, who: &Principal) -> SqlLimits {
         let limits = if who.operator().is_some() || who.is_read_only_key() {
-            SqlLimits::timed(self.limits.query_bytes_max)
+            self.allow_spilling(SqlLimits::timed(self.limits.query_bytes_max))
         } else {
             SqlLimits::READING
         };

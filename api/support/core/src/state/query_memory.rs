@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use aerodb_api_http::budget::Reservation;
 use aerodb_api_http::error::{Code, Problem};
-use aerodb_engine::sql::interpreter::with_memory_pool;
+use aerodb_engine::sql::interpreter::{set_memory_contended, with_memory_pool};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +31,7 @@ impl QueryMemory {
         let recorded = refusal.clone();
         let reserve = move |bytes| {
             let grown = wait_without_slot(|| self.runtime.block_on(self.grow(bytes)));
+            set_memory_contended(self.reservation.is_contended());
             grown.map_err(|problem| recorded.set(Some(problem))).is_ok()
         };
         let result = with_memory_pool(reserve, query);

@@ -366,6 +366,15 @@ impl Reservation {
         self.wait_to_grow(bytes, Urgency::Waiting).await
     }
 
+    /// Whether it shares the budget, or its caller's share, with others, and two thirds are in use.
+    pub fn is_contended(&self) -> bool {
+        let ledger = self.budget.ledger.lock();
+        let caller_bytes = ledger.callers.get(self.state.caller()).map_or(0, |usage| usage.bytes);
+        let is_tight =
+            |used: usize, limit: usize| used > self.state.bytes() && used >= limit / 3 * 2;
+        is_tight(caller_bytes, self.share_bytes()) || is_tight(ledger.bytes, self.budget.bytes_max)
+    }
+
     /// Like [`Self::grow`], but aborts no transfer to free the caller's share.
     pub(super) async fn grow_in_turn(&self, bytes: usize) -> Result<(), Problem> {
         self.wait_to_grow(bytes, Urgency::Refusable).await

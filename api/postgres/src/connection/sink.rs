@@ -83,10 +83,6 @@ impl ResultSink for SpoolingSink {
         self.is_suspended = is_suspended;
     }
 
-    fn is_copy(&self) -> bool {
-        matches!(self.output, RowOutput::Copy(..))
-    }
-
     fn push(&mut self, row: &[SqlValue]) -> SqlResult<()> {
         let row_type = self.row_type.as_deref().expect("the columns precede the rows");
         let earlier_rows = self.row_count;

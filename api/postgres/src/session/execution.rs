@@ -44,11 +44,6 @@ pub trait ResultSink: Send + 'static {
 
     /// Learns whether a later fetch can compute further rows.
     fn set_suspended(&mut self, _is_suspended: bool) {}
-
-    /// Whether the rows are those of `COPY ... TO`, which can exceed one response of the leader.
-    fn is_copy(&self) -> bool {
-        false
-    }
 }
 
 /// A statement to execute.

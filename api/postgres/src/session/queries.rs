@@ -14,9 +14,7 @@ use std::sync::atomic::Ordering;
 
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_engine::StateView;
-use aerodb_engine::sql::{
-    encode_connection_state, pack_columns, unpack_columns, update_connection_state,
-};
+use aerodb_engine::sql::{encode_connection_state, pack_columns, update_connection_state};
 use aerodb_proto::command::Op;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
@@ -24,14 +22,13 @@ use aerodb_proto::{
     TransactionStep,
 };
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::value::wire::{pack_parameter_types, pack_values, unpack_rows};
+use aerodb_sql::value::wire::{pack_parameter_types, pack_values};
 use aerodb_sql::{
     ConnectionSettings, DeclaredType, PreparedStatement, RowType, SqlError, SqlResult, SqlType,
     SqlValue,
 };
 
 use super::errors::is_transient;
-use super::execution::send_rows;
 use super::interrupt::FailoverRetries;
 use super::statement::INLINE_SOURCE_BYTES_MAX;
 use super::{
@@ -88,18 +85,6 @@ enum QueryEffect {
 /// `NOTIFY`, run as a `SELECT` internally, and their rows are discarded.
 pub(super) fn returns_rows(verb: &str) -> bool {
     verb == "SELECT" || WRITE_VERBS.contains(&verb)
-}
-
-/// Decodes the rows that the leader has returned, and passes them to `sink`.
-fn send_result(sink: &mut impl ResultSink, result: &SqlResultSet) -> SqlResult<()> {
-    if let Some(wire_result) = &result.connection
-        && let Some(columns) = unpack_columns(&wire_result.row_type)?
-    {
-        send_rows(sink, &columns, &unpack_rows(&wire_result.rows)?)?;
-        sink.set_last_writing_row(wire_result.last_writing_row);
-        sink.set_suspended(wire_result.is_suspended);
-    }
-    Ok(())
 }
 
 impl<'a> BoundQuery<'a> {
@@ -296,14 +281,12 @@ impl DatabaseSession {
         }
 
         drop(view);
-        if sink.is_copy() && !self.commits_alone() {
-            self.transaction.effects.has_written |= effect == QueryEffect::Write;
-            let row_count = Box::pin(self.copy_from_leader(query, &mut sink)).await?;
-            return Ok(query.complete(sink, row_count));
-        }
+
         let result = Box::pin(self.run_on_leader(query, effect)).await?;
-        if returns_rows(query.verb) {
-            send_result(&mut sink, &result)?;
+        if returns_rows(query.verb)
+            && let Some(wire_result) = &result.connection
+        {
+            self.send_result(&mut sink, wire_result).await?;
         }
         Ok(query.complete(sink, result.row_count))
     }
@@ -423,6 +406,9 @@ impl DatabaseSession {
         let known = self.transaction.leader.as_ref().and_then(|leader| leader.settings.as_ref());
         let mut request = self.build_request_after(query, known);
         if let Some(call) = &mut request.connection {
+            // Parts can be fetched only while the transaction is open.
+            call.accepts_result_parts =
+                !is_point && returns_rows(query.verb) && !self.commits_alone();
             self.send_leading_parts(call, query.copy).await?;
         }
         let step = TransactionStep {

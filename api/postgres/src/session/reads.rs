@@ -3,7 +3,6 @@
 //! A *view* is a snapshot of the replicated state, with both schema and rows. It is not a SQL view.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use aerodb_api_core::sql::{note_collection_reads, open_leader_sequences};
 use aerodb_api_core::state::choose_read_priority;
@@ -13,7 +12,7 @@ use aerodb_engine::sql::{
 };
 use aerodb_engine::view::QueryError;
 use aerodb_proto::SqlResultSet;
-use aerodb_raft::{ReadConsistency, TRANSACTION_TIME_MAX, UNLIMITED_TIME};
+use aerodb_raft::{ReadConsistency, UNLIMITED_TIME};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue};
 use serde_json::Value;
@@ -129,15 +128,8 @@ impl DatabaseSession {
             }
         };
 
-        let query_time_max = Duration::from_millis(self.state.live_limits().query_ms_max());
-        let time_max = if self.caller.is_developer() {
-            UNLIMITED_TIME
-        } else {
-            query_time_max.max(TRANSACTION_TIME_MAX)
-        };
-        let running = self.state.blocking_for(Some(&self.caller), time_max, work);
-        // The statement can be interrupted, the node can fail to run it, or it can exceed
-        // `time_max`.
+        let running = self.state.blocking_for(Some(&self.caller), UNLIMITED_TIME, work);
+        // The statement can be interrupted, or the node can fail to run it.
         let finished = self.interrupt.guard(running).await?;
         let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
         Ok((sink, outcome.ok_or_else(build_timeout_error)?))

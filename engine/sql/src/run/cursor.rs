@@ -174,7 +174,7 @@ impl SqlSession<'_> {
                 },
                 last_writing_row: 0,
             },
-            None => self.read_result(frame, query, &query.plan, &query.outputs, usize::MAX)?,
+            None => self.read_result(frame, query, usize::MAX, None)?,
         };
         if query.is_write {
             // PostgreSQL runs a whole `INSERT`, `UPDATE` or `DELETE` at the first fetch.

@@ -304,41 +304,47 @@ impl SqlSession<'_> {
             return output;
         }
         self.with_query(context, id, |session, query, frame| {
-            let read = session.read_result(frame, query, &query.plan, &query.outputs, rows_max)?;
+            let read = session.read_result(frame, query, rows_max, None)?;
             Ok((read.result, query.returns_rows, query.is_write))
         })
     }
 
-    /// Runs `plan`, which is all or part of `query`, and evaluates `outputs` for each row.
+    /// Runs `query`. Its rows go to `store` if there is one, and otherwise into the result.
     /// `rows_max` is as for [`Self::run_query`].
     fn read_result(
         &mut self,
         frame: &mut QueryFrame<'_>,
         query: &BoundQuery,
-        plan: &PlanNode,
-        outputs: &[BoundExpr],
         rows_max: usize,
+        mut store: Option<&mut dyn stream::ResultSink>,
     ) -> SqlResult<ReadResult> {
         let mut result =
             QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
+        let mut kept_count = 0;
         let mut last_writing_row = 0;
         let mut known_writes = self.count_effects(query.has_effects);
         frame.rows_wanted = (1..usize::MAX).contains(&rows_max).then_some(rows_max);
         let reads_all = frame.rows_wanted.is_none();
-        self.feed_sink(frame, plan, reads_all, &mut |session, frame| {
-            let row = session.eval_all(frame, outputs)?;
+        self.feed_sink(frame, &query.plan, reads_all, &mut |session, frame| {
+            let row = session.eval_all(frame, &query.outputs)?;
             result.row_count += 1;
-            if query.returns_rows && result.rows.len() < rows_max {
-                result.rows.push(session.retain_row(row)?);
+            if query.returns_rows && kept_count < rows_max {
+                kept_count += 1;
+                if let Some(store) = &mut store {
+                    session.meter.reserve(count_row_bytes(&row))?;
+                    store.push_row(&row, &mut session.meter)?;
+                } else {
+                    result.rows.push(session.retain_row(row)?);
+                }
             }
             if known_writes != session.count_effects(query.has_effects) {
                 known_writes = session.count_effects(query.has_effects);
-                last_writing_row = result.rows.len();
+                last_writing_row = kept_count;
             }
-            Ok(query.is_write || rows_max == 0 || result.rows.len() < rows_max)
+            Ok(query.is_write || rows_max == 0 || kept_count < rows_max)
         })?;
         if known_writes != self.count_effects(query.has_effects) {
-            last_writing_row = result.rows.len() + 1;
+            last_writing_row = kept_count + 1;
         }
         Ok(ReadResult { result, last_writing_row })
     }

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use super::QueryContext;
+use super::{QueryContext, QueryFrame};
 use crate::base::{SqlMeter, SqlResult};
+use crate::plan::BoundQuery;
 use crate::plan::host::QueryResult;
 use crate::run::SqlSession;
 use crate::value::{RowType, SqlValue};
@@ -18,9 +19,38 @@ pub trait ResultSink {
 
     /// Receives a row, and returns whether it wants more. A write always runs to its end.
     fn push_row(&mut self, row: &[SqlValue], meter: &mut SqlMeter) -> SqlResult<bool>;
+
+    /// Whether the sink only stores the rows that the statement would otherwise return. Portals and
+    /// the connection's row limit then apply as they do without a sink.
+    fn stores_result(&self) -> bool {
+        false
+    }
 }
 
 impl SqlSession<'_> {
+    /// Computes the rows that the connection has requested.
+    fn read_whole_result(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        query: &BoundQuery,
+        store: Option<&mut dyn ResultSink>,
+    ) -> SqlResult<QueryResult> {
+        if let Some(fetch) = self.portal_fetch.take()
+            && (fetch.number > 0 || query.has_effects || query.locks_rows)
+        {
+            return self.fetch_from_portal(frame, query, &fetch);
+        }
+        let rows_max = self.connection.and_then(|it| it.rows_max).unwrap_or(usize::MAX);
+        let read = self.read_result(frame, query, rows_max, store)?;
+        // PostgreSQL also runs a write to its end before it returns the first row.
+        if let Some(connection) = &mut self.connection
+            && !query.is_write
+        {
+            connection.last_writing_row = read.last_writing_row;
+        }
+        Ok(read.result)
+    }
+
     /// Runs a top-level query. Its rows go to `sink` if there is one, and otherwise into the
     /// result.
     pub(crate) fn run_query_into(
@@ -30,24 +60,13 @@ impl SqlSession<'_> {
     ) -> SqlResult<QueryResult> {
         // A top-level statement has only one query.
         let query_id = 0;
-        let Some(sink) = sink else {
-            return self.with_query(context, query_id, |session, query, frame| {
-                if let Some(fetch) = session.portal_fetch.take()
-                    && (fetch.number > 0 || query.has_effects || query.locks_rows)
-                {
-                    return session.fetch_from_portal(frame, query, &fetch);
-                }
-                let rows_max = session.connection.and_then(|it| it.rows_max).unwrap_or(usize::MAX);
-                let read =
-                    session.read_result(frame, query, &query.plan, &query.outputs, rows_max)?;
-                // PostgreSQL also runs a write to its end before it returns the first row.
-                if let Some(connection) = &mut session.connection
-                    && !query.is_write
-                {
-                    connection.last_writing_row = read.last_writing_row;
-                }
-                Ok(read.result)
-            });
+        let sink = match sink {
+            Some(sink) if !sink.stores_result() => sink,
+            store => {
+                return self.with_query(context, query_id, |session, query, frame| {
+                    session.read_whole_result(frame, query, store)
+                });
+            }
         };
         self.with_query(context, query_id, |session, query, frame| {
             if query.returns_rows {

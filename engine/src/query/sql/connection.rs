@@ -481,7 +481,7 @@ impl ConnectionStatement<'_> {
     fn refuse_large_result(&self) -> SqlError {
         let limit = self.result_bytes_max;
         let message = format!("a result in a transaction exceeds result_bytes_max ({limit})");
-        let hint = "Read it before the transaction writes, or in a READ ONLY transaction.";
+        let hint = "Run the statement in a transaction block, or fetch fewer rows at a time.";
         with_hint(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message), hint)
     }
 }

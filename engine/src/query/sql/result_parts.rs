@@ -26,6 +26,10 @@ impl ResultSink for PartWriter<'_> {
         Ok(())
     }
 
+    fn stores_result(&self) -> bool {
+        true
+    }
+
     fn push_row(&mut self, row: &[SqlValue], _: &mut SqlMeter) -> SqlResult<bool> {
         let bytes = size_of::<Vec<SqlValue>>() + SqlValue::count_bytes(row);
         if self.row_bytes + bytes > PART_BYTES_MAX && !self.rows.is_empty() {

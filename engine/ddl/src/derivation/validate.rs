@@ -353,6 +353,10 @@ impl SqlHost for EmptyHost {
         self.now_micros
     }
 
+    fn find_spill_disk(&self) -> Option<Arc<dyn aerodb_sql::SpoolDisk>> {
+        None
+    }
+
     fn fill_random(&mut self, bytes: &mut [u8]) {
         self.is_volatile = true;
         bytes.fill(0);

@@ -522,6 +522,14 @@ impl SqlMeter {
         self.statement_bytes = self.statement_bytes.saturating_sub(bytes);
     }
 
+    /// Like [`Self::release`], if the call can spill. Other calls keep counting the memory, which
+    /// covers their large results and ends an infinite recursion.
+    pub(crate) fn release_spillable(&mut self, bytes: usize) {
+        if self.limits.spill.is_some() {
+            self.release(bytes);
+        }
+    }
+
     /// Checks the depth of a newly computed value, charges for its size, and returns it.
     #[inline]
     pub(crate) fn charge_value(&mut self, value: SqlValue) -> SqlResult<SqlValue> {

@@ -54,7 +54,7 @@ pub struct MemoryHost {
     /// The tables that have statistics, by name, with a factor that exaggerates their size.
     pub size_factors: BTreeMap<String, usize>,
     /// Where operators spill, if the limits allow that.
-    pub spill_disk: Arc<dyn crate::value::SpoolDisk>,
+    pub spill_disk: Arc<dyn crate::base::spool::SpoolDisk>,
     /// Where the queued triggers of a streaming call overflow.
     pub spool: Option<crate::value::SpoolTarget<'static>>,
     pub(super) tables: Vec<Arc<SqlTable>>,
@@ -224,6 +224,10 @@ impl MemoryHost {
 impl SqlHost for MemoryHost {
     fn now_micros(&self) -> i64 {
         self.now_micros
+    }
+
+    fn find_spill_disk(&self) -> Option<Arc<dyn crate::base::spool::SpoolDisk>> {
+        Some(self.spill_disk.clone())
     }
 
     fn fill_random(&mut self, bytes: &mut [u8]) {

@@ -202,6 +202,10 @@ impl SqlHost for LookupHost<'_> {
         false
     }
 
+    fn find_spill_disk(&self) -> Option<Arc<dyn aerodb_sql::SpoolDisk>> {
+        None
+    }
+
     fn fill_random(&mut self, _: &mut [u8]) {
         self.refuse("random values");
     }

@@ -535,6 +535,10 @@ impl SqlHost for ReadingHost<'_> {
         self.context.now_ms.cast_signed().saturating_mul(1_000)
     }
 
+    fn find_spill_disk(&self) -> Option<Arc<dyn aerodb_sql::SpoolDisk>> {
+        self.view.find_spill_disk()
+    }
+
     fn fill_random(&mut self, bytes: &mut [u8]) {
         self.random.fill(bytes);
     }

@@ -426,6 +426,10 @@ impl SqlHost for BlockHost<'_> {
         self.context.as_ref().map_or(0, |context| context.now_micros)
     }
 
+    fn find_spill_disk(&self) -> Option<Arc<dyn aerodb_sql::SpoolDisk>> {
+        None
+    }
+
     fn fill_random(&mut self, bytes: &mut [u8]) {
         self.is_volatile.set(true);
         let Some(context) = &mut self.context else { return };

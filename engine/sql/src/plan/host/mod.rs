@@ -104,6 +104,9 @@ pub trait SqlHost:
     /// Whether a cast can read the clock for a word such as `today`.
     fn allows_relative_times(&self) -> bool;
 
+    /// Provides the temporary files of operators, if the call's limits let them spill.
+    fn find_spill_disk(&self) -> Option<Arc<dyn crate::base::spool::SpoolDisk>>;
+
     /// Fills `bytes` from a secret seed. The results are used as tokens.
     fn fill_random(&mut self, bytes: &mut [u8]);
 

@@ -67,6 +67,10 @@ impl SqlHost for EmptyHost {
         false
     }
 
+    fn find_spill_disk(&self) -> Option<std::sync::Arc<dyn crate::base::spool::SpoolDisk>> {
+        None
+    }
+
     fn fill_random(&mut self, _: &mut [u8]) {
         unreachable!("a scalar expression used random values")
     }

@@ -41,6 +41,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
+    fn find_spill_disk(&self) -> Option<std::sync::Arc<dyn aerodb_sql::SpoolDisk>> {
+        self.writer.overlay.detached.as_ref()?.view.find_spill_disk()
+    }
+
     fn fill_random(&mut self, bytes: &mut [u8]) {
         match &self.writer.overlay.sql.random {
             Some(random) => random.borrow_mut().fill(bytes),

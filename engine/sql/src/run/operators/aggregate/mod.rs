@@ -392,7 +392,7 @@ impl<'a> SqlSession<'a> {
             for (call, state) in calls.iter().zip(table.states.get_mut(group)) {
                 frame.slots[call.slot] = self.finish_aggregate(call, &mut std::mem::take(state))?;
             }
-            table.bytes += self.meter.statement_bytes.saturating_sub(held_bytes);
+            self.meter.release_spillable(self.meter.statement_bytes.saturating_sub(held_bytes));
             wants_more = self.emit_group(frame, grouping, &mut head, sink)?;
             if !wants_more {
                 break;

@@ -7,8 +7,8 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::base::spool::SpoolFile;
 use crate::base::{SortSpace, SqlResult, sqlstate};
-use crate::value::SpoolFile;
 
 /// Blocks are small, because a lookup by key reads a whole one.
 const BLOCK_BYTES_MIN: usize = 2 << 10;

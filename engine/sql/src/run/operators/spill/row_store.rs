@@ -114,13 +114,10 @@ impl RowStore {
         }
     }
 
-    /// Stops counting the memory of a store that is about to be dropped. For a call that cannot
-    /// spill, it stays counted, which is what ends an infinite recursion.
+    /// Stops counting the memory of a store that is about to be dropped.
     pub(in crate::run) fn release(&self, meter: &mut SqlMeter) {
-        if let StoreContent::Memory { bytes, .. } = &self.0
-            && meter.limits.spill.is_some()
-        {
-            meter.release(*bytes);
+        if let StoreContent::Memory { bytes, .. } = &self.0 {
+            meter.release_spillable(*bytes);
         }
     }
 }

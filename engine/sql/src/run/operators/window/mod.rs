@@ -177,7 +177,7 @@ impl<'a> SqlSession<'a> {
         bytes += self.meter.statement_bytes.saturating_sub(held_bytes);
         let sorted = order.iter().map(|at| std::mem::take(&mut rows[*at]));
         let wants_more = self.emit_rows(frame, sorted, slots, sink)?;
-        self.meter.release(bytes);
+        self.meter.release_spillable(bytes);
         Ok(wants_more)
     }
 

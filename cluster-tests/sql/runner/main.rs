@@ -25,6 +25,9 @@ use crate::script::Script;
 /// The server flag that stores about half of all rows as JSON, and packs the others.
 const MIXED_ROWS_FLAG: &str = "--limit=packed_rows_percent=50";
 
+/// The server flag that moves the rows of every SQL operator to temporary files.
+const SPILL_OPERATORS_FLAG: &str = "--limit=query_memory_rows_max=3";
+
 fn main() -> Result<ExitCode> {
     // Cargo sets the variable at run time too, which is right even if the checkout has moved.
     let package = std::env::var("CARGO_MANIFEST_DIR");
@@ -70,12 +73,25 @@ async fn run_case(path: &Path) -> Result<()> {
     let script = Script::parse(&name, &text)?;
     let users = script.list_users();
     aerodb::Node::start(&users, &[]).await?.replay(&script).await?;
+    let mut flags = Vec::new();
     if has_transaction_block(&text) {
-        let flags = [SPILL_EARLY_FLAG, MIXED_ROWS_FLAG];
+        flags.extend([SPILL_EARLY_FLAG, MIXED_ROWS_FLAG]);
+    }
+    if can_test_spilling(&text) {
+        flags.push(SPILL_OPERATORS_FLAG);
+    }
+    if !flags.is_empty() {
         let node = aerodb::Node::start(&users, &flags).await?;
         node.replay(&script).await.with_context(|| format!("with {}", flags.join(" ")))?;
     }
     Ok(())
+}
+
+/// Whether `file` has operators that collect rows, and no `EXPLAIN`, whose report would change.
+fn can_test_spilling(file: &str) -> bool {
+    let file = file.to_lowercase();
+    let clauses = ["order by", "group by", "distinct", "join ", "union", "over (", "in (select"];
+    clauses.iter().any(|clause| file.contains(*clause)) && !file.contains("explain")
 }
 
 fn has_transaction_block(file: &str) -> bool {

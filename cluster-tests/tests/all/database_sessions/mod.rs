@@ -6,6 +6,7 @@ mod failover;
 mod hidden_writes;
 mod initial_grants;
 mod large_copies;
+mod large_queries;
 mod leader_changes;
 mod legacy_claims;
 mod memory;

@@ -14,6 +14,7 @@ mod shared_plans;
 #[allow(unreachable_pub)]
 mod skip;
 mod sorter;
+mod spilling;
 mod streaming;
 mod views;
 

@@ -96,11 +96,15 @@ fn results_match_postgresql() {
     let cases = generate_cases();
     let expected = postgres::run_all(&binaries, &cases);
     assert_eq!(expected.len(), cases.len());
-    let (mut database, mut differences) = (MemoryDatabase::default(), Vec::new());
-    for (case, expected) in cases.iter().zip(&expected) {
-        let actual = crate::describe(&mut database, case);
-        if actual != *expected {
-            differences.push(format!("{case}\n  PostgreSQL: {expected}\n  AeroDB:     {actual}"));
+    let mut differences = Vec::new();
+    for limits in [MemoryDatabase::default().limits, crate::spilling::spill_after_three_rows()] {
+        let mut database = MemoryDatabase { limits, ..MemoryDatabase::default() };
+        let name = if limits.spill.is_some() { "Spilling:" } else { "AeroDB:" };
+        for (case, expected) in cases.iter().zip(&expected) {
+            let actual = crate::describe(&mut database, case);
+            if actual != *expected {
+                differences.push(format!("{case}\n  PostgreSQL: {expected}\n  {name:11} {actual}"));
+            }
         }
     }
     let failures =

@@ -17,7 +17,6 @@ pub(crate) mod parameter_spool;
 pub(crate) mod parts;
 pub(crate) mod range;
 pub(crate) mod regex;
-pub(crate) mod sort_key;
 pub(crate) mod spooled_list;
 pub(crate) mod stored;
 pub(crate) mod structured;

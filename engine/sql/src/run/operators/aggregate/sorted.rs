@@ -17,7 +17,7 @@ use crate::run::builtins::FunctionBody;
 use crate::run::operators::spill::{RowSorter, SortedRows, SpillOwner, write_row_key};
 use crate::run::{QueryFrame, RowSink, SqlSession};
 use crate::value::SqlValue;
-use crate::value::sort_key::{KeyOrder, write_list_key};
+use crate::value::collation::sort_key::{KeyOrder, write_list_key};
 
 const STATE_SECTION: usize = 0;
 const ROW_SECTION: usize = 1;

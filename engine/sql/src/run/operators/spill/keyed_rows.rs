@@ -12,7 +12,7 @@ use super::{RowSorter, SpillOwner};
 use crate::base::SqlResult;
 use crate::run::SqlSession;
 use crate::value::SqlValue;
-use crate::value::sort_key::{KeyOrder, write_list_key};
+use crate::value::collation::sort_key::{KeyOrder, write_list_key};
 use crate::value::wire::LocalPacker;
 
 const HASH_BYTES: usize = size_of::<u64>();

@@ -8,7 +8,7 @@ use crate::base::{ExternalSorter, MemoryLease, SortSpace, SortedRecords, SqlResu
 use crate::run::SqlSession;
 use crate::syntax::tree::SortDirection;
 use crate::value::SqlValue;
-use crate::value::sort_key::{KeyOrder, invert_key};
+use crate::value::collation::sort_key::{KeyOrder, invert_key};
 use crate::value::wire::LocalPacker;
 
 const NUMBER_BYTES: usize = size_of::<usize>();

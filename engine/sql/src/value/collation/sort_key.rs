@@ -2,6 +2,7 @@
 //! key is a prefix of another, so keys can be concatenated and inverted. They are never stored
 //! beyond a statement.
 
+use crate::value::declared::read_char_byte;
 use crate::value::{ExactDecimal, JsonOrder, JsonValue, SqlValue, TextOrder, build_sort_key};
 
 /// Sorts before the first byte of every value.
@@ -55,7 +56,7 @@ fn write_text(text: &str, order: KeyOrder, key: &mut Vec<u8>) {
         KeyOrder::Plain | KeyOrder::Collated(TextOrder::Bytes, _) => {
             write_bytes(text.as_bytes(), key);
         }
-        KeyOrder::Collated(TextOrder::Char, _) => key.push(super::declared::read_char_byte(text)),
+        KeyOrder::Collated(TextOrder::Char, _) => key.push(read_char_byte(text)),
         KeyOrder::Collated(..) => write_bytes(&build_sort_key(text), key),
     }
 }

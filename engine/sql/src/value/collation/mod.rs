@@ -3,6 +3,8 @@
 //! Indexes with `$collate1` store sort keys, which ICU does not keep stable. The crate is therefore
 //! pinned. An update that changes a key needs a new index function, and a rebuild of those indexes.
 
+pub(crate) mod sort_key;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 

@@ -304,3 +304,19 @@ async fn a_section_without_a_url_is_not_assumed_for_the_cluster_of_another_proje
     assert_contains(&project.run(DEPLOY, 0).await?, "using [remotes.production]");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_migration_needs_a_flag_and_index_advice_is_sql() -> Result<()> {
+    let project = ProjectFixture::start(&[(CONFIG, ""), (FIRST, POSTS)]).await?;
+    project.run(DEPLOY, 0).await?;
+    let drafts = "create table drafts (id int primary key, author uuid not null);
+        alter table drafts enable row level security;
+        create policy own on drafts using (author = auth.uid())";
+    project.write("supabase/migrations/20261101000000_older.sql", drafts)?;
+    assert_contains(&project.run(DEPLOY, 1).await?, "--include-all");
+    let mut output = project.run("deploy --yes --include-all", 0).await?;
+    output += &project.run(DEPLOY, 0).await?;
+    assert_contains(&output, "create index on public.drafts (author)");
+    assert!(!output.contains("aerodb index create"), "{output}");
+    Ok(())
+}

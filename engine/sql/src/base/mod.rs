@@ -11,6 +11,7 @@ pub(crate) mod prefix_block;
 pub(crate) mod profile;
 pub(crate) mod quoting;
 pub mod redaction;
+mod shared_map;
 pub(crate) mod sorter;
 pub(crate) mod spool;
 pub mod sqlstate;
@@ -21,5 +22,6 @@ pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, set_memory_contended, with_
 pub use panics::{contain_panics, is_panic_contained};
 pub use prefix_block::{PrefixDecoder, PrefixEncoder};
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
+pub use shared_map::{SharedEntries, SharedMap};
 pub use sorter::{ExternalSorter, SortSpace, SortedRecords};
 pub use sqlstate::SqlState;

@@ -231,7 +231,7 @@ impl SqlCatalog {
                 Some("Remove the statement, or give your function another name.".to_owned());
             return Err(error);
         }
-        let overloads = self.functions.entry((schema.to_owned(), name.to_owned())).or_default();
+        let overloads = self.functions.get_or_default((schema.to_owned(), name.to_owned()));
         for existing in overloads.iter().filter(|it| it.is_variant_of(&function)) {
             let mut pairs = existing.input_variants.iter().zip(&function.input_variants);
             if pairs.any(|(old, new)| old.search_type != new.search_type) {
@@ -342,7 +342,7 @@ impl SqlCatalog {
                 bail!(sqlstate::UNDEFINED_FUNCTION, "function {function}() does not exist")
             }
         };
-        let triggers = self.triggers.entry(table.definition.id).or_default();
+        let triggers = self.triggers.get_or_default(table.definition.id);
         let trigger = SqlTrigger { syntax: syntax.clone(), action, state };
         match triggers.binary_search_by(|existing| existing.name().cmp(&syntax.name)) {
             Ok(at) if replaces => triggers[at] = trigger,

@@ -41,22 +41,16 @@ impl SqlFunction {
         &self.syntax.source
     }
 
-    /// Whether its definition can depend on a column: through `%TYPE`, a default, or a body that is
-    /// not a string.
-    pub fn can_depend_on_columns(&self) -> bool {
+    /// Whether its signature takes a type from a column, with `%TYPE`.
+    pub(super) fn has_column_types(&self) -> bool {
         let is_column_type = |mut declared: &TypeSyntax| {
             while let TypeSyntax::Array(element) = declared {
                 declared = &**element;
             }
             matches!(declared, TypeSyntax::TypeOf(..))
         };
-        let syntax = &self.syntax;
-        syntax.program.is_resolved_early
-            || syntax
-                .parameters
-                .iter()
-                .any(|it| it.default.is_some() || is_column_type(&it.declared))
-            || syntax.returns.as_ref().is_some_and(is_column_type)
+        self.syntax.parameters.iter().any(|it| is_column_type(&it.declared))
+            || self.syntax.returns.as_ref().is_some_and(is_column_type)
     }
 
     /// The name and type of each input, and whether it has a default.

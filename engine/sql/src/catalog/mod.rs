@@ -22,6 +22,7 @@ pub(crate) mod temporary_definitions;
 pub(crate) mod trigger_modes;
 mod type_variant;
 mod vector_trigger;
+mod versions;
 pub(crate) mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,10 +39,9 @@ pub use self::view::{MATERIALIZED_SCHEMA, SqlView, ViewDefinition};
 pub use condition_inputs::ConditionInputs;
 pub use function::SqlFunction;
 
-use self::names::{BoundNames, CatalogObject};
 pub(crate) use self::type_variant::TypeVariant;
 pub(crate) use self::vector_trigger::VectorTrigger;
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{SharedMap, SqlResult, sqlstate};
 use crate::plan::BoundQuery;
 use crate::run::builtins::RegexCache;
 use crate::syntax::commands::definitions::TriggerSyntax;
@@ -75,17 +75,17 @@ pub(crate) type ObjectKey = (String, String);
 /// change starts with an empty plan cache.
 #[derive(Clone, Debug, Default)]
 pub struct SqlCatalog {
-    tables: BTreeMap<ObjectKey, Arc<SqlTable>>,
+    tables: SharedMap<ObjectKey, Arc<SqlTable>>,
     pub(crate) views: BTreeMap<ObjectKey, Arc<SqlView>>,
-    types: BTreeMap<ObjectKey, SqlType>,
+    types: SharedMap<ObjectKey, SqlType>,
     /// The domains that have constraints, each as a one-column table with those constraints.
     pub(crate) domains: BTreeMap<ObjectKey, Arc<SqlTable>>,
     /// All domains, with or without constraints.
     pub(crate) declared_domains: BTreeMap<ObjectKey, DeclaredType>,
-    sequences: BTreeSet<ObjectKey>,
-    functions: BTreeMap<ObjectKey, Vec<Arc<SqlFunction>>>,
+    sequences: Arc<BTreeSet<ObjectKey>>,
+    functions: SharedMap<ObjectKey, Vec<Arc<SqlFunction>>>,
     /// By table ID. Each list is sorted by name, which is the firing order.
-    triggers: BTreeMap<u32, Vec<SqlTrigger>>,
+    triggers: SharedMap<u32, Vec<SqlTrigger>>,
     /// The plan cache.
     programs: Arc<RwLock<BTreeMap<ProgramKey, Arc<ProgramCache>>>>,
     /// The search paths of connections. `programs` identifies a path by its address.
@@ -112,7 +112,7 @@ pub struct SqlCatalog {
     pub(crate) role_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The roles that can call a function such as `nextval`, by sequence and function name. A pair
     /// without an entry is open to every role.
-    pub(crate) sequence_grantees: BTreeMap<(String, String), BTreeSet<String>>,
+    pub(crate) sequence_grantees: SharedMap<(String, String), BTreeSet<String>>,
     /// The pairs of a sequence and a function name that `service_role` cannot use.
     pub(crate) service_sequence_denials: BTreeSet<(String, String)>,
 }
@@ -264,28 +264,6 @@ impl SqlCatalog {
         self.share_table(table)
     }
 
-    /// Whether `names`, which `other` has resolved, certainly mean the same here. That is not known
-    /// for a user-defined function, whose body can name anything.
-    pub(crate) fn resolves_like(&self, other: &Self, names: &BoundNames) -> bool {
-        let is_same = |object: &CatalogObject| {
-            let key = object.key();
-            !matches!(object, CatalogObject::Function { .. })
-                && self.tables.get(key).map(Arc::as_ptr) == other.tables.get(key).map(Arc::as_ptr)
-                && self.views.get(key).map(Arc::as_ptr) == other.views.get(key).map(Arc::as_ptr)
-                && self.domains.get(key).map(Arc::as_ptr) == other.domains.get(key).map(Arc::as_ptr)
-                && self.types.get(key) == other.types.get(key)
-                && self.sequences.contains(key) == other.sequences.contains(key)
-        };
-        let is_overloaded = |(schema, name): &ObjectKey| {
-            self.has_function(schema, name) || self.has_function("public", name)
-        };
-        self.has_postgres_rules == other.has_postgres_rules
-            && self.extensions == other.extensions
-            && !names.needs_system_catalog
-            && names.uses.iter().filter_map(|used| used.object.as_ref()).all(is_same)
-            && !names.other_calls.iter().any(is_overloaded)
-    }
-
     /// Resolves a type as SQL writes it, such as `numeric(10,2)` or `public.mood[]`.
     pub fn parse_type(&self, source: &str) -> SqlResult<SqlType> {
         self.resolve_type(&parse_type_syntax(source)?, None)
@@ -375,7 +353,10 @@ impl SqlCatalog {
 
     /// Adds a sequence, whose state the host keeps.
     pub fn add_sequence(&mut self, schema: &str, name: &str) {
-        self.sequences.insert((schema.to_owned(), name.to_owned()));
+        let key = (schema.to_owned(), name.to_owned());
+        if !self.sequences.contains(&key) {
+            Arc::make_mut(&mut self.sequences).insert(key);
+        }
     }
 
     /// The table with this name.

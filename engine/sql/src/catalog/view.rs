@@ -123,12 +123,19 @@ impl SqlCatalog {
             && view.table.definition.id == FIRST_TABLE_ID + self.views.len() as u32
             && let Some(names) = view.names.get_or_init(|| previous.bind_query_names(source).ok())
             && self.resolves_like(previous, names)
+            && !self.can_statement_write(&query)
         {
             self.add_type(&key.0, &key.1, SqlType::Row(view.row_type.clone()))?;
             self.views.insert(key, view.clone());
             return Ok(());
         }
         self.add_view(definition, query)
+    }
+
+    /// Whether `view`, whose query is `source`, may depend on `table`.
+    pub fn may_view_read(&self, view: &SqlView, source: &str, table: &SqlTable) -> bool {
+        let names = view.names.get_or_init(|| self.bind_query_names(source).ok());
+        names.as_ref().is_none_or(|it| it.list_object_names().contains(&*table.definition.name))
     }
 
     /// All views.

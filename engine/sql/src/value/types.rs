@@ -218,7 +218,8 @@ impl SqlType {
         Self::Array(Arc::new(self.clone()))
     }
 
-    pub(crate) fn element(&self) -> Option<&Self> {
+    /// The type of the elements, if this is an array.
+    pub fn element(&self) -> Option<&Self> {
         if let Self::Array(element) = self { Some(element) } else { None }
     }
 

@@ -18,7 +18,7 @@ use crate::catalog::policy::{OwnerRole, PredicateInputs};
 /// A schema and what it was compiled from.
 pub(crate) struct CompiledSchema {
     collections: Vec<Arc<Collection>>,
-    definitions: SqlDefinitions,
+    definitions: Arc<SqlDefinitions>,
     pub(crate) schema: Arc<SqlSchema>,
     system: OnceLock<SqlResult<Arc<dyn SystemCatalog>>>,
     /// The results of [`Self::load_role`].
@@ -108,16 +108,26 @@ impl SchemaCache {
             let empty = SqlDefinitions::default();
             let definitions = definitions().unwrap_or(&empty);
             let mut latest = self.latest.lock();
+            let mut replaced = None;
             if let Some(latest) = &*latest
-                && latest.collections.len() == collections.len()
-                && latest.collections.iter().zip(&collections).all(|(a, b)| is_same_input(a, b))
-                && latest.definitions == *definitions
+                && latest.collections.iter().map(|it| it.id).eq(collections.iter().map(|it| it.id))
+                && *latest.definitions == *definitions
             {
-                return latest.clone();
+                let pairs = latest.collections.iter().zip(&collections);
+                let changed = pairs.filter(|(old, new)| !is_same_input(old, new));
+                let changed: Vec<_> = changed.map(|(_, new)| new.clone()).collect();
+                if changed.is_empty() {
+                    return latest.clone();
+                }
+                replaced =
+                    latest.schema.replace_tables(&changed).zip(Some(latest.definitions.clone()));
             }
-            let previous = latest.as_ref().map(|latest| &*latest.schema);
-            let schema = Arc::new(SqlSchema::compile(&collections, definitions, previous));
-            let definitions = definitions.clone();
+            let (schema, definitions) = replaced.unwrap_or_else(|| {
+                let previous = latest.as_ref().map(|latest| &*latest.schema);
+                let schema = SqlSchema::compile(&collections, definitions, previous);
+                (schema, Arc::new(definitions.clone()))
+            });
+            let schema = Arc::new(schema);
             let compiled = CompiledSchema {
                 collections,
                 definitions,

@@ -27,17 +27,24 @@ pub(crate) fn add_domains(
 pub(crate) fn add_early_composites<'d>(
     catalog: &mut SqlCatalog,
     definitions: &'d SqlDefinitions,
+    previous: Option<&SqlCatalog>,
 ) -> Vec<&'d SqlCompositeType> {
-    definitions.composite_types.iter().filter(|it| add_composite(catalog, it).is_err()).collect()
+    definitions
+        .composite_types
+        .iter()
+        .filter(|it| add_composite(catalog, it, previous).is_err())
+        .collect()
 }
 
 /// Adds the composite types that had to wait for the tables, and returns their problems.
 pub(crate) fn add_late_composites(
     catalog: &mut SqlCatalog,
     types: Vec<&SqlCompositeType>,
+    previous: Option<&SqlCatalog>,
 ) -> Vec<DefinitionProblem> {
-    let add =
-        |it: &SqlCompositeType| describe_problem(&it.schema, &it.name, add_composite(catalog, it));
+    let add = |it: &SqlCompositeType| {
+        describe_problem(&it.schema, &it.name, add_composite(catalog, it, previous))
+    };
     types.into_iter().filter_map(add).collect()
 }
 
@@ -51,11 +58,18 @@ fn add_domain(catalog: &mut SqlCatalog, domain: &SqlDomain) -> SqlResult<()> {
     )
 }
 
-fn add_composite(catalog: &mut SqlCatalog, composite: &SqlCompositeType) -> SqlResult<()> {
+fn add_composite(
+    catalog: &mut SqlCatalog,
+    composite: &SqlCompositeType,
+    previous: Option<&SqlCatalog>,
+) -> SqlResult<()> {
     let resolve =
         |field: &SqlColumn| catalog.parse_type(&field.sql_type).map(|it| (field.name.clone(), it));
     let fields = composite.fields.iter().map(resolve).collect::<SqlResult<_>>()?;
     let declared = composite.fields.iter().map(|it| catalog.parse_declared_type(&it.sql_type));
     let row_type = RowType::with_declared(fields, &declared.collect::<SqlResult<Vec<_>>>()?)?;
-    catalog.add_type(&composite.schema, &composite.name, SqlType::Row(row_type))
+    // The unchanged tables of `previous` are reused, and refer to the type by its address.
+    let known = previous
+        .and_then(|it| it.find_same_composite(&composite.schema, &composite.name, &row_type));
+    catalog.add_type(&composite.schema, &composite.name, SqlType::Row(known.unwrap_or(row_type)))
 }

@@ -6,6 +6,8 @@
 //! Compiling never fails. A definition that does not compile is reported as a problem and kept, so
 //! that it is stored again unchanged until a statement replaces or drops it.
 
+mod replacement;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
@@ -13,7 +15,7 @@ use aerodb_proto::{
     Collection, RunSql, SqlCall, SqlDefinitions, SqlFunctionSource, SqlSequence, SqlSequenceBounds,
     SqlViewSource,
 };
-use aerodb_sql::base::sqlstate;
+use aerodb_sql::base::{SharedMap, sqlstate};
 use aerodb_sql::{
     DefinitionName, JsonValue, RowOperation, SqlCatalog, SqlError, SqlFunction, SqlResult,
     SqlStatement, SqlTable, SqlType, TriggerState, ViewDefinition,
@@ -68,7 +70,7 @@ pub struct SqlSchema {
     catalog: SqlCatalog,
     tables: BTreeMap<u32, Arc<MappedTable>>,
     /// What each valid table of a user collection was compiled from.
-    table_inputs: BTreeMap<u32, Arc<Collection>>,
+    table_inputs: SharedMap<u32, Arc<Collection>>,
     /// The definitions that [`Self::definitions`] returns as they are. Functions and triggers are
     /// left out, because it takes their current versions from `catalog`.
     stored: SqlDefinitions,
@@ -82,6 +84,8 @@ pub struct SqlSchema {
     owned_bounds: OnceLock<BTreeMap<String, SqlSequenceBounds>>,
     /// Parsed statements by their source, which the next compilation reuses.
     parsed: ParsedStatements,
+    /// The number of composite types that were added after the tables, which they can contain.
+    late_composite_count: usize,
     broken: Vec<BrokenStatement>,
     /// The problems of types, tables and views, followed by one for each of `broken`.
     problems: Vec<DefinitionProblem>,
@@ -106,10 +110,15 @@ impl SqlSchema {
         collections
             .sort_by_cached_key(|collection| (collection.sql_table.is_none(), collection.id));
         let mut schema = Self::default();
+        let previous_catalog = previous.map(Self::catalog);
         schema.add_settings_and_basic_objects(definitions);
         // Composite types that do not resolve yet are retried after the tables have been added.
-        let unresolved_composites =
-            super::named_types::add_early_composites(&mut schema.catalog, definitions);
+        let unresolved_composites = super::named_types::add_early_composites(
+            &mut schema.catalog,
+            definitions,
+            previous_catalog,
+        );
+        schema.late_composite_count = unresolved_composites.len();
         schema.problems.extend(super::named_types::add_domains(&mut schema.catalog, definitions));
         let referrers = list_service_referrers(&collections);
         let (services, collections): (Vec<_>, Vec<_>) =
@@ -127,16 +136,15 @@ impl SqlSchema {
         for collection in &collections {
             schema.add_collection(collection, previous);
         }
-        let problems =
-            super::named_types::add_late_composites(&mut schema.catalog, unresolved_composites);
+        let problems = super::named_types::add_late_composites(
+            &mut schema.catalog,
+            unresolved_composites,
+            previous_catalog,
+        );
         schema.problems.extend(problems);
         schema.add_functions_and_views(definitions, previous);
         for collection in &collections {
-            let Some(table) = &collection.sql_table else { continue };
-            for StoredTrigger { source, state } in StoredTrigger::decode_table(table) {
-                let owner = StatementOwner::Collection(collection.id, state);
-                schema.add_statement(&source, owner, previous);
-            }
+            schema.add_triggers(collection, previous);
         }
         for StoredTrigger { source, state } in StoredTrigger::decode_shared(definitions) {
             schema.add_statement(&source, StatementOwner::Services(state), previous);
@@ -257,7 +265,12 @@ impl SqlSchema {
         previous: Option<&Self>,
     ) -> SqlResult<()> {
         let known = previous.and_then(|previous| previous.table(definition.id));
-        let table = match known.filter(|known| known.table.definition == definition) {
+        let known = known.filter(|known| {
+            let mut columns = known.table.definition.columns.iter().zip(&definition.columns);
+            known.table.definition == definition
+                && columns.all(|(old, new)| old.column_type.is_identical(&new.column_type))
+        });
+        let table = match known {
             Some(known) => self.catalog.share_table(known.table.clone())?,
             None => self.catalog.add_table(definition)?,
         };
@@ -289,7 +302,11 @@ impl SqlSchema {
         let declared = collection.sql_table.iter().flat_map(|table| &table.columns);
         for (declared, column) in declared.zip(&mapped.table.definition.columns) {
             if is_user_defined(&declared.sql_type, &column.column_type)
-                && self.catalog.parse_type(&declared.sql_type).ok()? != column.column_type
+                && !self
+                    .catalog
+                    .parse_type(&declared.sql_type)
+                    .ok()?
+                    .is_identical(&column.column_type)
             {
                 return None;
             }
@@ -323,6 +340,13 @@ impl SqlSchema {
         }
         self.problems
             .push(DefinitionProblem { object: format!("table {}", collection.name), error });
+    }
+
+    fn add_triggers(&mut self, collection: &Collection, previous: Option<&Self>) {
+        let Some(table) = &collection.sql_table else { return };
+        for StoredTrigger { source, state } in StoredTrigger::decode_table(table) {
+            self.add_statement(&source, StatementOwner::Collection(collection.id, state), previous);
+        }
     }
 
     /// Adds functions and views, retrying those that fail until a round makes no progress. No fixed
@@ -666,6 +690,11 @@ impl SqlSchema {
     /// The maximum of those bounds, if it is below that of `bigint`.
     pub fn find_implied_maximum(&self, qualified: &str) -> Option<i64> {
         self.find_implied_bounds(qualified).map(|it| it.maximum).filter(|it| *it < i64::MAX)
+    }
+
+    /// The sequences, except the ID counters of collections.
+    pub fn sequences(&self) -> &[SqlSequence] {
+        &self.stored.sequences
     }
 
     /// The sequence `schema.name`.

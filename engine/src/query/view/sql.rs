@@ -105,6 +105,11 @@ impl StateView {
         self.catalog.sql_definitions().cloned().unwrap_or_default()
     }
 
+    /// The system collection that holds [`Self::sql_definitions`].
+    pub fn sql_collection(&self) -> Option<Arc<Collection>> {
+        self.catalog.get(crate::catalog::sql::SQL_COLLECTION).cloned()
+    }
+
     /// See [`Catalog::has_sql_behavior`].
     pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
         self.catalog.has_sql_behavior(collection, operation)

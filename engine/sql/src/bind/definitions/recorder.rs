@@ -414,6 +414,8 @@ impl QueryBinder<'_> {
         for literal in literals.iter().flatten() {
             self.resolve_literal(literal);
         }
-        self.recorder.take().map(|recorder| recorder.names).unwrap_or_default()
+        let Some(recorder) = self.recorder.take() else { return BoundNames::default() };
+        let NameRecorder { names, items, .. } = *recorder;
+        BoundNames { row_sources: items.into_iter().filter_map(|item| item.key).collect(), ..names }
     }
 }

@@ -33,6 +33,8 @@ use crate::value::SqlValue;
 pub struct BoundNames {
     /// In the order in which the binder resolved them.
     pub(crate) uses: Vec<NameUse>,
+    /// The relations and composite types whose columns are in scope, even if none is read.
+    pub(crate) row_sources: BTreeSet<ObjectKey>,
     /// The names that a later object could capture, and how to prevent that.
     pub(crate) pins: Vec<(SourcePosition, NamePin)>,
     /// The positions of the names from which an item of a select list takes its own name.
@@ -128,6 +130,18 @@ impl BoundNames {
     /// The objects on which the definition depends. One can be repeated.
     pub fn dependencies(&self) -> impl Iterator<Item = &CatalogObject> {
         self.uses.iter().filter_map(|used| used.object.as_ref())
+    }
+
+    /// The names of the relations, types and functions that determine its meaning. They have no
+    /// schemas, because a function in another schema can capture a call.
+    pub fn list_object_names(&self) -> BTreeSet<&str> {
+        let keys = self.dependencies().map(CatalogObject::key);
+        keys.chain(&self.row_sources).chain(&self.other_calls).map(|key| key.1.as_str()).collect()
+    }
+
+    /// Whether every name was resolved.
+    pub fn is_complete(&self) -> bool {
+        !self.uses.iter().any(|used| matches!(used.target, NameTarget::Unresolved(_)))
     }
 
     /// Whether the definition needs `object`, or one of its columns or labels.

@@ -54,7 +54,7 @@ pub(super) fn infer_unrecorded(
         has_integer_ids: live.integer_ids,
     });
     let catalog = StoredCatalog {
-        definitions: view.sql_definitions(),
+        definitions: view.sql_definitions().into(),
         collections: table.into_iter().map(Into::into).collect(),
         ..StoredCatalog::default()
     };
@@ -109,7 +109,8 @@ pub(super) fn changes_file_policies(
     if former.is_empty() {
         return Ok(false);
     }
-    let wanted = StoredCatalog { definitions: definitions.clone(), ..StoredCatalog::default() };
+    let wanted =
+        StoredCatalog { definitions: definitions.clone().into(), ..StoredCatalog::default() };
     let live = find_collection(view, OBJECTS)?;
     let remaining = infer_policy_owners(&wanted, OBJECTS, derived, &live.policies);
     Ok(remaining.map_err(|error| convert_error(&error))?.former != former)

@@ -39,7 +39,10 @@ pub fn check_plan_level(view: &StateView, plan: &DefinitionPlan) -> Result<(), P
 /// The definitions and user collections in `view`.
 pub fn read_catalog(view: &StateView) -> StoredCatalog {
     StoredCatalog {
-        definitions: view.sql_definitions(),
+        definitions: view
+            .sql_collection()
+            .map(|it| PLANNER_CACHE.convert_definitions(it))
+            .unwrap_or_default(),
         collections: PLANNER_CACHE.convert_collections(view.collections()),
         is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
         is_below_level_10: view.feature_level() < proto::FEATURE_LEVEL_10,

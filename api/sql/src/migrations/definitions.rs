@@ -81,7 +81,7 @@ fn complete_plan(
     migration: &MigrationPlan,
     plan: &mut DefinitionPlan,
 ) -> Result<(), Problem> {
-    plan.definitions.get_or_insert_with(|| catalog.definitions.clone());
+    plan.definitions.get_or_insert_with(|| (*catalog.definitions).clone());
     add_unchanged_tables(catalog, plan, |name| {
         migration.closed.contains(name) || migration.originals.contains_key(name)
     })

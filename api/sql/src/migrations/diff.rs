@@ -64,7 +64,7 @@ fn is_schemaless(collection: &StoredCollection) -> bool {
 impl ReplayedFiles {
     fn plan(current: &StoredCatalog, files: &[SqlMigrationFile]) -> Result<Self, Problem> {
         let mut catalog =
-            StoredCatalog { definitions: SqlDefinitions::default(), ..current.clone() };
+            StoredCatalog { definitions: SqlDefinitions::default().into(), ..current.clone() };
         // Files can refer to schemaless collections, but do not create them.
         catalog.collections.retain(|collection| is_schemaless(collection));
         catalog.collections.iter_mut().for_each(|collection| collection.table = None);

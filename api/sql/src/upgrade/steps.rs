@@ -148,7 +148,7 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
             definitions.file_translation = Some(Box::new(translation));
             ChangeSql { definitions: Some(definitions), ..ChangeSql::default() }
         })?);
-    } else if upgrade.definitions != catalog.definitions {
+    } else if upgrade.definitions != *catalog.definitions {
         let records = ChangeSql { definitions: Some(upgrade.definitions), ..ChangeSql::default() };
         let command = UpgradeCommand { records, ..UpgradeCommand::default() };
         steps.push(UpgradeStep { command, fallbacks: Vec::new() });

@@ -227,7 +227,7 @@ pub(super) fn revoke_calls(
 ) {
     lenient.reader.collect_routines();
     lenient.reader.is_stale = true;
-    for function in &mut lenient.reader.model.functions {
+    for function in lenient.reader.model.functions.iter_mut() {
         if is_named(&StatementSubject::read(&function.source).key) {
             let was_public = function.grantees.iter().any(|role| role == "public");
             function

@@ -44,7 +44,7 @@ pub use without_sql::LostChecks;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::classify_script;
 use crate::derivation::foreign_keys::is_service_key;
-use crate::derivation::records::{describe_definitions, describe_table};
+use crate::derivation::records::{describe_definitions, describe_table, list_sequences};
 use crate::derivation::validate::refuse_level_9_forms;
 use crate::export::comments::render_app_comments;
 use crate::model::is_key;
@@ -465,8 +465,10 @@ impl AdoptionPlanner<'_> {
             policies.retain(|policy| policy.restrictive || policy.unknown.is_none());
         }
         let model = &*model;
-        let shared =
-            SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
+        let shared = SqlDefinitions {
+            source: render_definitions(model),
+            ..describe_definitions(model, list_sequences(model))
+        };
         let mut contents = vec![("_sql".to_owned(), render_definitions_file(&shared))];
         for (key, table) in &model.tables {
             let source = render_table(model, key, table);

@@ -131,7 +131,7 @@ impl AdoptionPlanner<'_> {
         defined: &DefinitionPlan,
         mut catalog: StoredCatalog,
     ) -> SqlResult<ProjectPlan> {
-        catalog.definitions = defined.definitions.clone().unwrap_or_default();
+        catalog.definitions = defined.definitions.clone().unwrap_or_default().into();
         catalog.collections.extend(defined.collections.iter().map(|change| {
             StoredCollection {
                 name: change.name.clone(),

@@ -184,7 +184,7 @@ impl SourceDatabase {
             let executors = ["public".to_owned()].into();
             routines.extend(routine.map(|it| SourceRoutine { is_skipped: true, executors, ..it }));
         }
-        for function in &lenient.reader.model.functions {
+        for function in lenient.reader.model.functions.iter() {
             let subject = StatementSubject::read(&function.source);
             let routine = SourceRoutine::read(
                 &function.source,

@@ -12,7 +12,8 @@ use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::{
-    ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, report_missing_relation,
+    DefinitionModel, ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind,
+    report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::names::ObjectKey;
@@ -311,13 +312,14 @@ impl DefinitionReader {
     }
 
     /// Removes the comments of what a `DROP` statement has removed.
-    pub(super) fn forget_dropped_comments(&mut self) -> SqlResult<()> {
+    pub(super) fn forget_dropped_comments(&mut self, before: &DefinitionModel) -> SqlResult<()> {
         // Only the compiled catalog knows which functions and triggers still exist.
         if self.model.has_routine_comments() {
             self.compile()?;
-            self.model.forget_dropped(self.compiled.as_ref().map(|compiled| compiled.catalog()));
+            self.model
+                .forget_dropped(before, self.compiled.as_ref().map(|compiled| compiled.catalog()));
         } else {
-            self.model.forget_dropped(None);
+            self.model.forget_dropped(before, None);
         }
         Ok(())
     }

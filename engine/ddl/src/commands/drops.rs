@@ -115,7 +115,11 @@ impl DefinitionReader {
         is_dependent: impl Fn(&ForeignKey) -> bool,
     ) -> Vec<String> {
         let mut removed = Vec::new();
-        for (key, table) in &mut self.model.tables {
+        for (key, known) in &self.model.tables.clone() {
+            if known.foreign_keys.iter().all(|it| it.table != *target) {
+                continue;
+            }
+            let Some(table) = self.model.tables.get_mut(key) else { continue };
             let dependents =
                 table.foreign_keys.extract_if(.., |it| it.table == *target && is_dependent(it));
             removed

@@ -94,11 +94,11 @@ impl DefinitionReader {
                 }
             } else if verb == "drop" {
                 for dropped in self.list_servers(&object).into_iter().chain([object]) {
-                    self.model.identities.objects.remove(&dropped);
+                    self.model.identities.remove(&dropped);
                 }
             } else if cursor.eat("rename to") {
                 let renamed = cursor.read_name()?;
-                self.model.move_identity(&object, identify(renamed.clone()));
+                self.model.rename_record(&object, identify(renamed.clone()));
                 for server in self.list_servers(&object) {
                     self.set_wrapper(&server, renamed.clone());
                 }
@@ -122,7 +122,7 @@ impl DefinitionReader {
                 .find_annotation(server, &ObjectPart::WHOLE, AnnotationKind::Wrapper)
                 .is_some_and(|it| it.contains(name))
         };
-        identities.objects.keys().filter(uses_wrapper).cloned().collect()
+        identities.names().filter(uses_wrapper).cloned().collect()
     }
 
     fn create_foreign_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {

@@ -66,7 +66,7 @@ impl DefinitionReader {
     /// Removes the annotations and the comment of a dropped publication.
     pub(super) fn forget_publication(&mut self, name: String) {
         self.empty_publication(&name);
-        self.model.identities.objects.remove(&ObjectName::Publication(name));
+        self.model.identities.remove(&ObjectName::Publication(name));
     }
 
     fn declare_publication(&mut self, name: &str) {
@@ -82,7 +82,7 @@ impl DefinitionReader {
 
     /// Records a publication as having no tables and schemas.
     fn empty_publication(&mut self, name: &str) {
-        let objects: Vec<_> = self.model.identities.objects.keys().cloned().collect();
+        let objects: Vec<_> = self.model.identities.names().cloned().collect();
         for table in &objects {
             if self
                 .model

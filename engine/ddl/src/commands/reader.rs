@@ -14,8 +14,9 @@ use aerodb_sql::catalog::names::has_long_identifier;
 use aerodb_sql::{SessionZone, SqlError, SqlResult, is_tuning_setting};
 
 use super::database_settings::read_setting_name;
+use super::dependencies::SharedDependencies;
 use super::script::{clears_search_path, find_definition_block, shift_error};
-use crate::derivation::CatalogDerivation;
+use crate::derivation::{CatalogDerivation, ModelCompilation};
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::{
@@ -65,6 +66,9 @@ pub(crate) struct DefinitionReader {
     pub(crate) compiled: Option<CopyOnWrite<SqlSchema>>,
     /// A derivation of similar definitions, whose unchanged tables `compiled` shares.
     pub(crate) earlier: Option<Arc<CatalogDerivation>>,
+    /// The last compilation of `model`, from which the next one starts.
+    pub(super) last_compilation: Option<Arc<ModelCompilation>>,
+    pub(crate) dependencies: SharedDependencies,
     /// `compiled` has newer functions or triggers than `model`.
     pub(crate) has_new_routines: bool,
     /// A table or type has changed since `compiled` was built.
@@ -113,6 +117,8 @@ impl DefinitionReader {
             model,
             compiled: None,
             earlier: None,
+            last_compilation: None,
+            dependencies: SharedDependencies::default(),
             has_new_routines: false,
             is_stale: false,
             origin: None,
@@ -158,8 +164,7 @@ impl DefinitionReader {
 
     /// Counts a search through all relations.
     pub(super) fn spend_search(&mut self) -> SqlResult<()> {
-        let indexes: usize = self.model.tables.values().map(|it| 1 + it.indexes.len()).sum();
-        self.spend(1 + (indexes + self.model.sequences.len()) / 64)
+        self.spend(1 + (self.model.tables.len() + self.model.sequences.len()) / 64)
     }
 
     pub(crate) fn notify(&mut self, level: &str, message: String) {
@@ -273,12 +278,14 @@ impl DefinitionReader {
         match cursor.eat_any(&verbs) {
             Some("create") => self.create_object(cursor)?,
             Some("alter") => {
+                let before = self.model.clone();
                 self.alter_object(cursor)?;
-                self.model.forget_dropped(None);
+                self.model.forget_dropped(&before, None);
             }
             Some("drop") => {
+                let before = self.model.clone();
                 self.drop_objects(cursor)?;
-                self.forget_dropped_comments()?;
+                self.forget_dropped_comments(&before)?;
             }
             Some("comment on") => self.set_comment(cursor)?,
             Some("reindex") => self.reindex(cursor)?,

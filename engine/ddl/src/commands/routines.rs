@@ -14,8 +14,7 @@ use aerodb_sql::{ErrorKind, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlSta
 use super::database_settings::read_setting_name;
 use super::reader::{DefinitionReader, read_owner};
 use super::type_changes::read_new_key;
-use crate::derivation::list_collections;
-use crate::derivation::records::describe_definitions;
+use crate::derivation::ModelCompilation;
 use crate::model::grants::FutureKind;
 use crate::model::{CopyOnWrite, DefinitionModel, describe_key};
 use crate::syntax::cursor::{StatementCursor, advise, refuse};
@@ -78,10 +77,10 @@ impl DefinitionReader {
         let definitions = compiled.definitions();
         let model = &mut self.model;
         model.service_triggers = StoredTrigger::decode_shared(&definitions);
-        model.functions = definitions.functions;
+        model.functions = definitions.functions.into();
         let names = model.tables.iter().map(|(key, table)| table.name_collection(key));
         let names = names.chain(model.native_collections.keys().cloned());
-        *model.triggers =
+        model.triggers =
             names.map(|name| (name.clone(), compiled.list_stored_triggers(&name))).collect();
     }
 
@@ -94,24 +93,28 @@ impl DefinitionReader {
     pub(crate) fn compile_model(
         &mut self,
     ) -> SqlResult<(&DefinitionModel, &mut CopyOnWrite<SqlSchema>)> {
-        if self.is_stale || self.compiled.is_none() {
-            self.collect_routines();
-            self.spend(self.measure_model())?;
-        }
-        let is_stale = std::mem::take(&mut self.is_stale);
-        // Compilation reuses the unchanged parts of the previous catalog, or else those of
-        // `earlier`, a cached result for similar definitions.
-        let earlier = self.earlier.as_deref();
-        let compiled = match self.compiled.take() {
-            Some(compiled) if !is_stale => compiled,
-            previous => SqlSchema::compile(
-                &list_collections(&self.model, earlier),
-                &describe_definitions(&self.model),
-                previous.as_deref().or(earlier.map(|earlier| &*earlier.compiled)),
-            )
-            .into(),
+        let compiled = match &self.compiled {
+            Some(compiled) if !self.is_stale => compiled.clone(),
+            _ => self.update_compilation()?.compiled.clone(),
         };
         Ok((&self.model, self.compiled.insert(compiled)))
+    }
+
+    /// Compiles what has changed since the last compilation, or else since `earlier`.
+    pub(crate) fn update_compilation(&mut self) -> SqlResult<Arc<ModelCompilation>> {
+        self.collect_routines();
+        let model = &self.model;
+        let steps = model.tables.len() + model.functions.len() + model.views.len() * STEPS_PER_VIEW;
+        self.spend(steps)?;
+        let earlier = self.earlier.as_deref().map(|earlier| &*earlier.compilation);
+        let compilation = Arc::new(ModelCompilation::new(
+            self.model.clone(),
+            self.last_compilation.as_deref().or(earlier),
+            self.compiled.as_deref(),
+        ));
+        self.is_stale = false;
+        self.compiled = Some(compilation.compiled.clone());
+        Ok(self.last_compilation.insert(compilation).clone())
     }
 
     /// Applies a statement about a routine to the compiled catalog.
@@ -155,7 +158,6 @@ impl DefinitionReader {
         self.model.lenient_helpers.remove(cursor.text);
         // A new overload could capture calls in stored SQL, whose meaning `add_objects` preserves.
         let overload = self.find_new_overload(&name, cursor.text)?;
-        self.revalidates_all |= overload.is_some();
         self.add_objects(overload.as_slice(), |reader| {
             reader.compile()?.set_default_grantees(grantees);
             reader.define_routine(cursor)
@@ -208,7 +210,6 @@ impl DefinitionReader {
             }
         }
         self.drop_with_dependents(objects, &subjects.join(", "), cascades)?;
-        self.revalidates_all = true;
         self.define(statement)
     }
 

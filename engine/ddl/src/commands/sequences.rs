@@ -359,13 +359,14 @@ impl DefinitionReader {
 
     /// Drops the sequences of a table, or of one of its columns.
     pub(crate) fn drop_owned_sequences(&mut self, table: &ObjectKey, column: Option<&str>) {
-        let dropped = self.model.sequences.extract_if(.., |_, sequence| {
+        let count_before = self.model.sequences.len();
+        self.model.sequences.retain(|_, sequence| {
             let owner = sequence.owner.as_ref();
-            owner.is_some_and(|(owning_table, owning_column)| {
+            !owner.is_some_and(|(owning_table, owning_column)| {
                 owning_table == table && column.is_none_or(|name| name == owning_column)
             })
         });
-        if dropped.count() > 0 {
+        if self.model.sequences.len() < count_before {
             self.revalidates_all = true;
         }
     }

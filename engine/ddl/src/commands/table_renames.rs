@@ -129,7 +129,7 @@ impl DefinitionReader {
             }
         }
         self.model
-            .move_identity(&ObjectName::Relation(from.clone()), ObjectName::Relation(to.clone()));
+            .rename_record(&ObjectName::Relation(from.clone()), ObjectName::Relation(to.clone()));
         let origin = self.sequence_origins.remove(from).unwrap_or_else(|| Some(from.clone()));
         if self.is_strict() && origin.as_ref() != Some(&to) {
             self.sequence_origins.insert(to.clone(), origin);

@@ -103,7 +103,7 @@ impl DefinitionReader {
             &mut self.model.service_triggers
         } else {
             let collection = self.model.name_collection(key);
-            self.model.triggers.entry(collection).or_default()
+            self.model.triggers.get_or_default(collection)
         };
         let mut edited = Vec::new();
         for trigger in triggers.iter() {

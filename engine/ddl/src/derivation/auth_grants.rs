@@ -9,18 +9,22 @@ use aerodb_proto::SqlAuthGrant;
 use crate::model::grants::GrantObject;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{DefinitionModel, ModelTable};
+use crate::syntax::names::ObjectKey;
 use crate::translation::sql::is_literal_true;
 
 /// The role is `NOINHERIT`, so memberships do not count.
 const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
 
 /// Lists each operation on each table that the role may perform, with the rows that it covers.
-pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant> {
+pub(super) fn describe_auth_grants(
+    model: &DefinitionModel,
+    tables: &[(&ObjectKey, &ModelTable)],
+) -> Vec<SqlAuthGrant> {
     let mut grants = Vec::new();
     let grantees = BTreeSet::from(GRANTEES);
     let usage = model.grants.list_usage().filter(|(_, role)| grantees.contains(*role));
     let schemas: BTreeSet<_> = usage.map(|(schema, _)| schema).collect();
-    for (key, table) in &model.tables {
+    for &(key, table) in tables {
         if !model.postgres_rules
             || !table.grants.list_roles().any(|role| GRANTEES.contains(&role))
             || !schemas.contains(key.0.as_str())

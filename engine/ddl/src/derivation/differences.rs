@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::SqlFunctionSource;
 
-use super::CatalogDerivation;
+use super::ModelCompilation;
 use super::foreign_keys::describe_foreign_key;
 use super::names::{FILES_TABLE, NameHash};
 use crate::model::{DefinitionModel, ModelTable};
@@ -22,6 +22,8 @@ pub(super) struct TableDifferences<'m> {
     pub(super) stale: BTreeSet<&'m ObjectKey>,
     /// The subset of `stale` whose change can also affect the policies of other tables.
     pub(super) changed: BTreeSet<&'m ObjectKey>,
+    /// See [`is_local_change`].
+    pub(super) is_local: bool,
 }
 
 impl<'m> TableDifferences<'m> {
@@ -30,9 +32,10 @@ impl<'m> TableDifferences<'m> {
         if !has_same_environment(before, after) {
             return None;
         }
-        let mut stale = list_different_keys(&before.tables, &after.tables);
+        let is_local = is_local_change(before, after);
+        let mut stale = before.tables.list_differences(&after.tables, PartialEq::eq);
         let mut changed = BTreeSet::new();
-        let mut sequences = list_different_keys(&before.sequences, &after.sequences);
+        let mut sequences = before.sequences.list_differences(&after.sequences, PartialEq::eq);
         let mut changed_primary_keys = BTreeSet::new();
         // First, find the tables whose own definitions have changed.
         for key in stale.clone() {
@@ -42,6 +45,9 @@ impl<'m> TableDifferences<'m> {
                 continue;
             }
             changed.insert(key);
+            if is_local {
+                continue;
+            }
             if describe_primary_key(before, key) != describe_primary_key(after, key)
                 || before.name_collection(key) != after.name_collection(key)
             {
@@ -66,9 +72,12 @@ impl<'m> TableDifferences<'m> {
         }
         // Last, add the tables that use a changed primary key, sequence or trigger.
         let mut changed_trigger_collections =
-            list_different_keys(&before.triggers, &after.triggers);
+            before.triggers.list_differences(&after.triggers, PartialEq::eq);
         changed_trigger_collections
             .retain(|name| list_triggers(before, name) != list_triggers(after, name));
+        if is_local && changed_trigger_collections.is_empty() {
+            return Some(Self { stale, changed, is_local });
+        }
         for (key, table) in &after.tables {
             // A foreign key column is stored in the form of the primary key that it references.
             if table.foreign_keys.iter().any(|it| changed_primary_keys.contains(&it.table)) {
@@ -83,20 +92,57 @@ impl<'m> TableDifferences<'m> {
             }
         }
         stale.extend(&changed);
-        Some(Self { stale, changed })
+        Some(Self { stale, changed, is_local })
     }
+}
+
+/// Whether a change is *local*: it keeps the settings, tables, columns, keys and sequences, and so
+/// everything that links one table's record to that of another. Most changes are local, such as a
+/// new column, policy, index or function.
+pub(crate) fn is_local_change(before: &DefinitionModel, after: &DefinitionModel) -> bool {
+    let keeps_links = |old: &ModelTable, new: &ModelTable| {
+        if old.is_shared_with(new) {
+            return true;
+        }
+        let added = new.columns.strip_prefix(old.columns.as_slice());
+        added.is_some_and(|added| added.iter().all(|column| !column.has_sequence()))
+            && old.collection == new.collection
+            && old.primary_key == new.primary_key
+            && old.foreign_keys == new.foreign_keys
+            && old.inexact_columns == new.inexact_columns
+            && old.indexes.iter().filter(|index| index.is_unique).all(|index| {
+                let mut kept = new.indexes.iter().filter(|it| it.is_unique);
+                kept.any(|it| it.keys == index.keys && it.condition == index.condition)
+            })
+    };
+    has_same_environment(before, after)
+        && before.sequences == after.sequences
+        && before.tables.list_differences(&after.tables, keeps_links).is_empty()
+}
+
+/// Whether two models with the same environment compile alike, apart from tables and sequences.
+pub(super) fn has_same_code(before: &DefinitionModel, after: &DefinitionModel) -> bool {
+    let mut native = after.native_collections.keys();
+    before.enums == after.enums
+        && before.domains == after.domains
+        && before.composite_types == after.composite_types
+        && before.views == after.views
+        && before.functions == after.functions
+        && before.service_triggers == after.service_triggers
+        && native.all(|name| list_triggers(before, name) == list_triggers(after, name))
+        && before.describe_owner_roles() == after.describe_owner_roles()
 }
 
 /// The names of the changed views, sequences, types and functions, which policies can use.
 pub(super) fn list_changed_code(
-    before: &CatalogDerivation,
-    after: &CatalogDerivation,
+    before: &ModelCompilation,
+    after: &ModelCompilation,
 ) -> BTreeSet<NameHash> {
     let old = &before.model;
     let new = &after.model;
     let keys = [
-        list_different_keys(&old.views, &new.views),
-        list_different_keys(&old.sequences, &new.sequences),
+        old.views.list_differences(&new.views, PartialEq::eq),
+        old.sequences.list_differences(&new.sequences, PartialEq::eq),
         list_different_keys(&old.enums, &new.enums),
         list_different_keys(&old.domains, &new.domains),
         list_different_keys(&old.composite_types, &new.composite_types),
@@ -165,50 +211,7 @@ pub(crate) fn list_different_keys<'m, K: Ord, V: PartialEq>(
     before: &'m BTreeMap<K, V>,
     after: &'m BTreeMap<K, V>,
 ) -> BTreeSet<&'m K> {
-    list_keys_unless(before, after, V::eq)
-}
-
-/// The keys of both maps, unless both have them and their values pass `is_equal`.
-pub(super) fn list_keys_unless<'m, K: Ord, V>(
-    before: &'m BTreeMap<K, V>,
-    after: &'m BTreeMap<K, V>,
-    is_equal: impl Fn(&V, &V) -> bool,
-) -> BTreeSet<&'m K> {
-    let mut different = BTreeSet::new();
-    // Both maps are sorted, so one merging pass compares them.
-    let mut others = after.iter().peekable();
-    for (key, value) in before {
-        let mut is_same = false;
-        while let Some(&(other, other_value)) = others.peek() {
-            let order = other.cmp(key);
-            if order.is_gt() {
-                break;
-            }
-            others.next();
-            if order.is_eq() {
-                is_same = is_equal(other_value, value);
-                break;
-            }
-            different.insert(other);
-        }
-        if !is_same {
-            different.insert(key);
-        }
-    }
-    different.extend(others.map(|(added, _)| added));
-    different
-}
-
-/// The entries of `left`, each with its value in `right`. This is faster than a lookup for each.
-pub(super) fn join_maps<'m, K: Ord, L, R>(
-    left: &'m BTreeMap<K, L>,
-    right: &'m BTreeMap<K, R>,
-) -> impl Iterator<Item = (&'m K, &'m L, Option<&'m R>)> {
-    let mut others = right.iter().peekable();
-    left.iter().map(move |(key, value)| {
-        while others.next_if(|(other, _)| *other < key).is_some() {}
-        (key, value, others.next_if(|(other, _)| *other == key).map(|(_, other)| other))
-    })
+    before.keys().chain(after.keys()).filter(|key| before.get(*key) != after.get(*key)).collect()
 }
 
 /// Whether the models have the same global state, such as roles and settings. The pattern lists

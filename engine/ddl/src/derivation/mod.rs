@@ -7,7 +7,7 @@
 
 pub(crate) mod auth_grants;
 pub(crate) mod codec;
-mod collections;
+mod compilation;
 mod differences;
 pub(crate) mod foreign_keys;
 pub(crate) mod index_forms;
@@ -21,26 +21,29 @@ pub(crate) mod row_constraints;
 mod search_indexes;
 mod sequence_usage;
 pub(crate) mod service_policies;
+mod table_entries;
 pub(crate) mod typed_records;
 pub(crate) mod validate;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_proto::{Collection, SqlClosedAccess};
+use aerodb_proto::Collection;
+use aerodb_sql::base::SharedMap;
 
-pub(crate) use collections::list_collections;
-pub(crate) use differences::list_different_keys;
+pub(crate) use compilation::ModelCompilation;
+pub(crate) use differences::{is_local_change, list_different_keys};
 pub(crate) use native_table::TableTranslation;
 
 use crate::model::plan::{NoteKind, PlanNote};
-use crate::model::{CopyOnWrite, DefinitionModel, format_origin};
+use crate::model::{DefinitionModel, format_origin};
 use crate::syntax::names::ObjectKey;
-use crate::translation::policies::{DatabaseFacts, FilterUse, describe_user_role};
+use crate::translation::policies::{DatabaseFacts, FilterUse, describe_user_role, list_user_roles};
 use crate::translation::references::{REFERRERS_MAX, list_distinct_keys, report_too_many};
-use differences::{TableDifferences, join_maps, list_triggers};
+use differences::{TableDifferences, list_triggers};
 use names::{NameGraph, NameHash};
 use native_table::{find_layout, translate_files, translate_table};
 
@@ -49,13 +52,13 @@ const POLICY_STEPS_MAX: usize = 1_000_000;
 
 /// A model with everything that is derived from it.
 pub(crate) struct CatalogDerivation {
-    pub(crate) model: DefinitionModel,
-    pub(crate) compiled: CopyOnWrite<SqlSchema>,
-    pub(crate) tables: BTreeMap<ObjectKey, Arc<DerivedTable>>,
+    pub(crate) compilation: Arc<ModelCompilation>,
+    pub(crate) tables: SharedMap<ObjectKey, Arc<DerivedTable>>,
     /// The policies of `storage.objects`.
     pub(crate) files: Arc<TableTranslation>,
     /// The notes that concern no single table.
     pub(crate) notes: Vec<PlanNote>,
+    graph: NameGraph,
     /// The names on which the policies of files can depend.
     file_inputs: BTreeSet<NameHash>,
     /// The custom roles. They affect all tables, because policies for `authenticated` exclude them.
@@ -75,20 +78,35 @@ pub(crate) struct DerivedTable {
     inputs: BTreeSet<NameHash>,
 }
 
+impl Deref for CatalogDerivation {
+    type Target = ModelCompilation;
+
+    fn deref(&self) -> &ModelCompilation {
+        &self.compilation
+    }
+}
+
 impl CatalogDerivation {
-    /// Derives all tables of `model`, reusing the unaffected ones of `earlier`. `compiled` is the
-    /// compiled form of `model`.
-    pub(crate) fn new(
-        model: DefinitionModel,
-        compiled: CopyOnWrite<SqlSchema>,
-        earlier: Option<&Self>,
-    ) -> Self {
-        let excess_references = list_excess_references(&model);
+    /// Derives all tables of `compilation`, reusing the unaffected ones of `earlier`.
+    pub(crate) fn new(compilation: Arc<ModelCompilation>, earlier: Option<&Self>) -> Self {
+        let model = &compilation.model;
+        let earlier = earlier.filter(|earlier| !earlier.has_reached_limit);
+        let base = earlier.and_then(|it| Some((it, TableDifferences::find(&it.model, model)?)));
+        let excess_references = match &base {
+            Some((_, differences)) if differences.is_local => BTreeMap::new(),
+            _ => list_excess_references(model),
+        };
+        let user_roles = match &base {
+            Some((earlier, _)) if names_same_roles(&earlier.model, model) => {
+                earlier.user_roles.clone()
+            }
+            _ => model.list_user_roles(),
+        };
         let mut derivation = Self {
-            user_roles: model.list_user_roles(),
-            model,
-            compiled,
-            tables: BTreeMap::new(),
+            user_roles,
+            compilation: compilation.clone(),
+            tables: SharedMap::default(),
+            graph: NameGraph::default(),
             files: Arc::default(),
             notes: Vec::new(),
             file_inputs: BTreeSet::new(),
@@ -98,23 +116,33 @@ impl CatalogDerivation {
         if !derivation.model.postgres_rules {
             derivation.notes.extend(derivation.user_roles.iter().map(|it| describe_user_role(it)));
         }
-        if let Some(earlier) = earlier {
-            derivation.share_unaffected(earlier);
-        }
-        derivation.derive_missing(excess_references);
+        let affected = if let Some((earlier, differences)) = &base
+            && earlier.user_roles == derivation.user_roles
+            && earlier.compiled.problems() == compilation.compiled.problems()
+            && !derivation.has_reached_limit
+        {
+            derivation.share_unaffected(earlier, differences)
+        } else {
+            derivation.graph.update_code(model, &compilation.compiled, None);
+            for key in model.tables.keys() {
+                derivation.graph.update_table(model, key);
+            }
+            model.tables.keys().collect()
+        };
+        derivation.derive_affected(&affected, excess_references);
         derivation
+    }
+
+    /// Compiles and derives `model`, which is a variant of this one's.
+    pub(crate) fn derive_variant(&self, model: DefinitionModel, previous: &SqlSchema) -> Self {
+        let compilation = ModelCompilation::new(model, Some(&*self.compilation), Some(previous));
+        Self::new(Arc::new(compilation), Some(self))
     }
 
     /// The table that `collection` stores.
     pub(crate) fn find_table(&self, collection: &str) -> Option<(&ObjectKey, &TableTranslation)> {
         let (key, table) = self.tables.iter().find(|(_, it)| it.collection.name == collection)?;
         Some((key, &table.translation))
-    }
-
-    /// How PostgreSQL responds to the operations that no native policy allows.
-    pub(crate) fn list_closed_access(&self) -> Vec<SqlClosedAccess> {
-        let tables = self.tables.values().flat_map(|table| &table.translation.closed_access);
-        tables.chain(&self.files.closed_access).cloned().collect()
     }
 
     /// Whether one derivation has reused the other's result for the table `key`.
@@ -128,41 +156,52 @@ impl CatalogDerivation {
         &'d self,
         other: &'d Self,
     ) -> impl Iterator<Item = (&'d ObjectKey, &'d Arc<DerivedTable>)> {
-        let different = differences::list_keys_unless(&self.tables, &other.tables, Arc::ptr_eq);
+        let different = self.tables.list_differences(&other.tables, Arc::ptr_eq);
         different.into_iter().filter_map(|key| self.tables.get_key_value(key))
     }
 
-    /// Takes over the results of `earlier` whose inputs have not changed.
-    fn share_unaffected(&mut self, earlier: &Self) {
-        let Some(differences) = TableDifferences::find(&earlier.model, &self.model) else { return };
-        if earlier.user_roles != self.user_roles
-            || earlier.compiled.problems() != self.compiled.problems()
-            || earlier.has_reached_limit
-            || self.has_reached_limit
-        {
-            return;
-        }
-        let mut changed = differences::list_changed_code(earlier, self);
-        changed.extend(differences.changed.iter().map(|(_, name)| NameHash::of(name)));
+    /// Takes over the results of `earlier`, and returns the tables whose inputs have changed.
+    fn share_unaffected<'m>(
+        &mut self,
+        earlier: &'m Self,
+        differences: &TableDifferences<'m>,
+    ) -> BTreeSet<&'m ObjectKey> {
+        let ModelCompilation { model, compiled, .. } = &*self.compilation;
         self.tables.clone_from(&earlier.tables);
-        // Keep a table unless the change affects it directly (`stale`) or through a name it uses.
-        self.tables.retain(|key, table| {
-            !differences.stale.contains(key) && !changed.iter().any(|it| table.inputs.contains(it))
-        });
+        self.graph.clone_from(&earlier.graph);
+        let mut changed = differences::list_changed_code(&earlier.compilation, &self.compilation);
+        if !changed.is_empty() {
+            self.graph.update_code(model, compiled, Some(&changed));
+        }
+        for key in &differences.changed {
+            self.graph.update_table(model, key);
+            changed.insert(NameHash::of(&key.1));
+        }
         if earlier.file_inputs.is_disjoint(&changed) {
             self.file_inputs.clone_from(&earlier.file_inputs);
             self.files = earlier.files.clone();
         }
+        // A change affects a table directly (`stale`), or through a name that it uses.
+        let mut affected = differences.stale.clone();
+        for name in &changed {
+            let users = earlier.tables.iter().filter(|(_, table)| table.inputs.contains(name));
+            affected.extend(users.map(|(key, _)| key));
+        }
+        affected
     }
 
-    /// Derives whatever was not reused. `excess_references` has the notes to add to each table for
-    /// foreign keys that exceed the limit.
-    fn derive_missing(&mut self, mut excess_references: BTreeMap<ObjectKey, Vec<PlanNote>>) {
-        let model = &self.model;
-        let graph = NameGraph::new(model, &self.compiled);
+    /// Derives or removes the `affected` tables. `excess_references` has the notes to add to each
+    /// table for foreign keys that exceed the limit.
+    fn derive_affected(
+        &mut self,
+        affected: &BTreeSet<&ObjectKey>,
+        mut excess_references: BTreeMap<ObjectKey, Vec<PlanNote>>,
+    ) {
+        let ModelCompilation { model, compiled, collections } = &*self.compilation;
+        let graph = &self.graph;
         let facts = DatabaseFacts {
             model,
-            catalog: self.compiled.catalog(),
+            catalog: compiled.catalog(),
             find_layout: &|key| find_layout(model, key),
             policy_use: FilterUse::Exact,
             memberships: model.resolve_memberships(),
@@ -171,10 +210,11 @@ impl CatalogDerivation {
             steps_left: Cell::new(POLICY_STEPS_MAX),
             cache: Default::default(),
         };
-        let missing = join_maps(&model.tables, &self.tables).filter(|(_, _, it)| it.is_none());
-        let missing: Vec<_> = missing.map(|(key, _, _)| key.clone()).collect();
-        for key in &missing {
-            let collection = collections::describe_collection(model, key, &model.tables[key]);
+        for &key in affected {
+            let Some(collection) = collections.get(key).cloned() else {
+                self.tables.remove(key);
+                continue;
+            };
             let Some(layout) = facts.find_table(key) else { continue };
             let mut translation = translate_table(&facts, &layout);
             translation.notes.extend(excess_references.remove(key).unwrap_or_default());
@@ -198,6 +238,15 @@ impl CatalogDerivation {
             self.has_reached_limit = true;
         }
     }
+}
+
+/// Whether the policies that differ between two models name the same custom roles.
+fn names_same_roles(before: &DefinitionModel, after: &DefinitionModel) -> bool {
+    let list = |model: &DefinitionModel, other: &DefinitionModel| {
+        let tables = model.list_edited_tables(other).into_iter();
+        list_user_roles(tables.flat_map(|(_, table)| &table.policies).chain(&model.file_policies))
+    };
+    list(before, after) == list(after, before)
 }
 
 /// Returns a note for each foreign key whose target already has `REFERRERS_MAX` references. The

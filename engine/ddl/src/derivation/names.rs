@@ -5,13 +5,15 @@
 //! so every word in the reachable SQL counts as a name. A false match or a hash collision is
 //! harmless: it only repeats a translation.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
+use aerodb_sql::base::SharedMap;
 
 use crate::model::DefinitionModel;
 use crate::model::table_parts::PolicyStatement;
+use crate::syntax::names::ObjectKey;
 
 /// The name of `storage.objects` without its schema.
 pub(super) const FILES_TABLE: &str = "objects";
@@ -43,18 +45,22 @@ fn split_words(source: &str) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The SQL behind one name.
-#[derive(Default)]
-struct NamedSql<'m> {
-    sources: Vec<&'m str>,
-    /// Computed at the first use, because many tables reach the same few functions.
-    words: OnceCell<BTreeSet<NameHash>>,
+#[derive(Clone, Default)]
+struct NamedSql {
+    /// The conditions of each table's policies and indexes.
+    conditions: BTreeMap<ObjectKey, Vec<String>>,
+    /// The sources of everything else.
+    code: Vec<String>,
+    has_volatile_function: bool,
+    /// Computed at the first use, because policies reach few of the functions.
+    words: OnceLock<BTreeSet<NameHash>>,
 }
 
-impl NamedSql<'_> {
+impl NamedSql {
     fn list_words(&self) -> &BTreeSet<NameHash> {
         self.words.get_or_init(|| {
             let mut words = BTreeSet::new();
-            for source in &self.sources {
+            for source in self.conditions.values().flatten().chain(&self.code) {
                 words.extend(split_words(source).map(NameHash::of_word));
                 // In an escaped body, a name can follow `\n` directly.
                 let escaped = source.split('\\').skip(1).filter_map(|rest| rest.get(1..));
@@ -66,36 +72,70 @@ impl NamedSql<'_> {
 }
 
 /// The SQL behind each name of a table, view or function.
-pub(super) struct NameGraph<'m> {
-    sources: BTreeMap<NameHash, NamedSql<'m>>,
-    volatile_functions: BTreeSet<NameHash>,
+#[derive(Clone, Default)]
+pub(super) struct NameGraph {
+    sources: SharedMap<NameHash, Arc<NamedSql>>,
 }
 
-impl<'m> NameGraph<'m> {
-    pub(super) fn new(model: &'m DefinitionModel, compiled: &'m SqlSchema) -> Self {
-        let mut graph = Self { sources: BTreeMap::new(), volatile_functions: BTreeSet::new() };
-        for ((_, name), table) in &model.tables {
-            let conditions = table.indexes.iter().filter_map(|index| index.condition.as_deref());
-            graph.add(name, list_conditions(&table.policies).chain(conditions));
-        }
-        graph.add(FILES_TABLE, list_conditions(&model.file_policies));
-        for view in model.views.values() {
-            graph.add(&view.name, [view.query.as_str()]);
-        }
-        for function in compiled.catalog().functions() {
-            graph.add(function.name().1, [function.source()]);
-            if !function.is_stable() {
-                graph.volatile_functions.insert(NameHash::of(function.name().1));
-            }
-        }
-        for ((_, name), domain) in &model.domains {
-            graph.add(name, domain.checks.iter().map(|check| check.expression.as_str()));
-        }
-        graph
+impl NameGraph {
+    fn edit(&mut self, name: NameHash) -> &mut NamedSql {
+        let sql = Arc::make_mut(self.sources.get_or_default(name));
+        sql.words = OnceLock::new();
+        sql
     }
 
-    fn add(&mut self, name: &str, sources: impl IntoIterator<Item = &'m str>) {
-        self.sources.entry(NameHash::of(name)).or_default().sources.extend(sources);
+    /// Takes the conditions of the table `key` from `model`, which may have dropped it.
+    pub(super) fn update_table(&mut self, model: &DefinitionModel, key: &ObjectKey) {
+        let name = NameHash::of(&key.1);
+        let sql = self.edit(name);
+        sql.conditions.remove(key);
+        if let Some(table) = model.tables.get(key) {
+            let indexes = table.indexes.iter().filter_map(|index| index.condition.as_deref());
+            let conditions = list_conditions(&table.policies).chain(indexes);
+            sql.conditions.insert(key.clone(), conditions.map(str::to_owned).collect());
+        } else if sql.conditions.is_empty() && sql.code.is_empty() {
+            self.sources.remove(&name);
+        }
+    }
+
+    /// Takes the views, functions, domains and file policies with the `changed` names from `model`.
+    /// `None` stands for all of them, in a new graph.
+    pub(super) fn update_code(
+        &mut self,
+        model: &DefinitionModel,
+        compiled: &SqlSchema,
+        changed: Option<&BTreeSet<NameHash>>,
+    ) {
+        for &name in changed.into_iter().flatten() {
+            let sql = self.edit(name);
+            sql.code.clear();
+            sql.has_volatile_function = false;
+            if sql.conditions.is_empty() {
+                self.sources.remove(&name);
+            }
+        }
+        let mut add = |name: &str, source: &str, is_volatile: bool| {
+            let name = NameHash::of(name);
+            if changed.is_none_or(|changed| changed.contains(&name)) {
+                let sql = self.edit(name);
+                sql.code.push(source.to_owned());
+                sql.has_volatile_function |= is_volatile;
+            }
+        };
+        for condition in list_conditions(&model.file_policies) {
+            add(FILES_TABLE, condition, false);
+        }
+        for view in model.views.values() {
+            add(&view.name, &view.query, false);
+        }
+        for function in compiled.catalog().functions() {
+            add(function.name().1, function.source(), !function.is_stable());
+        }
+        for (key, domain) in &model.domains {
+            for check in &domain.checks {
+                add(&key.1, &check.expression, false);
+            }
+        }
     }
 
     /// The name `table`, and all that can be reached from it.
@@ -109,7 +149,8 @@ impl<'m> NameGraph<'m> {
         // so every table is assumed to depend on them.
         self.follow(vec![NameHash::of(table), NameHash::of("")], &mut inputs);
         // A volatile function can read what the table's triggers write.
-        if !inputs.is_disjoint(&self.volatile_functions) {
+        let mut reached = inputs.iter().filter_map(|name| self.sources.get(name));
+        if !triggers.is_empty() && reached.any(|sql| sql.has_volatile_function) {
             let words = triggers.iter().flat_map(|trigger| split_words(&trigger.source));
             self.follow(words.map(NameHash::of_word).collect(), &mut inputs);
         }

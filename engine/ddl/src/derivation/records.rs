@@ -37,13 +37,8 @@ pub(crate) fn describe_native(model: &DefinitionModel, name: &str) -> Option<Sql
     })
 }
 
-/// The record of the definitions that belong to no collection, without its `source`.
-pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
-    let enums = model.enums.iter().map(|((schema, name), labels)| SqlEnum {
-        schema: schema.clone(),
-        name: name.clone(),
-        labels: labels.clone(),
-    });
+/// The sequences that are not ID counters.
+pub(crate) fn list_sequences(model: &DefinitionModel) -> Vec<SqlSequence> {
     let mut use_counts = BTreeMap::<&ObjectKey, usize>::new();
     for key in list_sequence_uses(model) {
         *use_counts.entry(key).or_default() += 1;
@@ -56,6 +51,20 @@ pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         start: sequence.start,
         increment: sequence.increment,
         bounds: sequence.bounds,
+    });
+    sequences.collect()
+}
+
+/// The record of the definitions that belong to no collection, without its `source` and its
+/// [entries for tables](super::table_entries). `sequences` is the result of [`list_sequences`].
+pub(crate) fn describe_definitions(
+    model: &DefinitionModel,
+    sequences: Vec<SqlSequence>,
+) -> SqlDefinitions {
+    let enums = model.enums.iter().map(|((schema, name), labels)| SqlEnum {
+        schema: schema.clone(),
+        name: name.clone(),
+        labels: labels.clone(),
     });
     let public = "public".to_owned();
     let is_open = model.grants.has_usage("public", "public");
@@ -74,8 +83,8 @@ pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         parameter_defaults: model.parameter_defaults.clone(),
         domains: describe_domains(model),
         composite_types: describe_composite_types(model),
-        sequences: sequences.collect(),
-        functions: model.functions.clone(),
+        sequences,
+        functions: model.functions.to_vec(),
         views: model.views.values().cloned().collect(),
         service_triggers: StoredTrigger::encode_sources(&model.service_triggers),
         service_trigger_states: StoredTrigger::encode_states(&model.service_triggers),
@@ -92,11 +101,11 @@ pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         closed_access: Vec::new(),
         has_file_policies: !model.file_policies.is_empty(),
         roles: model.describe_roles(),
-        client_rules: model.describe_client_rules(),
-        auth_grants: super::auth_grants::describe_auth_grants(model),
+        client_rules: Vec::new(),
+        auth_grants: Vec::new(),
         owner_roles: model.describe_owner_roles(),
         event_triggers: model.event_triggers.clone(),
-        sequence_usage: model.describe_sequence_usage(),
+        sequence_usage: Vec::new(),
         unavailable: Default::default(),
         source: String::new(),
         declaration: None,
@@ -162,6 +171,20 @@ pub(crate) fn describe_table(
     key: &ObjectKey,
     table: &ModelTable,
 ) -> SqlTableSchema {
+    extend_table(model, key, table, None)
+}
+
+/// Like [`describe_table`]. `known` is the record before a local change, and supplies the parts
+/// that would otherwise need a search of all tables.
+pub(super) fn extend_table(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+    known: Option<&SqlTableSchema>,
+) -> SqlTableSchema {
+    let mut columns = known.map(|record| record.columns.clone()).unwrap_or_default();
+    let added = &table.columns[columns.len()..];
+    columns.extend(added.iter().map(|column| describe_column(model, table, column)));
     // The name is omitted if it follows from the collection's name.
     let is_implied = key.0 == "public" && model.name_collection(key) == key.1;
     let (schema, name) = if is_implied { Default::default() } else { key.clone() };
@@ -177,7 +200,7 @@ pub(crate) fn describe_table(
     SqlTableSchema {
         schema,
         name,
-        columns: table.columns.iter().map(|it| describe_column(model, table, it)).collect(),
+        columns,
         primary_key: table.primary_key.clone(),
         checks,
         triggers: StoredTrigger::encode_sources(triggers),
@@ -196,7 +219,8 @@ pub(crate) fn describe_table(
             .filter_map(|it| describe_foreign_key(model, table, it))
             .collect(),
         standalone_unique_indexes: standalone.map(|it| it.name.clone()).collect(),
-        referenced_by: list_referrers(model, key),
+        referenced_by: known
+            .map_or_else(|| list_referrers(model, key), |it| it.referenced_by.clone()),
         deferrable: list_deferrable(table),
         service_denials: list_service_denials(model, key, table),
         implied_keys: list_implied_keys(table),

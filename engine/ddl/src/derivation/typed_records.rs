@@ -71,7 +71,7 @@ impl<'m> RecordEncoder<'m> {
     fn encode_identities(&self, objects: &[ObjectName]) -> SqlResult<Vec<SqlObjectIdentity>> {
         let mut records = Vec::new();
         for object in objects {
-            let Some(identity) = self.identities.objects.get(object) else { continue };
+            let Some(identity) = self.identities.get(object) else { continue };
             let parts = self.model.list_parts(object, Some(self.catalog));
             records.push(encode_identity(object, identity, &parts, |part| {
                 render_comment_target(self.model, self.catalog, object, part)

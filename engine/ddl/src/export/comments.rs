@@ -19,7 +19,7 @@ const PUBLIC_COMMENT: &str = "standard public schema";
 pub(super) type ReplacedParts = BTreeSet<(ObjectKey, Option<String>)>;
 
 fn list_commented(model: &DefinitionModel) -> impl Iterator<Item = (&ObjectName, &ObjectPart)> {
-    let objects = model.identities.objects.iter();
+    let objects = model.identities.iter();
     objects.flat_map(|(object, it)| it.list_comments().map(move |(part, _)| (object, part)))
 }
 

@@ -33,7 +33,7 @@ pub(super) fn add_routines(
     model: &DefinitionModel,
     objects: &mut Vec<SchemaObject>,
 ) -> SqlResult<()> {
-    for function in &model.functions {
+    for function in model.functions.iter() {
         let (word, object) = describe_function(&function.source)?;
         let target = format!("{word} {}", object.detail);
         let grants = function.grantees.iter().map(|role| (role.clone(), "execute"));

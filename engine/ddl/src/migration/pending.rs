@@ -5,11 +5,10 @@
 //! draft's tables with the stored ones rules out most rewrites without translating any policy.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use super::PlacedStatement;
 use crate::commands::reader::DefinitionReader;
-use crate::derivation::list_collections;
+use crate::derivation::ModelCompilation;
 use crate::model::ModelTable;
 use crate::planning::StoredCatalog;
 use crate::planning::stored_state::StoredState;
@@ -83,7 +82,8 @@ fn may_change_rows(
     if has_renames {
         return true;
     }
-    let Ok((model, compiled)) = reader.compile_model() else { return true };
+    let Ok(compilation) = reader.update_compilation() else { return true };
+    let ModelCompilation { model, compiled, collections } = &*compilation;
     let comparison = TableComparison {
         old,
         model,
@@ -93,11 +93,10 @@ fn may_change_rows(
         unverified: &BTreeMap::new(),
         is_incremental: true,
     };
-    let collections = list_collections(model, Some(&old.derivation));
-    for ((key, table), collection) in model.tables.iter().zip(&collections) {
+    for ((key, table), collection) in model.tables.iter().zip(collections.values()) {
         let Some(stored) = old.tables.get(key) else { continue };
         let Some(record) = collection.sql_table.as_deref() else { continue };
-        if Arc::ptr_eq(collection, &stored.collection) || !populated.contains(&collection.name) {
+        if old.shares_collection(&compilation, key) || !populated.contains(&collection.name) {
             continue;
         }
         // The stored translation stands in for the new one, so it cannot show these changes.

@@ -7,6 +7,13 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct CopyOnWrite<T>(Arc<T>);
 
+impl<T> CopyOnWrite<T> {
+    /// Whether neither has been accessed mutably since one was cloned from the other.
+    pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
 impl<T> From<T> for CopyOnWrite<T> {
     fn from(value: T) -> Self {
         Self(Arc::new(value))
@@ -29,6 +36,6 @@ impl<T: Clone> DerefMut for CopyOnWrite<T> {
 
 impl<T: PartialEq> PartialEq for CopyOnWrite<T> {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+        self.is_shared_with(other) || self.0 == other.0
     }
 }

@@ -6,14 +6,16 @@
 //! changes no shared counter, and all nodes compute the same OIDs for a catalog that stores none.
 //! From feature level 10, OIDs are stored, and survive renames.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use aerodb_sql::base::SharedMap;
 use aerodb_sql::catalog::names::{CatalogObject, InputType};
 use aerodb_sql::{SqlCatalog, SqlFunction};
 
 pub(crate) use aerodb_proto::{SqlAnnotationKind as AnnotationKind, SqlPartKind as PartKind};
 
+use super::names::is_app_schema;
 use crate::syntax::names::ObjectKey;
 
 /// PostgreSQL's first OID for user-defined objects.
@@ -121,6 +123,11 @@ pub(crate) struct ObjectIdentity {
 }
 
 impl ObjectIdentity {
+    /// Sets the OID of the object itself. Use it through [`CatalogIdentities::update`].
+    pub(crate) fn set_id(&mut self, id: u32) {
+        self.parts.entry(ObjectPart::WHOLE).or_default().id = id;
+    }
+
     /// Whether it has a comment or an annotation.
     pub(crate) fn is_described(&self) -> bool {
         self.parts.values().any(|part| !part.comment.is_empty() || !part.annotations.is_empty())
@@ -132,15 +139,109 @@ impl ObjectIdentity {
     }
 }
 
-/// The identities of all objects. Copies of a model share those that do not change.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
+struct ObjectRecord {
+    name: ObjectName,
+    identity: ObjectIdentity,
+}
+
+/// One record for each object, under its OID. Copies of a model share those that do not change.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct CatalogIdentities {
-    pub(crate) objects: BTreeMap<ObjectName, Arc<ObjectIdentity>>,
+    records: SharedMap<u32, Arc<ObjectRecord>>,
+    /// The index of `records` by name.
+    ids: SharedMap<ObjectName, u32>,
+    /// Maps the OID of a part to that of its object. An entry can outlive its part.
+    parents: SharedMap<u32, u32>,
+}
+
+impl PartialEq for CatalogIdentities {
+    fn eq(&self, other: &Self) -> bool {
+        self.records == other.records
+    }
 }
 
 impl CatalogIdentities {
+    pub(crate) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub(crate) fn contains(&self, object: &ObjectName) -> bool {
+        self.ids.contains_key(object)
+    }
+
+    pub(crate) fn get(&self, object: &ObjectName) -> Option<&ObjectIdentity> {
+        Some(&self.records[self.ids.get(object)?].identity)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &ObjectName> {
+        self.ids.keys()
+    }
+
+    /// All objects, ordered by name.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&ObjectName, &ObjectIdentity)> {
+        self.ids.iter().map(|(name, id)| (name, &self.records[id].identity))
+    }
+
+    /// All objects except the relations in the app's schemas, which are not visited.
+    pub(crate) fn list_global(&self) -> Vec<&ObjectName> {
+        let mut objects = Vec::new();
+        let mut rest = self.ids.iter();
+        while let Some((object, _)) = rest.next() {
+            match object {
+                ObjectName::Relation(key) if is_app_schema(&key.0) => {
+                    let next_schema = (format!("{}\0", key.0), String::new());
+                    rest = self.ids.iter_from(&ObjectName::Relation(next_schema));
+                }
+                _ => objects.push(object),
+            }
+        }
+        objects
+    }
+
+    /// Adds or replaces the record of `name`, and returns its OID. A record that had this OID, as
+    /// after the restore of a table that was since renamed, gets a new one.
+    pub(crate) fn insert(&mut self, name: ObjectName, mut identity: ObjectIdentity) -> u32 {
+        self.remove(&name);
+        let id = match identity.parts.get(&ObjectPart::WHOLE) {
+            Some(whole) if whole.id != 0 => whole.id,
+            _ => self.find_free_id(&name, &ObjectPart::WHOLE),
+        };
+        identity.set_id(id);
+        for part in identity.parts.values().filter(|part| part.id >= ID_MIN && part.id != id) {
+            self.parents.insert(part.id, id);
+        }
+        self.ids.insert(name.clone(), id);
+        if let Some(displaced) = self.records.insert(id, Arc::new(ObjectRecord { name, identity }))
+        {
+            let ObjectRecord { name, mut identity } = Arc::unwrap_or_clone(displaced);
+            self.ids.remove(&name);
+            identity.set_id(0);
+            self.insert(name, identity);
+        }
+        id
+    }
+
+    pub(crate) fn remove(&mut self, object: &ObjectName) {
+        let Some(id) = self.ids.remove(object) else { return };
+        let Some(record) = self.records.remove(&id) else { return };
+        for part in record.identity.parts.values().filter(|part| part.id >= ID_MIN) {
+            if self.parents.get(&part.id) == Some(&id) {
+                self.parents.remove(&part.id);
+            }
+        }
+    }
+
+    /// Changes the name in the record of `from`.
+    pub(crate) fn rename(&mut self, from: &ObjectName, to: ObjectName) {
+        let Some(id) = self.ids.remove(from) else { return };
+        self.remove(&to);
+        self.edit_record(id).name.clone_from(&to);
+        self.ids.insert(to, id);
+    }
+
     fn find(&self, object: &ObjectName, part: &ObjectPart) -> Option<&PartIdentity> {
-        self.objects.get(object)?.parts.get(part)
+        self.get(object)?.parts.get(part)
     }
 
     /// The OID, or the number of a table's column.
@@ -178,16 +279,41 @@ impl CatalogIdentities {
         self.find_annotation(object, &ObjectPart::WHOLE, kind).unwrap_or_default()
     }
 
+    /// The OID of `object`, which gets a record if it has none.
+    fn register(&mut self, object: &ObjectName) -> u32 {
+        let known = self.ids.get(object).copied();
+        known.unwrap_or_else(|| self.insert(object.clone(), ObjectIdentity::default()))
+    }
+
+    fn edit_record(&mut self, id: u32) -> &mut ObjectRecord {
+        Arc::make_mut(self.records.get_mut(&id).expect("each name has a record"))
+    }
+
+    /// The identity of `object`, for changing anything but OIDs.
     pub(crate) fn edit(&mut self, object: &ObjectName) -> &mut ObjectIdentity {
-        Arc::make_mut(self.objects.entry(object.clone()).or_default())
+        let id = self.register(object);
+        &mut self.edit_record(id).identity
+    }
+
+    /// Like [`Self::edit`], for those of `objects` that have a record.
+    pub(crate) fn edit_each(&mut self, objects: &[ObjectName]) -> Vec<&mut ObjectIdentity> {
+        let records = self.records.values_mut().filter(|record| objects.contains(&record.name));
+        records.map(|record| &mut Arc::make_mut(record).identity).collect()
+    }
+
+    /// Like [`Self::edit`], but `change` can set OIDs.
+    pub(crate) fn update(&mut self, object: &ObjectName, change: impl FnOnce(&mut ObjectIdentity)) {
+        let mut identity = self.get(object).cloned().unwrap_or_default();
+        change(&mut identity);
+        self.insert(object.clone(), identity);
     }
 
     /// Gives an ID to each of these parts that has none. Columns are numbered in their order.
     pub(crate) fn assign_ids(&mut self, wanted: &[(ObjectName, Vec<ObjectPart>)]) {
-        let mut taken = None;
         for (object, parts) in wanted {
+            let parent = self.register(object);
             for part in parts {
-                if self.find_id(object, part).is_some() {
+                if self.records[&parent].identity.parts.get(part).is_some_and(|it| it.id != 0) {
                     continue;
                 }
                 let id = if part.kind == PartKind::Column {
@@ -195,17 +321,26 @@ impl CatalogIdentities {
                     identity.last_column_number += 1;
                     identity.last_column_number
                 } else {
-                    let taken = taken.get_or_insert_with(|| self.list_ids());
-                    take_free_id(hash_name(object, part), taken)
+                    let id = self.find_free_id(object, part);
+                    self.parents.insert(id, parent);
+                    id
                 };
                 self.edit(object).parts.entry(part.clone()).or_default().id = id;
             }
         }
     }
 
-    fn list_ids(&self) -> HashSet<u32> {
-        let parts = self.objects.values().flat_map(|object| object.parts.values());
-        parts.map(|part| part.id).filter(|id| *id >= ID_MIN).collect()
+    fn find_free_id(&self, object: &ObjectName, part: &ObjectPart) -> u32 {
+        let mut hash = hash_name(object, part);
+        loop {
+            let id = ID_MIN + hash % ((ID_END - ID_MIN) / ID_STEP) * ID_STEP;
+            let parent = self.parents.get(&id).and_then(|parent| self.records.get(parent));
+            let mut siblings = parent.iter().flat_map(|record| record.identity.parts.values());
+            if !self.records.contains_key(&id) && siblings.all(|sibling| sibling.id != id) {
+                return id;
+            }
+            hash = hash.wrapping_add(1);
+        }
     }
 }
 
@@ -236,14 +371,4 @@ fn hash_name(object: &ObjectName, part: &ObjectPart) -> u32 {
     words.extend([part.kind.as_str_name(), part.name.as_str()]);
     let bytes = words.into_iter().flat_map(|word| word.bytes().chain([0]));
     bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
-}
-
-fn take_free_id(mut hash: u32, taken: &mut HashSet<u32>) -> u32 {
-    loop {
-        let id = ID_MIN + hash % ((ID_END - ID_MIN) / ID_STEP) * ID_STEP;
-        if taken.insert(id) {
-            return id;
-        }
-        hash = hash.wrapping_add(1);
-    }
 }

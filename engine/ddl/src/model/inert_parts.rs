@@ -3,7 +3,6 @@
 //! apart from its other properties, so that renames and drops can treat all kinds alike.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use aerodb_sql::catalog::names::quote_always;
 
@@ -148,7 +147,7 @@ impl DefinitionModel {
     }
 
     pub(crate) fn list_inert_parts(&self, relation: &ObjectKey) -> Vec<InertPart> {
-        let identity = self.identities.objects.get(&ObjectName::Relation(relation.clone()));
+        let identity = self.identities.get(&ObjectName::Relation(relation.clone()));
         let parts = identity.into_iter().flat_map(|it| &it.parts).filter_map(|(part, known)| {
             let properties = known.annotations.get(&AnnotationKind::Properties)?.clone();
             let expressions = known.annotations.get(&AnnotationKind::Expressions)?.clone();
@@ -195,7 +194,7 @@ impl DefinitionModel {
 
     /// The relations that have the inert `part`.
     pub(crate) fn list_holders(&self, part: &ObjectPart) -> Vec<ObjectKey> {
-        let holders = self.identities.objects.iter().filter_map(|(object, identity)| {
+        let holders = self.identities.iter().filter_map(|(object, identity)| {
             let ObjectName::Relation(key) = object else { return None };
             let annotations = &identity.parts.get(part)?.annotations;
             annotations.contains_key(&AnnotationKind::Properties).then(|| key.clone())
@@ -227,10 +226,8 @@ impl DefinitionModel {
     ) -> Vec<&mut String> {
         let holders = self.list_with_partitions(table);
         let mut sources = Vec::new();
-        for (object, identity) in &mut self.identities.objects {
-            if identity.parts.contains_key(part)
-                && holders.contains(object)
-                && let Some(known) = Arc::make_mut(identity).parts.get_mut(part)
+        for identity in self.identities.edit_each(&holders) {
+            if let Some(known) = identity.parts.get_mut(part)
                 && let Some(expressions) = known.annotations.get_mut(&AnnotationKind::Expressions)
             {
                 sources.extend(expressions.iter_mut());

@@ -46,8 +46,8 @@ impl CatalogIdentities {
     /// The name and the object of each publication.
     pub(crate) fn list_inert_publications(&self) -> Vec<(&str, &ObjectName)> {
         let mut publications = Vec::new();
-        for (object, _) in self.objects.range(ObjectName::Publication(String::new())..) {
-            let ObjectName::Publication(name) = object else { break };
+        for object in self.list_global() {
+            let ObjectName::Publication(name) = object else { continue };
             if name != PUBLICATION {
                 publications.push((name.as_str(), object));
             }

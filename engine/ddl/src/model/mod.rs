@@ -19,12 +19,12 @@ mod copy_on_write;
 pub(crate) mod extensions;
 pub(crate) mod grants;
 mod identities;
-mod identity_changes;
 mod implied_grants;
 pub(crate) mod implied_indexes;
 mod index_names;
 pub(crate) mod inert_parts;
 pub(crate) mod inert_publications;
+mod inheritance;
 mod key_order;
 pub(crate) mod materialized_views;
 pub(crate) mod names;
@@ -32,6 +32,7 @@ mod objects;
 pub(crate) mod partitions;
 pub(crate) mod plan;
 pub(crate) mod publications;
+mod removals;
 pub(crate) mod roles;
 mod sequence_types;
 pub(crate) mod stored_access;
@@ -44,7 +45,7 @@ use aerodb_proto::{
     SqlApiSettings, SqlCollation, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds,
     SqlViewSource,
 };
-use aerodb_sql::base::sqlstate;
+use aerodb_sql::base::{SharedMap, sqlstate};
 pub(crate) use aerodb_sql::catalog::names::choose_name;
 use aerodb_sql::{SqlError, SqlResult};
 
@@ -97,9 +98,9 @@ pub(crate) struct DefinitionModel {
     pub(crate) domains: BTreeMap<ObjectKey, ModelDomain>,
     /// The names and types of the fields of each composite type.
     pub(crate) composite_types: BTreeMap<ObjectKey, Vec<(String, ColumnType)>>,
-    pub(crate) sequences: BTreeMap<ObjectKey, ModelSequence>,
-    pub(crate) tables: BTreeMap<ObjectKey, ModelTable>,
-    pub(crate) views: BTreeMap<ObjectKey, SqlViewSource>,
+    pub(crate) sequences: SharedMap<ObjectKey, ModelSequence>,
+    pub(crate) tables: SharedMap<ObjectKey, ModelTable>,
+    pub(crate) views: SharedMap<ObjectKey, SqlViewSource>,
     /// The collections that SQL did not create, and whether their IDs are integers.
     pub(crate) native_collections: BTreeMap<String, bool>,
     /// The policies of `storage.objects`.
@@ -107,13 +108,13 @@ pub(crate) struct DefinitionModel {
     /// The policies of other service tables. Only those of `realtime.messages` and
     /// `storage.buckets` have an effect.
     pub(crate) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
-    pub(crate) functions: Vec<SqlFunctionSource>,
+    pub(crate) functions: CopyOnWrite<Vec<SqlFunctionSource>>,
     /// The triggers by collection.
-    pub(crate) triggers: CopyOnWrite<BTreeMap<String, Vec<StoredTrigger>>>,
+    pub(crate) triggers: SharedMap<String, Vec<StoredTrigger>>,
     /// The triggers on service tables and views.
     pub(crate) service_triggers: Vec<StoredTrigger>,
     /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
-    pub(crate) identities: CopyOnWrite<CatalogIdentities>,
+    pub(crate) identities: CatalogIdentities,
     /// Sorted by name, which is the firing order.
     pub(crate) event_triggers: Vec<SqlEventTrigger>,
 }
@@ -286,6 +287,12 @@ impl DefinitionModel {
         !(is_app_schema(&key.0)
             || self.tables.contains_key(key)
             || self.sequences.contains_key(key))
+    }
+
+    /// The tables that are new or different since `earlier`.
+    pub(crate) fn list_edited_tables(&self, earlier: &Self) -> Vec<(&ObjectKey, &ModelTable)> {
+        let keys = self.tables.list_differences(&earlier.tables, ModelTable::eq);
+        keys.into_iter().filter_map(|key| self.tables.get_key_value(key)).collect()
     }
 
     /// The collection of a table.

@@ -5,7 +5,9 @@
 
 use aerodb_sql::SqlCatalog;
 
+use super::extensions::DEFAULT_EXTENSIONS;
 use super::identities::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart, PartKind};
+use super::publications::PUBLICATION;
 use super::table_parts::PolicyStatement;
 use super::{DefinitionModel, is_key};
 use crate::syntax::names::ObjectKey;
@@ -19,10 +21,13 @@ impl DefinitionModel {
     pub(crate) fn list_identities(&self, catalog: &SqlCatalog) -> CatalogIdentities {
         let mut objects = self.list_shared_objects(catalog);
         objects.extend(self.tables.keys().flat_map(|key| self.list_table_objects(key)));
-        let native = self.native_collections.keys();
-        objects
-            .extend(native.map(|name| ObjectName::Relation(("public".to_owned(), name.clone()))));
+        objects.extend(self.list_native_objects());
         self.identify_objects(objects, catalog)
+    }
+
+    fn list_native_objects(&self) -> Vec<ObjectName> {
+        let names = self.native_collections.keys();
+        names.map(|name| ObjectName::Relation(("public".to_owned(), name.clone()))).collect()
     }
 
     /// The model's identities, with IDs for all parts of `objects`.
@@ -36,7 +41,7 @@ impl DefinitionModel {
             let parts = self.list_parts(&object, Some(catalog));
             wanted.push((object, parts));
         }
-        let mut identities = CatalogIdentities::clone(&self.identities);
+        let mut identities = self.identities.clone();
         identities.assign_ids(&wanted);
         identities
     }
@@ -59,7 +64,10 @@ impl DefinitionModel {
     pub(crate) fn list_shared_objects(&self, catalog: &SqlCatalog) -> Vec<ObjectName> {
         let mut objects: Vec<_> = self.schemas.iter().cloned().map(ObjectName::Schema).collect();
         // These objects are known only through their entries in `identities`.
-        let recorded = self.identities.objects.iter().filter(|(object, identity)| {
+        let native = self.list_native_objects();
+        let candidates = self.identities.list_global().into_iter().chain(&native);
+        let recorded = candidates.filter(|object| {
+            let Some(identity) = self.identities.get(object) else { return false };
             let is_commented = || identity.list_comments().next().is_some();
             match object {
                 ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => true,
@@ -74,7 +82,7 @@ impl DefinitionModel {
                 _ => false,
             }
         });
-        objects.extend(recorded.map(|(object, _)| object.clone()));
+        objects.extend(recorded.cloned());
         objects.extend(self.roles.names().cloned().map(ObjectName::Role));
         let types = self.enums.keys().chain(self.domains.keys()).chain(self.composite_types.keys());
         objects.extend(types.cloned().map(ObjectName::Type));
@@ -150,6 +158,52 @@ impl DefinitionModel {
         parts
     }
 
+    /// Whether `object` exists. Without a `catalog`, every function is assumed to exist.
+    pub(crate) fn has_object(&self, object: &ObjectName, catalog: Option<&SqlCatalog>) -> bool {
+        match object {
+            ObjectName::Schema(name) => {
+                name == "public"
+                    || !super::names::is_app_schema(name)
+                    || self.schemas.contains(name)
+            }
+            ObjectName::Role(name) => self.roles.contains(name),
+            ObjectName::Extension(name) => {
+                self.extensions.contains(name) || DEFAULT_EXTENSIONS.contains(&name.as_str())
+            }
+            ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => {
+                self.identities.contains(object)
+            }
+            ObjectName::Publication(name) => {
+                name == PUBLICATION || self.identities.contains(object)
+            }
+            ObjectName::EventTrigger(name) => self.event_triggers.iter().any(|it| it.name == *name),
+            ObjectName::BuiltInFunction(_) => true,
+            ObjectName::Relation(key) => self.has_relation(key) || self.is_service_relation(key),
+            ObjectName::Type(key) => self.has_type(key),
+            ObjectName::Function { .. } => {
+                catalog.is_none_or(|it| object.find_function(it).is_some())
+            }
+        }
+    }
+
+    /// Returns the object that owns the columns of `key`: a composite type, or else a relation.
+    pub(crate) fn name_column_parent(&self, key: &ObjectKey) -> ObjectName {
+        if self.composite_types.contains_key(key) {
+            ObjectName::Type(key.clone())
+        } else {
+            ObjectName::Relation(key.clone())
+        }
+    }
+
+    /// Returns the object that holds the annotations of the type `key`, if the app has defined it.
+    pub(crate) fn find_type_object(&self, key: &ObjectKey) -> Option<ObjectName> {
+        if self.has_type(key) {
+            return Some(ObjectName::Type(key.clone()));
+        }
+        let is_row_type = self.tables.contains_key(key) || self.views.contains_key(key);
+        is_row_type.then(|| ObjectName::Relation(key.clone()))
+    }
+
     /// The values of `enumsortorder` for the labels of an enum.
     pub(crate) fn list_label_orders(&self, key: &ObjectKey) -> Vec<f32> {
         let count = self.enums.get(key).map_or(0, Vec::len);
@@ -177,7 +231,7 @@ impl DefinitionModel {
 
     /// The implied parts of a relation that have comments. The others need no identities.
     fn list_implied_parts(&self, key: &ObjectKey) -> Vec<ObjectPart> {
-        let identity = self.identities.objects.get(&ObjectName::Relation(key.clone()));
+        let identity = self.identities.get(&ObjectName::Relation(key.clone()));
         let commented =
             identity.into_iter().flat_map(|it| it.list_comments()).map(|(part, _)| part);
         commented

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aerodb_proto::SqlClientRules;
 
-use super::DefinitionModel;
+use super::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
 
 pub(crate) const PUBLICATION: &str = "supabase_realtime";
@@ -35,8 +35,11 @@ impl DefinitionModel {
 
     /// For each table whose changes or history clients can read, the published operations and the
     /// columns of the old row that an event includes. Empty without `aerodb.postgres_rules`.
-    pub(crate) fn describe_client_rules(&self) -> Vec<SqlClientRules> {
-        let tables = self.tables.iter().filter(|(key, table)| {
+    pub(crate) fn describe_client_rules(
+        &self,
+        tables: &[(&ObjectKey, &ModelTable)],
+    ) -> Vec<SqlClientRules> {
+        let tables = tables.iter().copied().filter(|(key, table)| {
             self.postgres_rules && (table.has_client_history || self.is_published(key))
         });
         let records = tables.map(|(key, table)| {

@@ -68,7 +68,7 @@ fn load_model(sources: &CatalogSources<'_>) -> SqlResult<DefinitionModel> {
         .into()
     });
     let stored = StoredCatalog {
-        definitions: sources.definitions.clone(),
+        definitions: sources.definitions.clone().into(),
         collections: collections.collect(),
         ..StoredCatalog::default()
     };

@@ -22,15 +22,16 @@ use super::table_changes::{CollectionOrigins, TableComparison, WantedTable, list
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile};
 use crate::commands::reader::DefinitionReader;
 use crate::commands::sequences::remove_type_bounds;
-use crate::derivation::CatalogDerivation;
+use crate::derivation::codec::encode_translation;
 use crate::derivation::foreign_keys::check_key_targets;
 use crate::derivation::owner_roles::check_owner_roles;
-use crate::derivation::records::{describe_definitions, describe_native, describe_table};
+use crate::derivation::records::{describe_definitions, describe_native};
 use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
 use crate::derivation::validate::{
     bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
 };
+use crate::derivation::{CatalogDerivation, is_local_change};
 use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::{SERVICE_ROLE, is_server_role};
@@ -50,6 +51,9 @@ struct WantedState {
     derivation: Arc<CatalogDerivation>,
     /// The tables that can differ from the stored ones, by collection.
     records: BTreeMap<String, (ObjectKey, SqlTableSchema)>,
+    /// The tables that are created, changed or dropped.
+    changed: BTreeSet<ObjectKey>,
+    /// The shared record, without its entries for tables.
     definitions: SqlDefinitions,
 }
 
@@ -77,7 +81,6 @@ pub(crate) fn plan_changes(
     }
     add_service_functions(&derivation, &mut wanted, &mut reader);
     let unverified = add_row_constraints(old, &derivation, &mut wanted)?;
-    wanted.definitions.closed_access = derivation.list_closed_access();
     let model = &reader.model;
     let no_origins = CollectionOrigins::new();
     let origins = origins.cloned().unwrap_or_else(|| list_renamed(old, model));
@@ -135,7 +138,11 @@ pub(crate) fn plan_changes(
     }
     // Dropped tables, with referencing ones first.
     let is_kept = |name: &str| comparison.find_new_name(name).is_some();
-    let replaced = old.list_unshared(&derivation).map(|(_, it)| &it.translation.native);
+    let replaced = wanted
+        .changed
+        .iter()
+        .filter_map(|key| old.tables.get(key))
+        .map(|it| &it.translation.native);
     let dropped =
         replaced.filter(|it| !wanted.records.contains_key(&it.name) && !is_kept(&it.name));
     for table in order_collections(dropped.cloned().collect(), |table| table).into_iter().rev() {
@@ -164,13 +171,22 @@ pub(crate) fn plan_changes(
     } else {
         Vec::new()
     };
-    let is_changed = wanted.definitions != old.stored.definitions
-        || !recreated_sequences.is_empty()
-        || (collections.is_empty() && !sequence_moves.is_empty());
-    old.stored.cache.keep_planned(derivation.clone());
+    let must_store =
+        !recreated_sequences.is_empty() || (collections.is_empty() && !sequence_moves.is_empty());
+    let definitions = if !must_store && old.keeps_shared_record(&derivation, &wanted.definitions) {
+        None
+    } else {
+        let mut definitions = derivation.add_table_entries(wanted.definitions);
+        if old.stored.is_below_level_10 {
+            // Older nodes do not derive these records, so they would look like a change.
+            definitions.sequence_usage.retain(|usage| usage.function != "select");
+        }
+        (must_store || definitions != *old.stored.definitions).then_some(definitions)
+    };
+    old.keep_planned(derivation.clone());
     Ok(DefinitionPlan {
         collections,
-        definitions: is_changed.then_some(wanted.definitions),
+        definitions,
         recreated_sequences,
         sequence_moves,
         file_policies_before: owned.file_policies_before,
@@ -270,63 +286,84 @@ fn describe_wanted(
     old: &StoredState<'_>,
     reader: &mut DefinitionReader,
 ) -> Result<WantedState, DefinitionError> {
-    for table in reader.model.tables.values_mut() {
+    let model = reader.model.clone();
+    let edited = model.list_edited_tables(&old.model);
+    for &(key, table) in &edited {
         // The order in which `source` lists them decides which of two equal indexes is created.
-        if !table.indexes.is_sorted_by_key(|index| !index.is_constraint) {
+        if !table.indexes.is_sorted_by_key(|index| !index.is_constraint)
+            && let Some(table) = reader.model.tables.get_mut(key)
+        {
             table.indexes.sort_by_key(|index| !index.is_constraint);
         }
     }
+    // Unless it is local, a change of one table can remove what the key of another needs.
+    let checked = if reader.revalidates_all || !is_local_change(&old.model, &model) {
+        model.tables.iter().collect()
+    } else {
+        edited
+    };
     let is_affected =
         |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
-    for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
+    for (_, table) in checked.iter().filter(|(_, it)| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
     adapt_to_older_nodes(old, reader)?;
-    // A statement about one table can remove what the key of another needs.
-    for (key, table) in &reader.model.tables {
+    for (key, table) in checked {
         check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;
     }
-    reader.is_stale = true;
-    let compiled = reader.compile()?.clone();
-    compiled.check_against(&old.compiled).map_err(|mut error| {
-        error.position = None;
-        error
-    })?;
+    reader.collect_routines();
+    let derivation = if let Some(planned) = old.find_planned(&reader.model) {
+        planned
+    } else {
+        let compilation = reader.update_compilation()?;
+        compilation.compiled.check_against(&old.compiled)?;
+        Arc::new(CatalogDerivation::new(compilation, Some(&old.derivation)))
+    };
     let model = &reader.model;
-    let derivation =
-        Arc::new(CatalogDerivation::new(model.clone(), compiled, Some(&old.derivation)));
+    let changed = list_changed_tables(old, &derivation);
     // Older nodes write records that lack newer fields.
     let keys: BTreeSet<_> = if reader.revalidates_all || old.stored.is_below_level_10 {
         model.tables.keys().collect()
     } else {
-        derivation.list_unshared(old).map(|(key, _)| key).chain(&old.outdated).collect()
+        changed.iter().chain(old.outdated()).collect()
     };
     let mut records = BTreeMap::new();
     for (key, table) in keys.into_iter().filter_map(|key| model.tables.get_key_value(key)) {
         let source = render_table(model, key, table);
-        let record = SqlTableSchema { source, ..describe_table(model, key, table) };
+        let described = derivation.collections[key].sql_table.as_deref().cloned();
+        let record = SqlTableSchema { source, ..described.expect("each table has a record") };
         if is_affected(reader.revalidates_all, table) {
             bind_expressions(&derivation.compiled, key, table, &record)
                 .map_err(attribute(table.origin))?;
         }
         records.insert(table.name_collection(key), (key.clone(), record));
     }
-    let mut definitions =
-        SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
+    let mut definitions = describe_definitions(model, derivation.compiled.sequences().to_vec());
+    definitions.source = render_definitions(model);
     // The order of triggers and functions means nothing, and must not look like a change.
     definitions.service_triggers.sort();
-    if old.stored.is_below_level_10 {
-        // Older nodes do not derive these records, so they would look like a change too.
-        definitions.sequence_usage.retain(|usage| usage.function != "select");
-    }
     check_owner_roles(
         &definitions.owner_roles,
         &old.stored.definitions.owner_roles,
         &derivation.compiled,
     )?;
-    let wanted = WantedState { derivation, records, definitions };
+    let wanted = WantedState { derivation, records, changed, definitions };
     check_sources(old, &wanted)?;
     Ok(wanted)
+}
+
+/// The tables that were dropped or derived again, except those for which a change of another object
+/// has only reproduced the stored translation.
+fn list_changed_tables(old: &StoredState<'_>, new: &CatalogDerivation) -> BTreeSet<ObjectKey> {
+    let is_reproduced = |key: &ObjectKey| {
+        let translation = &new.tables[key].translation;
+        let recorded =
+            old.find_record(&translation.native.name).and_then(|it| it.translation.as_deref());
+        translation.row_constraints == old.tables[key].translation.row_constraints
+            && recorded == Some(&encode_translation(&translation.native, Vec::new()))
+    };
+    let keys = new.tables.list_differences(&old.tables, Arc::ptr_eq).into_iter();
+    keys.filter(|key| !(old.shares_collection(new, key) && is_reproduced(key))).cloned().collect()
 }
 
 /// During a rolling upgrade, refuses or removes what the older nodes could not store or enforce.
@@ -360,7 +397,7 @@ fn adapt_to_older_nodes(
         refuse_level_10_forms(&reader.model)?;
         reader.reset_trigger_states();
         reader.model.clear_sequence_minimums();
-        if reader.model.identities.objects.values().any(|it| it.list_comments().next().is_some()) {
+        if reader.model.identities.iter().any(|(_, it)| it.list_comments().next().is_some()) {
             let message =
                 "comments are not stored below feature level 10; add them after the upgrade";
             reader.notify("warning", message.to_owned());
@@ -405,12 +442,12 @@ fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), Defi
     let tables = wanted.records.iter().map(|(name, (_, it))| SqlFile { name, content: &it.source });
     let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
     let mut sources: Vec<_> = tables.chain([shared]).collect();
-    let replaced = old.list_unshared(&wanted.derivation).map(|(_, it)| &it.collection.name);
+    let replaced =
+        wanted.changed.iter().filter_map(|key| old.tables.get(key)).map(|it| &it.collection.name);
     let others: BTreeSet<_> =
         replaced.chain(wanted.records.keys()).chain(old.model.native_collections.keys()).collect();
-    let unchanged = old.stored.collections.iter().filter(|it| !others.contains(&it.name));
-    let unchanged_bytes: usize =
-        unchanged.filter_map(|it| it.table.as_ref()).map(|record| record.source.len()).sum();
+    let records = others.into_iter().filter_map(|name| old.find_record(name));
+    let unchanged_bytes = old.source_bytes() - records.map(|it| it.source.len()).sum::<usize>();
     if unchanged_bytes + sources.iter().map(|file| file.content.len()).sum::<usize>()
         > SOURCES_BYTES_MAX
     {
@@ -576,6 +613,9 @@ fn add_role_notice(old: &StoredState<'_>, reader: &mut DefinitionReader) {
 
 /// Warns of new functions that call something unavailable.
 fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut DefinitionReader) {
+    if old.model.functions == reader.model.functions {
+        return;
+    }
     let known: BTreeSet<_> = old.model.functions.iter().map(|it| it.source.as_str()).collect();
     let catalog = wanted.derivation.compiled.catalog();
     for function in catalog.functions().filter(|function| !known.contains(function.source())) {

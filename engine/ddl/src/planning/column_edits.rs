@@ -61,7 +61,7 @@ pub(super) fn follow_edits(
     record.columns.retain(|column| !column.name.is_empty());
     record.primary_key.iter_mut().for_each(|name| follow(edited_table, name));
     for foreign_key in &mut record.foreign_keys {
-        let mut tables = model.tables.iter();
+        let mut tables = model.tables.iter().filter(|(_, table)| !table.column_edits.is_empty());
         let target = tables.find(|(at, _)| model.name_collection(at) == foreign_key.collection);
         foreign_key.columns.iter_mut().for_each(|name| follow(edited_table, name));
         foreign_key.referenced.iter_mut().for_each(|name| follow(target.map(|it| it.1), name));

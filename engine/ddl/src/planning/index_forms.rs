@@ -65,7 +65,9 @@ fn choose_normalized_keys(
 ) {
     let mut chosen = Vec::new();
     // A table has an origin only if the current statements define or change it.
-    for (key, table) in model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
+    for (key, table) in
+        model.list_edited_tables(old).into_iter().filter(|(_, it)| it.origin.is_some())
+    {
         // Find the previous version of the table. `stored_key` is its name before a rename. A table
         // that was dropped and created again has no previous version.
         let stored = match &table.stored_key {
@@ -98,7 +100,7 @@ pub(super) fn choose_forms(
     }
     // The model is borrowed during the search, so the changes are applied afterwards.
     let mut chosen = Vec::new();
-    for (name, table) in &model.tables {
+    for (name, table) in model.list_edited_tables(&old.model) {
         for (position, index) in table.indexes.iter().enumerate() {
             // Only an index that the current statements define has an origin.
             if index.origin.is_none() {

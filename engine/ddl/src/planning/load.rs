@@ -15,7 +15,9 @@ use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
 use crate::commands::database_settings::read_setting_name;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, classify_script};
-use crate::derivation::codec::{decode_identities, decode_object, decode_shared, decode_table};
+use crate::derivation::codec::{
+    decode_identities, decode_name, decode_object, decode_shared, decode_table,
+};
 use crate::derivation::records::holds_decimals;
 use crate::model::{DefinitionModel, imply_collection};
 use crate::rendering::settings::AUTO_ENABLE_RLS;
@@ -267,57 +269,57 @@ pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
             model.sequences.extend(imported.sequences);
         }
     }
+    add_shared_objects(&mut model, stored)?;
     complete_model(model, stored, tables)
 }
 
 /// Returns the same as [`load_stored`], but starts from an earlier model and decodes only the
-/// tables that differ.
+/// records that differ. The result is valid only if both catalogs pass [`has_independent_records`].
 pub(super) fn load_similar(
     stored: &StoredCatalog,
     difference: &CatalogDifference<'_>,
 ) -> Result<DefinitionModel, DefinitionError> {
     let CatalogDifference { earlier, removed, added } = difference;
-    let known = &earlier.derivation.model;
-    if !has_independent_records(&earlier.stored, known) {
-        return load_stored(stored);
-    }
-    let mut model = DefinitionModel {
-        tables: known.tables.clone(),
-        native_collections: known.native_collections.clone(),
-        triggers: known.triggers.clone(),
-        identities: known.identities.clone(),
-        ..start_model(stored)?
-    };
-
-    // Remove the changed and dropped tables. Also remove their identities (OIDs and comments) and
-    // the shared ones, which `complete_model` decodes again.
-    let mut identities: Vec<_> = earlier.stored.definitions.identities.iter().collect();
+    let mut model = earlier.derivation.model.clone();
     for collection in removed {
         model.native_collections.remove(&collection.name);
         model.triggers.remove(&collection.name);
-        if let Some(key) = collection.find_table_key() {
-            model.tables.remove(&key);
-            identities.extend(collection.table.iter().flat_map(|record| &record.identities));
+        let Some((key, record)) = collection.find_table_key().zip(collection.table.as_ref()) else {
+            continue;
+        };
+        model.tables.remove(&key);
+        for identity in &record.identities {
+            model.identities.remove(&decode_object(identity)?);
+        }
+        for sequence in record.declaration.iter().flat_map(|table| &table.sequences) {
+            model.sequences.remove(&decode_name(sequence.name.as_ref())?);
         }
     }
-    for identity in identities {
-        model.identities.objects.remove(&decode_object(identity)?);
-    }
-
-    // An owned sequence is stored with its table, so keep those of the unchanged tables.
-    for (key, sequence) in &known.sequences {
-        if sequence.owner.as_ref().is_some_and(|(table, _)| model.tables.contains_key(table)) {
-            model.sequences.insert(key.clone(), sequence.clone());
+    if earlier.stored.definitions != stored.definitions {
+        for identity in &earlier.stored.definitions.identities {
+            model.identities.remove(&decode_object(identity)?);
         }
+        let shared = start_model(stored)?;
+        // An owned sequence is stored with its table.
+        model.sequences.retain(|_, sequence| sequence.owner.is_some());
+        model.sequences.extend(shared.sequences);
+        model = DefinitionModel {
+            tables: model.tables,
+            sequences: model.sequences,
+            native_collections: model.native_collections,
+            triggers: model.triggers,
+            identities: model.identities,
+            ..shared
+        };
+        add_shared_objects(&mut model, stored)?;
     }
     let tables = added.iter().filter_map(|it| add_collection(&mut model, it)).collect();
-    let model = complete_model(model, stored, tables)?;
-    if has_independent_records(stored, &model) { Ok(model) } else { load_stored(stored) }
+    complete_model(model, stored, tables)
 }
 
 /// Whether all records are typed, and no two of them define the same object of `model`. A restored
 /// collection can violate either condition.
-fn has_independent_records(stored: &StoredCatalog, model: &DefinitionModel) -> bool {
+pub(super) fn has_independent_records(stored: &StoredCatalog, model: &DefinitionModel) -> bool {
     let tables =
         stored.collections.iter().filter(|it| !model.native_collections.contains_key(&it.name));
     let mut objects = stored.definitions.identities.len();
@@ -329,7 +331,7 @@ fn has_independent_records(stored: &StoredCatalog, model: &DefinitionModel) -> b
     }
 
     // Duplicates collapse into one entry of the model, which makes the counts differ.
-    objects == model.identities.objects.len() && !has_untyped_definitions(stored)
+    objects == model.identities.len() && !has_untyped_definitions(stored)
 }
 
 fn has_untyped_definitions(stored: &StoredCatalog) -> bool {
@@ -364,20 +366,28 @@ fn add_collection<'c>(
     Some((key?, record))
 }
 
-/// Adds the routines, the shared identities and the typed records of `tables`.
+/// Adds the routines, and the identities of the objects that belong to no table.
+fn add_shared_objects(
+    model: &mut DefinitionModel,
+    stored: &StoredCatalog,
+) -> Result<(), DefinitionError> {
+    let definitions = &stored.definitions;
+    add_routines(model, stored);
+
+    // An earlier release accepted these functions, so exempt them from strict type checks.
+    if definitions.declaration.is_none() && !model.postgres_rules {
+        model.lenient_helpers = model.functions.iter().map(|it| it.source.clone()).collect();
+    }
+    Ok(decode_identities(&mut model.identities, &definitions.identities)?)
+}
+
+/// Adds the typed records of `tables`.
 fn complete_model(
     mut model: DefinitionModel,
     stored: &StoredCatalog,
     tables: Vec<(ObjectKey, &SqlTableSchema)>,
 ) -> Result<DefinitionModel, DefinitionError> {
     let definitions = &stored.definitions;
-    add_routines(&mut model, stored);
-
-    // An earlier release accepted these functions, so exempt them from strict type checks.
-    if definitions.declaration.is_none() && !model.postgres_rules {
-        model.lenient_helpers = model.functions.iter().map(|it| it.source.clone()).collect();
-    }
-    decode_identities(&mut model.identities, &definitions.identities)?;
     for (key, record) in tables {
         if let Some(declaration) = &record.declaration {
             decode_table(&mut model, key, declaration)?;
@@ -388,7 +398,7 @@ fn complete_model(
     for record in definitions.identities.iter().filter(|it| it.kind() == SqlObjectKind::Relation) {
         let object = decode_object(record)?;
         if !model.has_object(&object, None) {
-            model.identities.objects.remove(&object);
+            model.identities.remove(&object);
         }
     }
     Ok(model)
@@ -398,8 +408,8 @@ fn complete_model(
 fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
     let views = stored.definitions.views.iter();
     model.views = views.map(|it| ((it.schema.clone(), it.name.clone()), it.clone())).collect();
-    model.functions.clone_from(&stored.definitions.functions);
-    model.functions.retain(|function| !is_generated(&function.source));
+    let functions = stored.definitions.functions.iter().filter(|it| !is_generated(&it.source));
+    model.functions = functions.cloned().collect::<Vec<_>>().into();
     model.service_triggers = StoredTrigger::decode_shared(&stored.definitions);
     model.event_triggers.clone_from(&stored.definitions.event_triggers);
 }

@@ -46,7 +46,7 @@ const PLANNER_STACK_BYTES: usize = 256 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct StoredCatalog {
     /// The definitions that belong to no collection, such as types, views and functions.
-    pub definitions: SqlDefinitions,
+    pub definitions: CopyOnWrite<SqlDefinitions>,
     /// All user collections, including those that SQL did not create.
     pub collections: Vec<CopyOnWrite<StoredCollection>>,
     /// Whether new indexes must have forms that nodes at feature level 8 can maintain, and column
@@ -251,9 +251,9 @@ fn plan_replacement(
 /// The catalog as `plan` leaves it.
 pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalog {
     let mut collections = stored.collections.clone();
-    collections.retain(|found| {
-        plan.collections.iter().all(|change| change.renamed_from.as_ref() != Some(&found.name))
-    });
+    for former in plan.collections.iter().filter_map(|change| change.renamed_from.as_ref()) {
+        collections.retain(|found| found.name != *former);
+    }
     for change in &plan.collections {
         let position = collections.iter().position(|found| found.name == change.name);
         let former = position.map(|position| collections.remove(position));
@@ -266,7 +266,8 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
         let table = change.table.clone();
         collections.push(StoredCollection { name, table, has_integer_ids }.into());
     }
-    let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
+    let definitions =
+        plan.definitions.clone().map_or_else(|| stored.definitions.clone(), CopyOnWrite::from);
     let zone = stored.zone.clone();
     StoredCatalog { definitions, collections, zone, cache: stored.cache.clone(), ..*stored }
 }

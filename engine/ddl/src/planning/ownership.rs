@@ -121,7 +121,8 @@ impl RecordedChange<'_> {
     fn list_pre_upgrade_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         // A table has an `origin` only if one of the statements being planned changes it.
-        for (key, table) in self.wanted.model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
+        let edited = self.wanted.model.list_edited_tables(&self.old.model);
+        for (key, table) in edited.into_iter().filter(|(_, it)| it.origin.is_some()) {
             if let Some(derived) = self.wanted.tables.get(key)
                 && table.policies.iter().any(|it| is_untranslated(it, &derived.translation.notes))
                 && self

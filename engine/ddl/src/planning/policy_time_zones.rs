@@ -82,7 +82,9 @@ pub(super) fn list_time_zone_warnings(
                 }
             }
         };
-    for (key, table) in new.model.tables.iter().filter(|(_, table)| table.origin.is_some()) {
+    for (key, table) in
+        new.model.list_edited_tables(&old.model).into_iter().filter(|(_, it)| it.origin.is_some())
+    {
         let known = old.model.tables.get(key).map(|it| it.policies.as_slice());
         review(&table.policies, known.unwrap_or_default(), Some(table));
     }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{SqlFunctionSource, SqlViewSource};
 use aerodb_sql::SqlResult;
+use aerodb_sql::base::SharedMap;
 
 use super::load::load_stored;
 use super::{DefinitionPlan, StoredCatalog, run_guarded};
@@ -41,7 +42,7 @@ struct TableOpening {
 #[derive(Debug)]
 pub struct AccessSnapshot {
     tables: BTreeMap<ObjectKey, TableOpening>,
-    views: BTreeMap<ObjectKey, SqlViewSource>,
+    views: SharedMap<ObjectKey, SqlViewSource>,
     functions: Vec<SqlFunctionSource>,
     /// The collections that the transaction dropped, renamed or created again.
     replaced: BTreeSet<String>,
@@ -106,7 +107,7 @@ impl AccessSnapshot {
         Ok(Self {
             tables: tables.collect(),
             views: model.views,
-            functions: model.functions,
+            functions: model.functions.to_vec(),
             replaced: replaced.map(|change| change.stored_name().to_owned()).collect(),
         })
     }

@@ -12,6 +12,7 @@ use aerodb_proto::{SqlDefinitions, SqlSequenceLocation, SqlSequenceMove};
 use super::CollectionChange;
 use super::stored_state::StoredState;
 use crate::commands::reader::DefinitionReader;
+use crate::derivation::is_local_change;
 use crate::model::DefinitionModel;
 use crate::syntax::names::ObjectKey;
 
@@ -36,6 +37,14 @@ pub(super) fn list_sequence_moves(
     changes: &[CollectionChange],
 ) -> Vec<SqlSequenceMove> {
     if old.stored.is_below_level_9 || old.stored.is_below_level_10 {
+        return Vec::new();
+    }
+    if is_local_change(&old.model, &reader.model)
+        && reader.sequence_origins.is_empty()
+        && reader.renamed_collections.is_empty()
+        && changes.iter().all(|change| !change.is_recreated)
+        && wanted.sequences == old.stored.definitions.sequences
+    {
         return Vec::new();
     }
     let named_before = list_named(&old.stored.definitions);

@@ -1,23 +1,28 @@
 //! Loads the stored SQL definitions for the planner, together with their *derivation*: the compiled
 //! catalog, and the translation of each table into a collection with indexes and policies.
 //!
-//! Deriving a large schema is slow, so [`PlannerCache`] keeps the last result, and the next load
+//! Deriving a large schema is slow, so [`PlannerCache`] keeps the last results, and the next load
 //! derives only the tables that a change affects. A table's *record* is the `SqlTableSchema` that
 //! is stored with its collection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use aerodb_proto::{Collection, SqlTableSchema};
+use aerodb_proto::{Collection, SqlDefinitions, SqlTableSchema};
 
-use super::load::{load_similar, load_stored};
+use super::load::{has_independent_records, load_similar, load_stored};
 use super::{DefinitionError, StoredCatalog, StoredCollection};
+use crate::commands::dependencies::SharedDependencies;
 use crate::commands::reader::DefinitionReader;
-use crate::derivation::{CatalogDerivation, list_different_keys};
-use crate::model::CopyOnWrite;
+use crate::derivation::{CatalogDerivation, ModelCompilation, list_different_keys};
+use crate::model::{CopyOnWrite, DefinitionModel};
 use crate::syntax::names::ObjectKey;
+
+/// How many catalogs stay cached. The steps of a migration are planned once to check them, and then
+/// again to run them.
+const LOADED_CATALOGS_MAX: usize = 8;
 
 /// Caches the latest derivations, so that the next one can be incremental. Clones share the cache.
 /// It affects only speed, never the result of a plan.
@@ -30,6 +35,66 @@ pub(super) struct LoadedCatalog {
     pub(super) stored: StoredCatalog,
     pub(super) derivation: Arc<CatalogDerivation>,
     outdated: BTreeSet<ObjectKey>,
+    /// The total length of the `source` of all collections.
+    source_bytes: usize,
+    /// The result of [`has_independent_records`].
+    is_independent: bool,
+    /// The result of [`CatalogDerivation::remove_table_entries`] for the shared record.
+    shared_record: Arc<OnceLock<Option<SqlDefinitions>>>,
+    /// The result of the last plan that started from this catalog.
+    planned: Mutex<Option<Arc<CatalogDerivation>>>,
+}
+
+impl LoadedCatalog {
+    /// Decodes and derives what differs from `earlier`.
+    fn new(
+        stored: &StoredCatalog,
+        source_bytes: usize,
+        earlier: Option<&Self>,
+    ) -> Result<Self, DefinitionError> {
+        let difference = earlier.map(|earlier| CatalogDifference::find(earlier, stored));
+        let similar = difference.iter().find(|it| it.earlier.is_independent);
+        let similar = similar.map(|difference| load_similar(stored, difference)).transpose()?;
+        let (model, is_independent) = match similar {
+            Some(model) if has_independent_records(stored, &model) => (model, true),
+            _ => {
+                let model = load_stored(stored)?;
+                let is_independent = has_independent_records(stored, &model);
+                (model, is_independent)
+            }
+        };
+        // The new catalog is most likely the result of the last plan.
+        let base =
+            earlier.map(|it| it.lock_planned().clone().unwrap_or_else(|| it.derivation.clone()));
+        let compilation =
+            ModelCompilation::new(model, base.as_ref().map(|it| &*it.compilation), None);
+        let derivation = Arc::new(CatalogDerivation::new(Arc::new(compilation), base.as_deref()));
+        let alike = earlier.filter(|it| {
+            it.stored.definitions == stored.definitions
+                && derivation.has_same_entries(&it.derivation)
+        });
+        Ok(Self {
+            stored: StoredCatalog { cache: PlannerCache::default(), ..stored.clone() },
+            outdated: list_outdated(stored, &derivation, difference.as_ref()),
+            derivation,
+            source_bytes,
+            is_independent,
+            shared_record: alike.map(|it| it.shared_record.clone()).unwrap_or_default(),
+            planned: Mutex::default(),
+        })
+    }
+
+    /// Whether it has the records of `stored`, in any order.
+    fn has_records_of(&self, stored: &StoredCatalog) -> bool {
+        self.stored.definitions == stored.definitions && {
+            let CatalogDifference { removed, added, .. } = CatalogDifference::find(self, stored);
+            removed.is_empty() && added.is_empty()
+        }
+    }
+
+    fn lock_planned(&self) -> MutexGuard<'_, Option<Arc<CatalogDerivation>>> {
+        self.planned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The collections that differ from the `earlier` catalog. A changed collection has its old version
@@ -42,11 +107,24 @@ pub(super) struct CatalogDifference<'c> {
 
 impl<'c> CatalogDifference<'c> {
     fn find(earlier: &'c LoadedCatalog, stored: &'c StoredCatalog) -> Self {
-        let index = |catalog: &'c StoredCatalog| -> BTreeMap<_, _> {
-            catalog.collections.iter().map(|collection| (&collection.name, collection)).collect()
-        };
-        let before = index(&earlier.stored);
-        let after = index(stored);
+        // Most collections are shared and in the same order. Only the others are compared by name.
+        let mut before = BTreeMap::new();
+        let mut after = BTreeMap::new();
+        let mut unmatched = stored.collections.as_slice();
+        for old in &earlier.stored.collections {
+            if let [new, rest @ ..] = unmatched {
+                if old.is_shared_with(new) {
+                    unmatched = rest;
+                    continue;
+                }
+                if old.name == new.name {
+                    unmatched = rest;
+                    after.insert(&new.name, new);
+                }
+            }
+            before.insert(&old.name, old);
+        }
+        after.extend(unmatched.iter().map(|new| (&new.name, new)));
         let mut difference = Self { earlier, removed: Vec::new(), added: Vec::new() };
         for name in list_different_keys(&before, &after) {
             difference.removed.extend(before.get(name).map(|&collection| &**collection));
@@ -60,10 +138,11 @@ impl<'c> CatalogDifference<'c> {
 struct CachedDerivations {
     /// The engine's collections that were converted last, with their results.
     converted: Vec<(Arc<Collection>, CopyOnWrite<StoredCollection>)>,
-    /// The catalog that was loaded last.
-    loaded: Option<Arc<LoadedCatalog>>,
-    /// The result of the last load or plan.
-    latest: Option<Arc<CatalogDerivation>>,
+    /// Likewise for the collection that holds the shared record.
+    converted_shared: Option<(Arc<Collection>, CopyOnWrite<SqlDefinitions>)>,
+    /// The most recently used catalog comes first.
+    loaded: Vec<Arc<LoadedCatalog>>,
+    dependencies: SharedDependencies,
 }
 
 impl PlannerCache {
@@ -96,9 +175,15 @@ impl PlannerCache {
         cached.converted.iter().map(|(_, converted)| converted.clone()).collect()
     }
 
-    /// Keeps the result of a plan, which is likely to be stored next.
-    pub(super) fn keep_planned(&self, derivation: Arc<CatalogDerivation>) {
-        self.lock().latest = Some(derivation);
+    /// Like [`Self::convert_collections`], for the system collection that holds the shared record.
+    pub fn convert_definitions(&self, holder: Arc<Collection>) -> CopyOnWrite<SqlDefinitions> {
+        let mut cached = self.lock();
+        let converted = match cached.converted_shared.take() {
+            Some((source, converted)) if Arc::ptr_eq(&source, &holder) => converted,
+            _ => holder.sql_definitions.as_deref().cloned().unwrap_or_default().into(),
+        };
+        cached.converted_shared = Some((holder, converted.clone()));
+        converted
     }
 }
 
@@ -112,42 +197,61 @@ impl fmt::Debug for PlannerCache {
 pub(crate) struct StoredState<'s> {
     pub(crate) stored: &'s StoredCatalog,
     pub(crate) derivation: Arc<CatalogDerivation>,
-    /// The tables whose records the next plan writes again.
-    pub(super) outdated: BTreeSet<ObjectKey>,
+    loaded: Arc<LoadedCatalog>,
 }
 
 impl<'s> StoredState<'s> {
     /// Decodes and derives `stored`, reusing as much of the cached result as possible.
     pub(crate) fn load(stored: &'s StoredCatalog) -> Result<Self, DefinitionError> {
-        let from_loaded = |loaded: &LoadedCatalog| Self {
-            stored,
-            derivation: loaded.derivation.clone(),
-            outdated: loaded.outdated.clone(),
+        let records = stored.collections.iter().filter_map(|collection| collection.table.as_ref());
+        let source_bytes: usize = records.map(|record| record.source.len()).sum();
+        let recent = stored.cache.lock().loaded.clone();
+        let known =
+            recent.iter().find(|it| it.source_bytes == source_bytes && it.has_records_of(stored));
+        let loaded = match known {
+            Some(known) => known.clone(),
+            None => {
+                Arc::new(LoadedCatalog::new(stored, source_bytes, recent.first().map(Arc::as_ref))?)
+            }
         };
-        let earlier = stored.cache.lock().loaded.clone();
-        if let Some(earlier) = &earlier
-            && earlier.stored.has_same_definitions(stored)
-        {
-            return Ok(from_loaded(earlier));
-        }
-
-        let difference = earlier.as_ref().map(|earlier| CatalogDifference::find(earlier, stored));
-        let mut reader = DefinitionReader::new(match &difference {
-            Some(difference) => load_similar(stored, difference)?,
-            None => load_stored(stored)?,
-        });
-        reader.earlier.clone_from(&stored.cache.lock().latest);
-        let derivation = Arc::new(reader.into_derivation()?);
-
-        let loaded = Arc::new(LoadedCatalog {
-            stored: StoredCatalog { cache: PlannerCache::default(), ..stored.clone() },
-            outdated: list_outdated(stored, &derivation, difference.as_ref()),
-            derivation: derivation.clone(),
-        });
         let mut cached = stored.cache.lock();
-        cached.latest = Some(derivation);
-        cached.loaded = Some(loaded.clone());
-        Ok(from_loaded(&loaded))
+        cached.loaded.retain(|other| !Arc::ptr_eq(other, &loaded));
+        cached.loaded.insert(0, loaded.clone());
+        cached.loaded.truncate(LOADED_CATALOGS_MAX);
+        Ok(Self { stored, derivation: loaded.derivation.clone(), loaded })
+    }
+
+    /// The tables whose records the next plan writes again.
+    pub(super) fn outdated(&self) -> &BTreeSet<ObjectKey> {
+        &self.loaded.outdated
+    }
+
+    /// The total length of the `source` of all collections.
+    pub(super) fn source_bytes(&self) -> usize {
+        self.loaded.source_bytes
+    }
+
+    /// Keeps the result of a plan, which is likely to be planned again or stored next.
+    pub(super) fn keep_planned(&self, derivation: Arc<CatalogDerivation>) {
+        *self.loaded.lock_planned() = Some(derivation);
+    }
+
+    /// The kept derivation, if it is that of `model`.
+    pub(super) fn find_planned(&self, model: &DefinitionModel) -> Option<Arc<CatalogDerivation>> {
+        self.loaded.lock_planned().clone().filter(|planned| planned.model == *model)
+    }
+
+    /// Whether the stored shared record certainly equals `record` plus the entries of `wanted`.
+    pub(super) fn keeps_shared_record(
+        &self,
+        wanted: &CatalogDerivation,
+        record: &SqlDefinitions,
+    ) -> bool {
+        let remove_entries = || self.remove_table_entries(&self.stored.definitions);
+        !self.stored.is_below_level_10
+            && record.functions == self.stored.definitions.functions
+            && wanted.has_same_entries(&self.derivation)
+            && self.loaded.shared_record.get_or_init(remove_entries).as_ref() == Some(record)
     }
 
     pub(crate) fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
@@ -159,6 +263,7 @@ impl<'s> StoredState<'s> {
         let mut reader = DefinitionReader::new(self.model.clone());
         reader.earlier = Some(self.derivation.clone());
         reader.compiled = Some(self.compiled.clone());
+        reader.dependencies = self.stored.cache.lock().dependencies.clone();
         reader.zone = self.stored.zone.clone();
         reader.is_below_level_10 = self.stored.is_below_level_10;
         reader.is_below_level_11 = self.stored.is_below_level_11;
@@ -172,16 +277,6 @@ impl Deref for StoredState<'_> {
 
     fn deref(&self) -> &CatalogDerivation {
         &self.derivation
-    }
-}
-
-impl DefinitionReader {
-    fn into_derivation(mut self) -> Result<CatalogDerivation, DefinitionError> {
-        let compiled = match self.earlier.clone() {
-            Some(earlier) if earlier.has_compiled(&self.model) => earlier.compiled.clone(),
-            _ => self.compile()?.clone(),
-        };
-        Ok(CatalogDerivation::new(self.model, compiled, self.earlier.as_deref()))
     }
 }
 

@@ -22,7 +22,7 @@ pub type CollectionOrigins = BTreeMap<String, String>;
 /// The origins of the tables that statements have renamed. There are none if one of them takes the
 /// name of a table that is dropped, because a plan has one change for each name.
 pub(super) fn list_renamed(old: &StoredState<'_>, model: &DefinitionModel) -> CollectionOrigins {
-    let renamed = model.tables.iter().filter_map(|(key, table)| {
+    let renamed = model.list_edited_tables(&old.model).into_iter().filter_map(|(key, table)| {
         let stored_key = table.stored_key.as_ref()?;
         Some((table.name_collection(key), old.model.name_collection(stored_key)))
     });

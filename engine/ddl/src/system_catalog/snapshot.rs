@@ -82,7 +82,7 @@ impl CatalogSnapshot {
     /// Charges for decoding the definitions and listing their objects.
     pub(super) fn charge_loading(&self, context: &mut SystemContext<'_, '_>) -> SqlResult<()> {
         // No system relation has the OID 0, so this key differs from those of all row sets.
-        context.charge_build((0, 0), self.identities.objects.len() * LOADED_OBJECT_STEPS)
+        context.charge_build((0, 0), self.identities.len() * LOADED_OBJECT_STEPS)
     }
 }
 

@@ -41,7 +41,7 @@ fn a_key_from_below_level_10_stays_the_document_id() {
     stored.is_below_level_10 = false;
     let mut upgrade = plan_upgrade(&stored).unwrap();
     stored.collections[0].table = Some(upgrade.tables.remove(0).0);
-    stored.definitions = upgrade.definitions;
+    stored.definitions = upgrade.definitions.into();
     assert_key_is_document_id(&stored);
 
     assert!(has_warning(&push(&stored, SEATS)));

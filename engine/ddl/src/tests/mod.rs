@@ -91,7 +91,7 @@ fn apply(stored: &mut StoredCatalog, script: &str) -> DefinitionPlan {
         }
     }
     if let Some(definitions) = &plan.definitions {
-        stored.definitions = definitions.clone();
+        stored.definitions = definitions.clone().into();
     }
     stored_records::check_round_trip(stored);
     plan
@@ -445,7 +445,7 @@ fn what_cannot_be_exact_is_refused() {
 fn a_table_that_outlived_its_type_can_be_repaired() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, "create type mood as enum ('calm'); create table days (mood mood)");
-    stored.definitions = SqlDefinitions::default();
+    stored.definitions = SqlDefinitions::default().into();
     apply(&mut stored, "create type mood as enum ('calm')");
     assert_eq!(stored.definitions.enums.len(), 1);
 }

@@ -47,7 +47,7 @@ pub(super) fn check_round_trip(stored: &StoredCatalog) {
     let [decoded, imported] = [stored, &remove_typed_records(stored)].map(|catalog| {
         let mut model = run_guarded(|| load_stored(catalog)).unwrap();
         // Only typed records have these details, so they are excluded from the comparison.
-        model.identities.objects.clear();
+        model.identities = Default::default();
         model.inherit_key_order(None);
         model.lenient_helpers.clear();
         for table in model.tables.values_mut() {

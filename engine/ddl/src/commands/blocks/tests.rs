@@ -42,7 +42,7 @@ impl TestCluster {
                     .into()
                 }));
             }
-            after.definitions = plan.definitions.clone().unwrap_or(after.definitions);
+            after.definitions = plan.definitions.clone().map_or(after.definitions, Into::into);
             SqlResult::Ok(after)
         };
         plan_migration(&mut self.0, &mut self.1, script, &mut review)

@@ -1,12 +1,15 @@
 //! A uniform view of all SQL that the model stores as text: policy conditions, defaults, checks,
 //! view queries and so on. Renames and drops use it to find, rewrite and remove such SQL.
 
+use std::collections::BTreeSet;
+
 use aerodb_sql::CodeFacts;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
 
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{
-    DefinitionModel, ModelCheck, ObjectPart, PartKind, ValueSource, describe_key, is_key,
+    DefinitionModel, ModelCheck, ModelTable, ObjectPart, PartKind, ValueSource, describe_key,
+    is_key,
 };
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
@@ -106,10 +109,19 @@ impl Definition {
 }
 
 impl DefinitionModel {
-    /// Calls `visit` with the kind, parent, name and source of each definition.
-    fn visit_definitions(&self, visit: &mut dyn FnMut(DefinitionKind, &ObjectKey, &str, &str)) {
+    /// Calls `visit` with the kind, parent, name and source of each definition. It skips the
+    /// tables, views, functions and triggers that are known to be the same in `other`.
+    fn visit_definitions(
+        &self,
+        other: &Self,
+        visit: &mut dyn FnMut(DefinitionKind, &ObjectKey, &str, &str),
+    ) {
+        // Equal tables can differ in their inert parts, so only a shared one is skipped.
+        let keys = self.tables.list_differences(&other.tables, ModelTable::is_shared_with);
+        let unshared: Vec<_> =
+            keys.into_iter().filter_map(|key| self.tables.get_key_value(key)).collect();
         let objects = ("storage".to_owned(), "objects".to_owned());
-        let tables = self.tables.iter().map(|(key, table)| (key, &table.policies));
+        let tables = unshared.iter().map(|&(key, table)| (key, &table.policies));
         let services = self.service_policies.iter();
         for (key, policies) in tables.chain(services).chain([(&objects, &self.file_policies)]) {
             for policy in policies {
@@ -118,7 +130,7 @@ impl DefinitionModel {
                 }
             }
         }
-        for (key, table) in &self.tables {
+        for &(key, table) in &unshared {
             for column in &table.columns {
                 let (kind, source) = match &column.source {
                     ValueSource::Default(source) => (DefinitionKind::Default, source),
@@ -154,14 +166,20 @@ impl DefinitionModel {
                 visit(DefinitionKind::DomainCheck, key, &check.name, &check.expression);
             }
         }
-        for (key, view) in &self.views {
+        let views =
+            self.views.list_differences(&other.views, |left, right| left.query == right.query);
+        for (key, view) in views.into_iter().filter_map(|key| self.views.get_key_value(key)) {
             visit(DefinitionKind::View, key, "", &view.query);
         }
         let no_parent = ObjectKey::default();
-        for function in &self.functions {
-            visit(DefinitionKind::Function, &no_parent, "", &function.source);
+        if self.functions != other.functions {
+            for function in self.functions.iter() {
+                visit(DefinitionKind::Function, &no_parent, "", &function.source);
+            }
         }
-        for trigger in self.triggers.values().flatten().chain(&self.service_triggers) {
+        let collections = self.triggers.list_differences(&other.triggers, PartialEq::eq);
+        let triggers = collections.into_iter().filter_map(|name| self.triggers.get(name)).flatten();
+        for trigger in triggers.chain(&self.service_triggers) {
             visit(DefinitionKind::Trigger, &no_parent, "", &trigger.source);
         }
     }
@@ -214,18 +232,23 @@ impl DefinitionModel {
         &self,
         mut is_wanted: impl FnMut(DefinitionKind, &str) -> bool,
     ) -> Vec<Definition> {
-        self.list_all_definitions(|kind, source| {
+        self.select_definitions(&Self::default(), |kind, source| {
             !matches!(kind, DefinitionKind::Inert(_)) && is_wanted(kind, source)
         })
     }
 
-    /// Like [`Self::list_definitions`], but includes the inert ones.
-    pub(super) fn list_all_definitions(
+    /// The definitions, including inert ones, that `other` may lack.
+    pub(super) fn list_unshared_definitions(&self, other: &Self) -> BTreeSet<Definition> {
+        self.select_definitions(other, |_, _| true).into_iter().collect()
+    }
+
+    fn select_definitions(
         &self,
+        other: &Self,
         mut is_wanted: impl FnMut(DefinitionKind, &str) -> bool,
     ) -> Vec<Definition> {
         let mut found = Vec::new();
-        self.visit_definitions(&mut |kind, parent, name, source| {
+        self.visit_definitions(other, &mut |kind, parent, name, source| {
             if is_wanted(kind, source) {
                 found.push(Definition {
                     kind,

@@ -8,12 +8,13 @@
 //! `f((id)::bigint)`. If no rewrite restores the meaning, the change is refused.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use aerodb_sql::catalog::names::{BoundNames, CatalogObject, ObjectRename};
 use aerodb_sql::{ErrorKind, SqlResult};
 
-use super::binding::BoundDefinition;
 use super::definitions::{Definition, DefinitionKind};
+use super::graph::BoundDefinition;
 use crate::commands::reader::DefinitionReader;
 use crate::model::column_edits::ColumnEdit;
 use crate::syntax::cursor::refuse;
@@ -23,7 +24,7 @@ struct PreservedDefinition {
     /// The definition as it is currently stored.
     definition: Definition,
     /// The objects to which its names resolved before the change.
-    names: BoundNames,
+    names: Arc<BoundNames>,
     /// Its source with only the renamed object replaced.
     plain: String,
     /// Like `plain`, but every name that the change could capture is pinned.
@@ -50,7 +51,7 @@ impl DefinitionReader {
             return create(self);
         }
         let mut preserved = Vec::new();
-        for BoundDefinition { definition, names } in self.bind_candidates(added)? {
+        for BoundDefinition { definition, names } in self.list_affected(added)? {
             match names {
                 // The definition has an unresolved name that the new object is meant to supply, as
                 // when a script uses an object before it creates it.
@@ -66,7 +67,18 @@ impl DefinitionReader {
                 Err(_) => {}
             }
         }
+        let before = self.compile()?.clone();
         create(self)?;
+        // An invalid column makes its whole table invalid. Report that, and not its consequences.
+        if let CatalogObject::Column { relation, name } = &added[0]
+            && !preserved.is_empty()
+        {
+            let after = self.compile()?;
+            let table = after.catalog().table(&relation.0, &relation.1);
+            if table.is_some_and(|table| table.row_type.find(name).is_none()) {
+                after.check_against(&before)?;
+            }
+        }
         self.restore_meaning(preserved, None, &format!("adding {}", added[0]))
     }
 
@@ -79,7 +91,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let objects = [rename.from.clone(), rename.to.clone()];
         let mut preserved = Vec::new();
-        for BoundDefinition { definition, names } in self.bind_candidates(&objects)? {
+        for BoundDefinition { definition, names } in self.list_affected(&objects)? {
             match names {
                 // The definition already uses the new name, which is meant to resolve afterwards.
                 Ok(names) if names.lacks(rename.to.name()) && !names.depends_on(&rename.from) => {}
@@ -95,8 +107,6 @@ impl DefinitionReader {
             }
         }
         update(self)?;
-        // Move the OID and comments to the new name. Then have the catalog recompiled and all
-        // tables validated again.
         self.model.rename_identity(rename);
         self.is_stale = true;
         self.revalidates_all = true;
@@ -107,7 +117,7 @@ impl DefinitionReader {
     fn prepare_rewrites(
         &mut self,
         mut definition: Definition,
-        names: BoundNames,
+        names: Arc<BoundNames>,
         objects: &[CatalogObject],
         rename: Option<&ObjectRename>,
     ) -> SqlResult<PreservedDefinition> {
@@ -148,14 +158,18 @@ impl DefinitionReader {
         action: &str,
     ) -> SqlResult<()> {
         for rewrite in [Rewrite::Plain, Rewrite::Pinned] {
-            for entry in self.store_rewrites(std::mem::take(&mut pending), rewrite, rename) {
-                let new_names = self.bind_definition(&entry.definition)?;
-                if !new_names
-                    .is_ok_and(|new_names| entry.names.has_same_meaning(&new_names, rename))
-                {
-                    pending.push(entry);
-                }
+            if pending.is_empty() {
+                break;
             }
+            pending = self.store_rewrites(pending, rewrite, rename);
+            self.read_dependencies(|graph| {
+                pending.retain(|entry| match graph.find_names(&entry.definition) {
+                    Some(Ok(names)) => !entry.names.has_same_meaning(names, rename),
+                    Some(Err(_)) => true,
+                    // The change itself has replaced the definition.
+                    None => false,
+                });
+            })?;
         }
         // An inert definition never runs, so it must not prevent the change.
         pending.retain(|entry| !matches!(entry.definition.kind, DefinitionKind::Inert(_)));
@@ -166,16 +180,13 @@ impl DefinitionReader {
     }
 
     /// Writes the chosen rewrite of each entry to the model, and returns the updated entries. An
-    /// entry whose source is no longer in the model is left out.
+    /// entry is left out if the source to replace is no longer in the model.
     fn store_rewrites(
         &mut self,
         entries: Vec<PreservedDefinition>,
         rewrite: Rewrite,
         rename: Option<&ObjectRename>,
     ) -> Vec<PreservedDefinition> {
-        if entries.is_empty() {
-            return entries;
-        }
         // Bring the functions and triggers in the model up to date before editing their sources.
         self.collect_routines();
         let choose = |entry: &PreservedDefinition| match rewrite {
@@ -187,6 +198,10 @@ impl DefinitionReader {
         let mut replaced = BTreeSet::new();
         for (entry, is_stored) in entries.iter().zip(&mut is_stored) {
             let known = &entry.definition;
+            if choose(entry) == known.source {
+                *is_stored = true;
+                continue;
+            }
             let sources = self.model.edit_sources(known).unwrap_or_default();
             for (position, source) in sources.into_iter().enumerate() {
                 if *source == known.source

@@ -1,12 +1,10 @@
 //! Converts names, types, checks, policies, grants and sequences between the model and protobuf.
 //! Both the records of tables and the shared record contain these.
 
-use std::collections::BTreeMap;
-
 use aerodb_proto::{
     SqlCheckDeclaration, SqlName, SqlPolicyDeclaration, SqlSequenceDeclaration, SqlTypeName,
 };
-use aerodb_sql::base::sqlstate;
+use aerodb_sql::base::{SharedMap, sqlstate};
 use aerodb_sql::{SqlError, SqlResult};
 
 use crate::model::grants::GrantSet;
@@ -28,7 +26,7 @@ pub(super) fn encode_name((schema, name): &ObjectKey) -> SqlName {
     SqlName { schema: schema.clone(), name: name.clone() }
 }
 
-pub(super) fn decode_name(record: Option<&SqlName>) -> SqlResult<ObjectKey> {
+pub(crate) fn decode_name(record: Option<&SqlName>) -> SqlResult<ObjectKey> {
     let SqlName { schema, name } = record.ok_or_else(|| report_invalid("name"))?;
     Ok((schema.clone(), name.clone()))
 }
@@ -85,7 +83,7 @@ pub(super) fn decode_policy(record: &SqlPolicyDeclaration) -> PolicyStatement {
 
 /// The sequences that `table` owns, or those without an owner.
 pub(super) fn encode_sequences(
-    sequences: &BTreeMap<ObjectKey, ModelSequence>,
+    sequences: &SharedMap<ObjectKey, ModelSequence>,
     table: Option<&ObjectKey>,
 ) -> Vec<SqlSequenceDeclaration> {
     let mut records = Vec::new();
@@ -108,8 +106,8 @@ pub(super) fn encode_sequences(
 pub(super) fn decode_sequences(
     records: &[SqlSequenceDeclaration],
     table: Option<&ObjectKey>,
-) -> SqlResult<BTreeMap<ObjectKey, ModelSequence>> {
-    let mut sequences = BTreeMap::new();
+) -> SqlResult<SharedMap<ObjectKey, ModelSequence>> {
+    let mut sequences = SharedMap::default();
     for record in records {
         let SqlSequenceDeclaration {
             name,

@@ -1,7 +1,6 @@
 //! Converts the OIDs, comments and annotations of objects between the model and protobuf.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use aerodb_proto::{SqlAnnotation, SqlObjectIdentity, SqlObjectKind, SqlPartIdentity, SqlTypeName};
 use aerodb_sql::SqlResult;
@@ -95,7 +94,7 @@ pub(crate) fn decode_identities(
             );
         }
         let identity = ObjectIdentity { parts: decoded, last_column_number: *last_column_number };
-        identities.objects.insert(decode_object(record)?, Arc::new(identity));
+        identities.insert(decode_object(record)?, identity);
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use aerodb_proto::{
     SqlServicePolicies, SqlSharedDeclaration,
 };
 use aerodb_sql::SqlResult;
+use aerodb_sql::base::SharedMap;
 
 use super::elements::{
     decode_check, decode_name, decode_policy, decode_sequences, decode_type, encode_check,
@@ -114,14 +115,14 @@ pub(crate) fn decode_shared(
         statement_timeouts_ms: definitions.statement_timeouts_ms.clone(),
         parameter_defaults: definitions.parameter_defaults.clone(),
         enums: enums.collect(),
-        views: BTreeMap::new(),
-        functions: Vec::new(),
+        views: SharedMap::default(),
+        functions: Vec::new().into(),
         service_triggers: Vec::new(),
         event_triggers: Vec::new(),
-        tables: BTreeMap::new(),
+        tables: SharedMap::default(),
         native_collections: BTreeMap::new(),
-        triggers: BTreeMap::new().into(),
-        identities: CatalogIdentities::default().into(),
+        triggers: SharedMap::default(),
+        identities: CatalogIdentities::default(),
     })
 }
 

@@ -11,7 +11,6 @@ use aerodb_sql::{SqlError, SqlResult};
 use super::LenientReader;
 use super::subject::{ObjectKind, StatementSubject};
 use crate::commands::reader::DefinitionReader;
-use crate::derivation::CatalogDerivation;
 use crate::derivation::foreign_keys::check_key_targets;
 use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::lacks_native_form;
@@ -224,7 +223,7 @@ impl LenientReader {
     fn remove_untranslated(&mut self, old: &StoredState<'_>, compiled: &CopyOnWrite<SqlSchema>) {
         let mut model = self.copy_settled().model;
         choose_forms(old, &mut model, true);
-        let plan = CatalogDerivation::new(model, compiled.clone(), Some(&old.derivation));
+        let plan = old.derive_variant(model, compiled);
         let mut policies = self.list_policies();
         for (source, note, error) in list_refusals(old, &plan) {
             let is_it = |key: &ObjectKey| format!("{}.{}", key.0, key.1) == source;

@@ -114,7 +114,7 @@ pub fn plan_upgrade(stored: &StoredCatalog) -> SqlResult<CatalogUpgrade> {
 fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
     let model = &old.model;
     let encoder = RecordEncoder::new(model, old.compiled.catalog(), model.tables.keys());
-    let mut definitions = old.stored.definitions.clone();
+    let mut definitions = SqlDefinitions::clone(&old.stored.definitions);
     let mut tables = Vec::new();
     let mut rebound = list_rebound(old);
 

@@ -91,7 +91,7 @@ fn convert_keys(old: &CatalogDerivation, collection: &str, recorded: &[Index]) -
     if let Some(table) = model.tables.get_mut(key) {
         table.has_normalized_keys = true;
     }
-    let converted = CatalogDerivation::new(model, old.compiled.clone(), Some(old));
+    let converted = old.derive_variant(model, &old.compiled);
     let after = &converted.tables[key].translation;
     if before.native.indexes == recorded && before.row_constraints == after.row_constraints {
         KeyConversion::Indexes(after.native.indexes.clone())

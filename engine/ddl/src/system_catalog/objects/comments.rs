@@ -14,7 +14,7 @@ impl CatalogSnapshot {
         self.comments.get_or_init(|| {
             let public = ObjectAddress::new("pg_namespace", self.find_schema_oid("public"));
             let mut comments = BTreeMap::from([(public, "standard public schema".to_owned())]);
-            for (object, identity) in &self.identities.objects {
+            for (object, identity) in self.identities.iter() {
                 for (part, part_identity) in
                     identity.parts.iter().filter(|it| !it.1.comment.is_empty())
                 {

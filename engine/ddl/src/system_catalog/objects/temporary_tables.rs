@@ -131,8 +131,8 @@ impl CatalogSnapshot {
             };
         }
         let object = ObjectName::Relation(key.clone());
+        self.identities.update(&object, |identity| identity.set_id(relation.oid));
         let parts = &mut self.identities.edit(&object).parts;
-        parts.entry(ObjectPart::WHOLE).or_default().id = relation.oid;
         for (column, number) in table.columns.iter().zip(1..) {
             parts.entry(ObjectPart::new(PartKind::Column, &column.name)).or_default().id = number;
         }

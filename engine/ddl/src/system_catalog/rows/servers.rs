@@ -10,7 +10,7 @@ fn find_wrapper<'c>(catalog: &'c CatalogSnapshot, server: &ObjectName) -> Option
 
 /// Fills `pg_foreign_data_wrapper`.
 pub(super) fn add_wrappers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
-    for object in catalog.identities.objects.keys() {
+    for object in catalog.identities.names() {
         if let ObjectName::ForeignWrapper(name) = object {
             let oid = catalog.identities.find_id(object, &ObjectPart::WHOLE);
             add_row!(rows, { oid: oid, fdwname: name });
@@ -21,7 +21,7 @@ pub(super) fn add_wrappers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 /// Fills `pg_foreign_server`.
 pub(super) fn add_servers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let find_oid = |object: &ObjectName| catalog.identities.find_id(object, &ObjectPart::WHOLE);
-    for object in catalog.identities.objects.keys() {
+    for object in catalog.identities.names() {
         if let ObjectName::ForeignServer(name) = object {
             let wrapper = find_wrapper(catalog, object).cloned().map(ObjectName::ForeignWrapper);
             let wrapper = wrapper.as_ref().and_then(find_oid);
@@ -33,7 +33,7 @@ pub(super) fn add_servers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 /// Fills `information_schema.foreign_data_wrappers`.
 pub(super) fn add_standard_wrappers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     rows.subject = RowSubject::OwnerOnly;
-    for object in catalog.identities.objects.keys() {
+    for object in catalog.identities.names() {
         if let ObjectName::ForeignWrapper(name) = object {
             add_row!(rows, { foreign_data_wrapper_name: name });
         }
@@ -43,7 +43,7 @@ pub(super) fn add_standard_wrappers(catalog: &CatalogSnapshot, rows: &mut RowSet
 /// Fills `information_schema.foreign_servers`.
 pub(super) fn add_standard_servers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     rows.subject = RowSubject::OwnerOnly;
-    for object in catalog.identities.objects.keys() {
+    for object in catalog.identities.names() {
         if let ObjectName::ForeignServer(name) = object {
             let wrapper = find_wrapper(catalog, object);
             add_row!(rows, { foreign_server_name: name, foreign_data_wrapper_name: wrapper });

@@ -1,0 +1,162 @@
+//! Describes the model's tables as collections, from which the SQL interpreter's catalog is
+//! compiled. The planner needs that catalog to check definitions before they are stored, so these
+//! collections exist only in memory and have made-up IDs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::{Collection, SqlTableSchema};
+use aerodb_sql::base::SharedMap;
+
+use super::differences::{TableDifferences, has_same_code};
+use super::names::hash_bytes;
+use super::records::{describe_definitions, describe_native, extend_table, list_sequences};
+use crate::model::{CopyOnWrite, DefinitionModel, ModelTable};
+use crate::syntax::names::ObjectKey;
+
+/// The number of IDs for collections. Views and built-in tables have higher ones.
+const ID_RANGE: u32 = 1 << 24;
+
+/// A model with its compiled form.
+pub(crate) struct ModelCompilation {
+    pub(crate) model: DefinitionModel,
+    pub(crate) compiled: CopyOnWrite<SqlSchema>,
+    /// The description of each table. It stays shared as long as no change affects that table.
+    pub(crate) collections: SharedMap<ObjectKey, Arc<Collection>>,
+}
+
+impl ModelCompilation {
+    /// Compiles what differs from `earlier`. `previous` is a more recent catalog, if there is one,
+    /// whose statements need not be parsed again.
+    pub(crate) fn new(
+        model: DefinitionModel,
+        earlier: Option<&Self>,
+        previous: Option<&SqlSchema>,
+    ) -> Self {
+        let differences = earlier.and_then(|it| TableDifferences::find(&it.model, &model));
+        let base = earlier.zip(differences.as_ref());
+        let collections = describe_collections(&model, base);
+        let sequences = match base {
+            Some((earlier, differences)) if differences.is_local => {
+                earlier.compiled.sequences().to_vec()
+            }
+            _ => list_sequences(&model),
+        };
+        let compiled = if let Some((earlier, _)) = base
+            && earlier.compiled.sequences() == sequences
+            && has_same_code(&earlier.model, &model)
+            && let Some(replaced) = earlier.replace_tables(&collections)
+        {
+            replaced
+        } else {
+            CopyOnWrite::from(SqlSchema::compile(
+                &list_inputs(&model, &collections),
+                &describe_definitions(&model, sequences),
+                previous.or(earlier.map(|earlier| &*earlier.compiled)),
+            ))
+        };
+        Self { model, compiled, collections }
+    }
+
+    /// The catalog with the tables of `wanted`, unless more than those must be compiled.
+    fn replace_tables(
+        &self,
+        wanted: &SharedMap<ObjectKey, Arc<Collection>>,
+    ) -> Option<CopyOnWrite<SqlSchema>> {
+        let keys = self
+            .collections
+            .list_differences(wanted, |old, new| Arc::ptr_eq(old, new) || old == new);
+        if keys.is_empty() {
+            return Some(self.compiled.clone());
+        }
+        let changed: Option<Vec<_>> =
+            keys.into_iter().map(|key| wanted.get(key).cloned()).collect();
+        self.compiled.replace_tables(&changed?).map(CopyOnWrite::from)
+    }
+
+    /// Whether no change between the two compilations has affected the table `key` directly.
+    pub(crate) fn shares_collection(&self, other: &Self, key: &ObjectKey) -> bool {
+        let both = self.collections.get(key).zip(other.collections.get(key));
+        both.is_some_and(|(own, other)| Arc::ptr_eq(own, other))
+    }
+}
+
+fn describe_collections(
+    model: &DefinitionModel,
+    base: Option<(&ModelCompilation, &TableDifferences<'_>)>,
+) -> SharedMap<ObjectKey, Arc<Collection>> {
+    let Some((earlier, differences)) = base else {
+        let tables = model.tables.iter();
+        return tables
+            .map(|(key, it)| (key.clone(), describe_collection(model, key, it, None)))
+            .collect();
+    };
+    let mut collections = earlier.collections.clone();
+    for &key in &differences.stale {
+        let known = if differences.is_local { earlier.collections.get(key) } else { None };
+        let known = known.and_then(|collection| collection.sql_table.as_deref());
+        if let Some(table) = model.tables.get(key) {
+            collections.insert(key.clone(), describe_collection(model, key, table, known));
+        } else {
+            collections.remove(key);
+        }
+    }
+    collections
+}
+
+/// The `tables`, followed by the collections that SQL did not create.
+fn list_inputs(
+    model: &DefinitionModel,
+    tables: &SharedMap<ObjectKey, Arc<Collection>>,
+) -> Vec<Arc<Collection>> {
+    let mut collections: Vec<_> = tables.values().cloned().collect();
+    for (name, has_integer_ids) in &model.native_collections {
+        collections.push(Arc::new(Collection {
+            id: choose_id(name),
+            name: name.clone(),
+            integer_ids: *has_integer_ids,
+            sql_table: describe_native(model, name).map(Box::new),
+            ..Collection::default()
+        }));
+    }
+    resolve_id_collisions(&mut collections);
+    collections
+}
+
+fn describe_collection(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+    known: Option<&SqlTableSchema>,
+) -> Arc<Collection> {
+    let name = table.name_collection(key);
+    Arc::new(Collection {
+        id: choose_id(&name),
+        name,
+        integer_ids: model.find_integer_id(table).is_some(),
+        // A single-column primary key is the document ID. An empty name stands for `id`.
+        id_name: match &table.primary_key[..] {
+            [name] if name != "id" => name.clone(),
+            _ => String::new(),
+        },
+        sql_table: Some(Box::new(extend_table(model, key, table, known))),
+        ..Collection::default()
+    })
+}
+
+/// Hashes the name. Numbering by position would shift IDs whenever a table is added, and a table
+/// whose ID changes must be compiled again.
+fn choose_id(collection: &str) -> u32 {
+    1 + hash_bytes(collection.bytes()) % ID_RANGE
+}
+
+/// Resolves hash collisions by taking the next free ID.
+fn resolve_id_collisions(collections: &mut [Arc<Collection>]) {
+    let mut taken = BTreeSet::new();
+    for collection in collections {
+        while !taken.insert(collection.id) {
+            Arc::make_mut(collection).id += 1;
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! The lists in the shared record that have entries for each table. They grow with the catalog, so
+//! a plan builds them only if it has to store that record.
+
+use aerodb_proto::SqlDefinitions;
+
+use super::auth_grants::describe_auth_grants;
+use super::{CatalogDerivation, is_local_change};
+
+impl CatalogDerivation {
+    pub(crate) fn add_table_entries(&self, record: SqlDefinitions) -> SqlDefinitions {
+        let tables: Vec<_> = self.model.tables.iter().collect();
+        let closed = self.tables.values().flat_map(|table| &table.translation.closed_access);
+        SqlDefinitions {
+            closed_access: closed.chain(&self.files.closed_access).cloned().collect(),
+            client_rules: self.model.describe_client_rules(&tables),
+            auth_grants: describe_auth_grants(&self.model, &tables),
+            sequence_usage: self.model.describe_sequence_usage(),
+            ..record
+        }
+    }
+
+    /// Returns `record` without its entries for tables, if they are those of this derivation.
+    pub(crate) fn remove_table_entries(&self, record: &SqlDefinitions) -> Option<SqlDefinitions> {
+        let derived = self.add_table_entries(record.clone());
+        (derived == *record).then(|| SqlDefinitions {
+            closed_access: Vec::new(),
+            client_rules: Vec::new(),
+            auth_grants: Vec::new(),
+            sequence_usage: Vec::new(),
+            ..derived
+        })
+    }
+
+    /// Whether `earlier` certainly has the same entries.
+    pub(crate) fn has_same_entries(&self, earlier: &Self) -> bool {
+        let describe_edited = |own: &Self, other: &Self| {
+            let tables = own.model.list_edited_tables(&other.model);
+            (own.model.describe_client_rules(&tables), describe_auth_grants(&own.model, &tables))
+        };
+        // A local change keeps all tables and all uses of sequences.
+        is_local_change(&earlier.model, &self.model)
+            && self.files.closed_access == earlier.files.closed_access
+            && self.list_unshared(earlier).all(|(key, table)| {
+                table.translation.closed_access == earlier.tables[key].translation.closed_access
+            })
+            && describe_edited(self, earlier) == describe_edited(earlier, self)
+    }
+}

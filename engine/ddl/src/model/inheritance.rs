@@ -1,0 +1,89 @@
+//! Project files contain no OIDs, so a model that is read from them takes those of the stored one.
+
+use std::collections::BTreeMap;
+
+use super::DefinitionModel;
+use super::identities::{ObjectIdentity, ObjectName, ObjectPart, PartKind};
+
+impl DefinitionModel {
+    /// Copies IDs and `inexact_columns`, which project files do not contain, from the matching
+    /// objects of `stored`. `origins` maps the new collection of a renamed table to its old one.
+    pub(crate) fn inherit_stored(&mut self, stored: &Self, origins: &BTreeMap<String, String>) {
+        let stored_keys: BTreeMap<_, _> =
+            stored.tables.keys().map(|key| (stored.name_collection(key), key)).collect();
+        for (key, table) in &mut self.tables {
+            let collection = table.name_collection(key);
+            let origin = match origins.get(&collection) {
+                Some(origin) => origin,
+                // This is a new table that reuses the old name of a renamed one.
+                None if origins.values().any(|taken| *taken == collection) => continue,
+                None => &collection,
+            };
+            let Some(&stored_key) = stored_keys.get(origin) else { continue };
+            table.inexact_columns.clone_from(&stored.tables[stored_key].inexact_columns);
+            if let Some(known) = stored.identities.get(&ObjectName::Relation(stored_key.clone())) {
+                self.identities.update(&ObjectName::Relation(key.clone()), |identity| {
+                    identity.inherit_ids(known);
+                    identity.inherit_column_numbers(known, table.columns.iter().map(|it| &it.name));
+                });
+            }
+        }
+        // Copy the IDs of all other objects. Tables were handled above.
+        for (object, known) in stored.identities.iter() {
+            match object {
+                ObjectName::Relation(key)
+                    if stored.tables.contains_key(key) || self.tables.contains_key(key) => {}
+                ObjectName::Type(key) => {
+                    let fields = self.composite_types.get(key).into_iter().flatten();
+                    self.identities.update(object, |identity| {
+                        identity.inherit_ids(known);
+                        identity.inherit_column_numbers(known, fields.map(|(name, _)| name));
+                    });
+                }
+                // The columns of a view are numbered by their positions.
+                _ => self.identities.update(object, |identity| identity.inherit_ids(known)),
+            }
+        }
+    }
+}
+
+impl ObjectIdentity {
+    /// Copies the OIDs of `stored`, and those of its annotations that this identity lacks.
+    fn inherit_ids(&mut self, stored: &Self) {
+        // Rendered files omit the clauses that have no effect.
+        for (part, known) in &stored.parts {
+            for (kind, values) in &known.annotations {
+                let annotations = &mut self.parts.entry(part.clone()).or_default().annotations;
+                annotations.entry(*kind).or_insert_with(|| values.clone());
+            }
+        }
+        for (part, known) in stored.parts.iter().filter(|(part, _)| part.kind != PartKind::Column) {
+            self.parts.entry(part.clone()).or_default().id = known.id;
+        }
+    }
+
+    /// Keeps the stored column numbers where possible. They must ascend in the order of `columns`,
+    /// which a file can change.
+    fn inherit_column_numbers<'c>(
+        &mut self,
+        stored: &Self,
+        columns: impl Iterator<Item = &'c String>,
+    ) {
+        let parts: Vec<_> = columns.map(|name| ObjectPart::new(PartKind::Column, name)).collect();
+
+        // The position of the last column that already has a stored number.
+        let last_known = parts.iter().rposition(|part| stored.parts.contains_key(part));
+        let mut number = 0;
+        for (position, part) in parts.into_iter().enumerate() {
+            number = match stored.parts.get(&part) {
+                Some(known) => known.id.max(number + 1),
+                // A column that a revert brings back fills the gap that it left.
+                None if Some(position) < last_known => number + 1,
+                // A column at the end never reuses the number of a dropped one.
+                None => number.max(stored.last_column_number) + 1,
+            };
+            self.parts.entry(part).or_default().id = number;
+        }
+        self.last_column_number = number.max(stored.last_column_number);
+    }
+}

@@ -212,3 +212,44 @@ fn a_label_is_found_in_a_string_that_spans_lines() {
         "'started'",
     );
 }
+
+#[test]
+fn dependencies_follow_changes_that_another_node_has_planned() {
+    let mut stored = define("create policy p on tasks using (is_big(id))");
+    assert!(try_plan(&stored, "drop function is_big").is_err());
+
+    // The policy keeps its source, but is bound to another overload.
+    let cache = std::mem::take(&mut stored.cache);
+    apply(
+        &mut stored,
+        "drop policy p on tasks;
+         create function is_big(size int) returns boolean immutable return true;
+         create policy p on tasks using (is_big(id))",
+    );
+    stored.cache = cache;
+    try_plan(&stored, "drop function is_big(bigint)").unwrap();
+    let failure = try_plan(&stored, "drop function is_big(int)").unwrap_err();
+    assert_eq!(failure.error.code, DEPENDENT_OBJECTS_STILL_EXIST);
+}
+
+#[test]
+fn a_column_of_a_returned_row_captures_no_name() {
+    expect_source(
+        "create function all_teams() returns setof teams stable language sql
+           as 'select * from teams';
+         create policy p on tasks using (exists (select from all_teams() where team = 1))",
+        "alter table teams add column team int",
+        "\"tasks\".team",
+    );
+}
+
+#[test]
+fn a_field_keeps_its_meaning_when_its_table_is_reused() {
+    let mut stored = define(
+        "create type address as (zip int, city text);
+         alter table teams add office address check ((office).zip > 0)",
+    );
+    apply(&mut stored, "create table unrelated (id int primary key)");
+    let sources = render_after(&mut stored, "alter table teams add founded date");
+    assert!(sources.contains("(office).zip"), "{sources}");
+}

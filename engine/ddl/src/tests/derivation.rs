@@ -89,6 +89,11 @@ fn assert_fully_derived(stored: &StoredCatalog, history: &str) {
         let complete = StoredState::load(&uncached)?;
         assert_eq!(incremental.model, complete.model, "{history}");
         assert_eq!(describe_derivation(&incremental), describe_derivation(&complete));
+        for (reused, new) in incremental.compiled.tables().zip(complete.compiled.tables()) {
+            assert_eq!(reused.table.definition, new.table.definition);
+            let triggers = incremental.compiled.list_stored_triggers(&new.collection);
+            assert_eq!(triggers, complete.compiled.list_stored_triggers(&new.collection));
+        }
         let mut reader = complete.start_reader();
         reader.revalidates_all = true;
         plan_changes(&complete, reader, None)
@@ -195,4 +200,16 @@ fn a_new_column_leaves_the_other_tables_and_views_of_a_large_catalog_shared() {
     let views = before.compiled.catalog().views().zip(after.compiled.catalog().views());
     let shared: Vec<_> = views.map(|(old, new)| Arc::ptr_eq(&old.table, &new.table)).collect();
     assert_eq!(shared, [false, true]);
+}
+
+#[test]
+fn a_repeated_plan_derives_nothing_again() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, INITIAL_SCHEMA);
+    let [first, second] = [(); 2].map(|()| {
+        let plan = try_plan(&stored, "alter table teams add size int").unwrap();
+        assert_eq!(plan.definitions, None);
+        StoredState::load(&apply_plan(&stored, &plan)).unwrap().derivation
+    });
+    assert!(Arc::ptr_eq(&first, &second));
 }

@@ -3,7 +3,8 @@
 //!
 //! 1. The transaction's overlay marks its largest tables (`overlay/own_marks.rs`), and turns their
 //!    rows into steps (`overlay/spill.rs`).
-//! 2. The steps wait in a queue (`locks/hidden_steps.rs`), while the statement's thread blocks.
+//! 2. The steps wait in a queue (`locks/hidden_steps.rs`). The statement continues until it needs
+//!    their rows (`overlay/awaited_steps.rs`).
 //! 3. The decide task checks each step here, and gives it a revision and a log entry.
 //! 4. Once they are applied, the statement continues on a snapshot that contains them.
 

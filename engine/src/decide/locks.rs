@@ -41,6 +41,7 @@ use aerodb_sql::{AdvisoryKey, LockMode};
 pub(super) use admission::{
     can_use_transaction, is_autocommit, is_failed_statement, is_migration_step, require_transaction,
 };
+pub(super) use hidden_steps::StepWatch;
 pub use hidden_steps::set_hidden_step_pause;
 pub(super) use requests::{CommandLocks, LockConflict, LockPurpose, LockRole, StatementSnapshot};
 pub(super) use sequences::{

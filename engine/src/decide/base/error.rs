@@ -8,6 +8,7 @@ use crate::base::work::WorkExceeded;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::refusal;
 use crate::storage::error::Error;
+use crate::storage::kv::StoreErrorKind;
 
 /// Why an operation did not complete.
 pub(in crate::decide) enum DecideError {
@@ -25,7 +26,12 @@ impl From<Refusal> for DecideError {
 
 impl From<Error> for DecideError {
     fn from(error: Error) -> Self {
-        Self::Failed(error)
+        match error {
+            Error::Storage(error) if error.kind == StoreErrorKind::Interrupted => {
+                Self::Refused(refuse_lost_transaction())
+            }
+            error => Self::Failed(error),
+        }
     }
 }
 

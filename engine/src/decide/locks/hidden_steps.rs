@@ -341,11 +341,20 @@ impl CommandLocks {
         self.table.state().hidden.roll_back(self.owner, kept_count);
     }
 
+    pub(in crate::decide) fn watch_hidden_steps(&self) -> StepWatch {
+        StepWatch { table: self.table.clone(), owner: self.owner }
+    }
+}
+
+/// Follows the steps of one transaction through the queue.
+pub(in crate::decide) struct StepWatch {
+    table: LockTable,
+    owner: u64,
+}
+
+impl StepWatch {
     /// Blocks the thread until the transaction's steps and reverts are applied.
-    pub(in crate::decide) fn wait_for_hidden_steps(
-        &self,
-        is_cancelled: impl Fn() -> bool,
-    ) -> Result<(), Refusal> {
+    pub(in crate::decide) fn wait(&self, is_cancelled: impl Fn() -> bool) -> Result<(), Refusal> {
         let mut state = self.table.state();
         while !state.hidden.is_closed && !is_cancelled() {
             if !state.hidden.is_busy(self.owner) {

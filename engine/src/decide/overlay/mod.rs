@@ -5,6 +5,7 @@
 //! The writes of the current command are *staged*. Its later operations see them immediately.
 //! [`Overlay::commit`] makes them *pending*, and [`Overlay::discard`] drops them.
 
+mod awaited_steps;
 mod changed_keys;
 mod checkpoint;
 mod cursor_snapshots;

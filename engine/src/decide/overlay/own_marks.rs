@@ -213,7 +213,7 @@ impl Overlay {
         }
         let step = self.hidden.steps.len();
         self.queue_step(StepAction::Mark, StepSummary { collection, ..StepSummary::default() });
-        self.wait_for_steps()?;
+        self.create_step_waiter()?.wait()?;
         let before = self.engine.catalog().marks().find_open(collection);
         let revision = before.ok_or_else(refuse_lost_transaction)? + 1;
         self.hidden.marks.insert(collection, OwnMark { step, revision });
@@ -271,11 +271,6 @@ impl Overlay {
         }
     }
 
-    fn wait_for_steps(&self) -> Result<(), DecideError> {
-        let is_cancelled = || self.detached.as_ref().is_none_or(|it| it.snapshot.is_cancelled());
-        Ok(self.locks.wait_for_hidden_steps(is_cancelled)?)
-    }
-
     /// Like [`Self::read_own_steps`], after the transaction has moved to another snapshot.
     pub(in crate::decide) fn add_own_steps_to_view(&mut self) -> Result<(), DecideError> {
         self.spill.committed_view = None;
@@ -293,12 +288,7 @@ impl Overlay {
             self.read_planned_clears();
             return Ok(());
         }
-        self.wait_for_steps()?;
-        let latest = self.engine.view()?;
-        // The next leader may have begun to revert the steps.
-        if latest.share_state().0.applied.is_none_or(|it| it.term != self.spill.term) {
-            return Err(refuse_lost_transaction().into());
-        }
+        let latest = self.create_step_waiter()?.wait()?;
         let Some(state) = &mut self.detached else { return Ok(()) };
         let committed = self.spill.committed_view.get_or_insert_with(|| state.view.clone());
         let marked = self.hidden.list_marked().collect();

@@ -52,7 +52,7 @@ pub(in crate::decide) struct SpillState {
     /// The statement's snapshot without the transaction's steps, if they have been added to it.
     pub(super) committed_view: Option<Arc<StateView>>,
     /// Whether steps have been queued or rolled back since the snapshot was taken.
-    pub(super) is_view_outdated: bool,
+    pub(in crate::decide) is_view_outdated: bool,
     /// No step has a higher revision. `None` if there has never been one.
     pub(in crate::decide) last_revision: Option<u64>,
     /// The number of rows that have left memory.
@@ -200,9 +200,9 @@ impl Overlay {
     }
 
     /// Queues the rows of marked tables that were first written after the position `protected`. No
-    /// row may be read until [`Self::read_own_steps`].
-    pub(in crate::decide) fn spill_after(&mut self, protected: usize) {
-        self.spill_rows(protected, SpilledRows::ExceptLoaded);
+    /// row may be read until [`Self::read_own_steps`]. Returns the rows that have left memory.
+    pub(in crate::decide) fn spill_after(&mut self, protected: usize) -> Vec<DocKey> {
+        self.spill_rows(protected, SpilledRows::ExceptLoaded)
     }
 
     /// Writes all remaining rows of marked tables. This invalidates every savepoint.
@@ -217,7 +217,7 @@ impl Overlay {
         Ok(())
     }
 
-    fn spill_rows(&mut self, protected: usize, selection: SpilledRows) {
+    fn spill_rows(&mut self, protected: usize, selection: SpilledRows) -> Vec<DocKey> {
         self.log.earlier_keys.get_mut().clear();
         let writes = self.log.writes.split_off(protected);
         let total_bytes = self.log.measure(protected);
@@ -227,6 +227,7 @@ impl Overlay {
         let mut later = self.staged.split_off(kept_count).into_iter();
         let mut steps = BTreeMap::<u32, StepBuilder>::new();
         let mut reader = IndexFieldReader::default();
+        let mut spilled = Vec::with_capacity(later.len());
         for write in writes {
             self.release_body(write.after.as_ref());
             let document = match write.previous {
@@ -240,6 +241,7 @@ impl Overlay {
                     if is_selected && let Ok(effect) = self.describe_row(&key, &staged, &mut reader)
                     {
                         self.add_to_step(steps.entry(key.0).or_default(), &key, &staged, effect);
+                        spilled.push(key);
                         continue;
                     }
                     self.staged.insert_full(key, staged).0
@@ -252,6 +254,7 @@ impl Overlay {
             self.log.writes.push(LoggedWrite { document, after, total_bytes, ..write });
         }
         self.queue_last_steps(steps);
+        spilled
     }
 
     pub(super) fn queue_last_steps(&mut self, steps: BTreeMap<u32, StepBuilder>) {

@@ -57,7 +57,8 @@ impl StateView {
         self.with_routes(&empty, revision, collections)
     }
 
-    fn with_routes(
+    /// This view, except that `collections` are read from `source`, as own writes at `revision`.
+    pub(crate) fn with_routes(
         &self,
         source: &Arc<dyn KvSnapshot>,
         revision: u64,
@@ -74,7 +75,7 @@ impl StateView {
     }
 
     /// The store's snapshot, including all hidden writes.
-    pub(super) fn raw_snapshot(&self) -> &Arc<dyn KvSnapshot> {
+    pub(crate) fn raw_snapshot(&self) -> &Arc<dyn KvSnapshot> {
         self.marked.as_ref().map_or(&self.snapshot, |marked| &marked.raw)
     }
 

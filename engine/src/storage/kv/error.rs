@@ -13,9 +13,10 @@ pub enum StoreErrorKind {
     Io,
     /// An invalid call, which indicates a bug in the caller.
     Misuse,
-    /// A memory-only read would need disk I/O or take too long. This is the only kind that does not
-    /// indicate a fault.
+    /// A memory-only read would need disk I/O or take too long. This does not indicate a fault.
     NotInMemory,
+    /// A read has waited in vain for the writes of its own transaction. Only that one fails.
+    Interrupted,
 }
 
 /// A storage error. It is never retried (A7), because the operation may or may not have happened.
@@ -48,7 +49,9 @@ impl From<Error> for std::io::Error {
             StoreErrorKind::Corruption => std::io::ErrorKind::InvalidData,
             StoreErrorKind::NoSpace => std::io::ErrorKind::StorageFull,
             StoreErrorKind::Busy => std::io::ErrorKind::ResourceBusy,
-            StoreErrorKind::Io | StoreErrorKind::NotInMemory => std::io::ErrorKind::Other,
+            StoreErrorKind::Io | StoreErrorKind::NotInMemory | StoreErrorKind::Interrupted => {
+                std::io::ErrorKind::Other
+            }
             StoreErrorKind::Misuse => std::io::ErrorKind::InvalidInput,
         };
         std::io::Error::new(kind, error)

@@ -406,6 +406,7 @@ impl StatementHost for OverlayHost<'_, '_> {
     }
 
     fn end_statement(&mut self) {
+        self.finish_spill();
         self.writer.overlay.resume_statement(self.statement.outer_start);
         self.writer.overlay.replace_earlier_view(self.statement.outer_view.take());
         self.statement = self.outer_statements.pop().unwrap_or_default();

@@ -43,6 +43,17 @@ impl OverlayHost<'_, '_> {
         {
             self.fail(failure);
         }
+        self.finish_spill();
+    }
+
+    /// Waits for the steps that the current statement has run ahead of.
+    #[inline]
+    pub(super) fn finish_spill(&mut self) {
+        if self.writer.overlay.spill.is_view_outdated
+            && let Err(failure) = self.read_own_steps()
+        {
+            self.fail(failure);
+        }
     }
 
     fn spill_if_due(&mut self) -> Result<(), DecideError> {
@@ -58,10 +69,15 @@ impl OverlayHost<'_, '_> {
             if overlay.locks.must_stop() {
                 return Err(overlay.locks.stop().into());
             }
+            // Only one spill is in flight, which bounds the memory of its steps.
+            self.read_own_steps()?;
             self.pin_statement_views();
         }
-        self.writer.overlay.spill_after(protected);
-        self.read_own_steps()
+        let rows = self.writer.overlay.spill_after(protected);
+        if self.outer_statements.is_empty() {
+            return self.read_own_steps();
+        }
+        self.writer.overlay.await_own_steps(rows)
     }
 
     /// Keeps the running statements on the current snapshot, which lacks the rows to be spilled.

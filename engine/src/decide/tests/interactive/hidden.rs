@@ -105,6 +105,41 @@ fn a_full_disk_rolls_the_transaction_back() {
     clients.finish();
 }
 
+/// Inserts `count` new rows in one statement, and then the last of them again.
+fn load_with_duplicate(count: usize) -> String {
+    format!(
+        "a insert into c (id, n) select 'x' || least(g, {count}), g \
+         from generate_series(1, {count} + 1) g"
+    )
+}
+
+#[test]
+fn a_load_finds_the_keys_of_steps_in_flight() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play(LOAD);
+    clients.play("a savepoint");
+    // One of these ends a spill just before the duplicate.
+    for count in 1..=8 {
+        clients.play(&format!("{} => error 23505 \n a undo", load_with_duplicate(count)));
+    }
+    clients.play("a commit \n b select count(*) from c => [[12]]");
+    clients.finish();
+}
+
+#[test]
+fn a_read_that_waits_for_a_refused_step_reports_the_refusal() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play(LOAD);
+    clients.disk_space = DiskSpace::Low;
+    // Each check of the unique index needs the earlier steps.
+    clients.play(
+        "a insert into c select 'x' || g, g, g from generate_series(101, 120) g => error 53100",
+    );
+    apply_hidden_steps(&mut clients.leader, DiskSpace::Low);
+    assert!(!clients.leader.node.engine().has_hidden_writes());
+    clients.finish();
+}
+
 #[test]
 fn a_write_waits_until_a_rollback_is_complete() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);

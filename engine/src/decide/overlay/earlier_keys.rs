@@ -1,7 +1,8 @@
 //! Lists keys as they were before the current statement, for scans that must not see its writes.
 //!
 //! The overlay tracks only the keys of the latest versions. For the documents that the statement
-//! has written, this module computes the earlier keys from the undo log, once for each write.
+//! has written, this module computes the earlier keys from the undo log, once for each write. If
+//! the earlier version is the stored one, the scan finds it in the store instead.
 //!
 //! For example, `INSERT INTO t SELECT * FROM t` must not read the rows that it inserts.
 
@@ -47,7 +48,7 @@ pub(super) struct EarlierKeys {
     write_count: usize,
     /// The IDs of the written documents.
     ids: BTreeSet<Vec<u8>>,
-    /// The keys that those documents had before the statement.
+    /// The keys that those documents had before the statement, unless the store has them.
     keys: BTreeSet<Vec<u8>>,
     /// Whether `keys` also covers the changed documents that the statement has not written.
     is_complete: bool,
@@ -81,6 +82,9 @@ impl Overlay {
         listing: &KeyListing<'_>,
         meter: &WorkMeter<'_>,
     ) -> Result<Vec<Vec<u8>>, Error> {
+        if self.statement_start() == 0 && self.documents.is_empty() {
+            return Ok(Vec::new());
+        }
         let KeyListing { collection, index, from, to, is_reversed, limit } = *listing;
         let list_latest =
             |limit| self.list_changed_keys((collection, index), (from, to), is_reversed, limit);
@@ -156,6 +160,9 @@ impl Overlay {
                 continue;
             }
             steps += VERSION_STEPS;
+            if !self.is_changed_before_statement(collection, id) {
+                continue;
+            }
             let Some(document) = self.before_statement(collection, id)? else { continue };
             steps += listing.index.map_or(0, |_| document.body.len());
             let former = compute_keys((collection, listing.index.map(Arc::as_ref)), id, &document)?;

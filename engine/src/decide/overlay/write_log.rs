@@ -154,6 +154,13 @@ impl Overlay {
         }
     }
 
+    /// Whether the current statement sees another version of the document than the stored one.
+    pub(in crate::decide) fn is_changed_before_statement(&self, collection: u32, id: &str) -> bool {
+        let staged = self.staged.get(&DocRef(collection, id));
+        staged.is_some_and(|it| self.find_visible_write(it.last_write).is_some())
+            || self.is_pending(collection, id)
+    }
+
     /// How many of the command's writes of the document are visible.
     pub(in crate::decide) fn count_own_writes(
         &self,

@@ -109,7 +109,12 @@ impl ScanSource for OverlaySource<'_> {
     }
 
     fn is_changed(&self, collection: u32, id: &str) -> bool {
-        self.overlay.is_changed(collection, id)
+        match self.visibility {
+            WriteVisibility::All => self.overlay.is_changed(collection, id),
+            WriteVisibility::BeforeStatement(_) => {
+                self.overlay.is_changed_before_statement(collection, id)
+            }
+        }
     }
 
     fn list_changed_keys(

@@ -346,7 +346,9 @@ impl StateView {
     /// Reads a document from the cache or the store, without applying later column changes.
     #[inline]
     pub(crate) fn read_stored_document(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
-        if let Some(cached) = self.decode_if_visible(key, self.document_cache.get(key))? {
+        if !self.is_marked_document(key)
+            && let Some(cached) = self.decode_if_visible(key, self.document_cache.get(key))?
+        {
             return Ok(Some(cached));
         }
         self.snapshot.get(DOC, key)?.map(|stored| self.decode_and_cache(key, stored)).transpose()

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::effects::EffectWriter;
+use super::indexes::PREFETCH_BATCH_ENTRIES;
 use crate::base::shared_bytes::SharedBytes;
 use crate::storage::before_mark::FormerPair;
 use crate::storage::error::Error;
@@ -200,39 +201,53 @@ impl EffectWriter<'_> {
         let from = keys::change(collection, undo.revision, 0);
         let to = keys::change(collection, undo.revision + 1, 0);
         let mut events = raw.scan(CHANGE, &from, &to, false);
+        let mut inserted = Vec::new();
+        let mut versions = Vec::new();
+        let mut entries = Vec::new();
         while let Some((key, value)) = events.next()? {
             let event = ChangeRecord::decode(value)?;
             self.batch.delete(CHANGE, key);
             if event.previous == 0 {
-                self.batch.delete(DOC, keys::doc(collection, &event.id));
+                inserted.push(keys::doc(collection, &event.id));
             } else {
-                let version = keys::history(collection, &event.id, event.previous);
-                self.restore_from_history(raw, DOC, version, undo.revision - 1)?;
+                versions.push(keys::history(collection, &event.id, event.previous));
             }
-            for entry in event.former_entries {
-                self.restore_from_history(raw, INDEX, entry, undo.revision - 1)?;
-            }
+            entries.extend(event.former_entries);
         }
-        Ok(())
+        inserted.sort_unstable();
+        for key in inserted {
+            self.batch.delete(DOC, key);
+        }
+        self.restore_from_history(raw, DOC, versions, undo.revision - 1)?;
+        self.restore_from_history(raw, INDEX, entries, undo.revision - 1)
     }
 
-    /// Deletes `key` from the history of `cf`, and moves it back if it was current at `revision`.
+    /// Deletes `former_keys` from the history of `cf`, and moves back those that were current at
+    /// `revision`. Key order lets neighbors share their lookups and insertions.
     fn restore_from_history(
         &mut self,
         raw: &dyn KvSnapshot,
         cf: Cf,
-        key: Vec<u8>,
+        mut former_keys: Vec<Vec<u8>>,
         revision: u64,
     ) -> Result<(), Error> {
         let history = if cf == DOC { HISTORY } else { INDEX_HISTORY };
-        let Some(stored) = raw.get(history, &key)? else {
-            return Err(mark_error(keys::doc_collection(&key), "lacks the history for a rollback"));
-        };
-        let former = FormerPair::decode(cf, &key, &stored, revision)?;
-        if let Some(value) = former.value {
-            self.batch.put(cf, former.key, value);
+        former_keys.sort_unstable();
+        for batch in former_keys.chunks(PREFETCH_BATCH_ENTRIES) {
+            let batch_keys: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
+            for (key, stored) in batch.iter().zip(raw.get_many(history, &batch_keys)?) {
+                let stored = stored.ok_or_else(|| {
+                    mark_error(keys::doc_collection(key), "lacks the history for a rollback")
+                })?;
+                let former = FormerPair::decode(cf, key, &stored, revision)?;
+                if let Some(value) = former.value {
+                    self.batch.put(cf, former.key, value);
+                }
+            }
         }
-        self.batch.delete(history, key);
+        for key in former_keys {
+            self.batch.delete(history, key);
+        }
         Ok(())
     }
 

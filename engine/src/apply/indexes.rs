@@ -32,8 +32,8 @@ pub(super) const PREFETCH_BATCH_ENTRIES: usize = 256;
 pub(super) struct IndexWrites {
     /// The current entry for each key in [`INDEX`] (`None`: removed).
     entries: HashMap<Bytes, Option<IndexEntry>>,
-    /// The stored values of the entries that the current command removes.
-    prefetched: HashMap<Bytes, IndexEntry>,
+    /// The stored values of the entries that the current command looks up (`None`: absent).
+    prefetched: HashMap<Bytes, Option<IndexEntry>>,
     /// Entries of documents that had none before. Most entries are of this kind, so they are
     /// appended here and sorted once at the end. A change to an existing document first merges them
     /// into `entries`.
@@ -142,8 +142,8 @@ impl IndexWrites {
         })
     }
 
-    /// Loads the entries that `effects` remove into `prefetched`. Reads them in key order, so that
-    /// adjacent keys share a block read.
+    /// Loads the entries that `effects` remove or replace others with into `prefetched`. Reads them
+    /// in key order, so that adjacent keys share a block read.
     pub(super) fn prefetch(
         &mut self,
         store: &dyn KvStore,
@@ -159,26 +159,25 @@ impl IndexWrites {
         if count < PREFETCHED_ENTRIES_MIN {
             return Ok(());
         }
-        let mut removed: Vec<Bytes> = Vec::with_capacity(count);
+        let mut needed: Vec<Bytes> = Vec::with_capacity(count);
         for (collection, id, changes) in documents {
-            for change in changes {
-                for entry in &change.removed {
-                    removed.push(self.build_key(collection, change, split_entry(entry)?.1, id));
+            for change in changes.iter().filter(|change| !change.removed.is_empty()) {
+                for entry in change.removed.iter().chain(&change.added) {
+                    needed.push(self.build_key(collection, change, split_entry(entry)?.1, id));
                 }
             }
         }
-        removed.sort_unstable();
-        self.prefetched.reserve(count);
-        self.entries.reserve(count);
+        needed.sort_unstable();
+        self.prefetched.reserve(needed.len());
+        self.entries.reserve(needed.len());
         self.historical.reserve(count);
         let snapshot = store.snapshot();
-        for batch in removed.chunks_mut(PREFETCH_BATCH_ENTRIES) {
+        for batch in needed.chunks_mut(PREFETCH_BATCH_ENTRIES) {
             let batch_keys: Vec<&[u8]> = batch.iter().map(|key| &key[..]).collect();
             let found = snapshot.get_many(INDEX, &batch_keys)?;
             for (key, stored) in batch.iter_mut().zip(found) {
-                if let Some(stored) = stored {
-                    self.prefetched.insert(std::mem::take(key), IndexEntry::decode(&stored)?);
-                }
+                let entry = stored.map(|bytes| IndexEntry::decode(&bytes)).transpose()?;
+                self.prefetched.insert(std::mem::take(key), entry);
             }
         }
         Ok(())
@@ -357,7 +356,7 @@ impl IndexWrites {
             return Ok(*entry);
         }
         if let Some(entry) = self.prefetched.get(key) {
-            return Ok(Some(*entry));
+            return Ok(*entry);
         }
         Ok(store.get(INDEX, key)?.map(|bytes| IndexEntry::decode(&bytes)).transpose()?)
     }

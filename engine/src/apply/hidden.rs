@@ -356,7 +356,9 @@ fn list_added_index_keys(collection: u32, effects: &[Effect]) -> Result<Vec<Byte
                     }
                 }
             }
-            Some(Kind::IndexStep(step)) => visit_step_keys(step, |key, _| added.push(key.into()))?,
+            Some(Kind::IndexStep(step)) => {
+                visit_step_keys(step, |key, _| added.push(shared.copy(key)))?
+            }
             _ => {}
         }
     }

@@ -244,7 +244,7 @@ impl IndexWrites {
     pub(super) fn add_step(&mut self, step: &IndexStep, revision: u64) -> Result<(), Error> {
         let delta = self.counts.entry((step.collection_id, step.index_id)).or_default();
         visit_step_keys(step, |key, role| {
-            self.fresh.push((self.shared.copy(&key), IndexEntry { revision, role }));
+            self.fresh.push((self.shared.copy(key), IndexEntry { revision, role }));
             delta.add(role, self.counts_roles);
         })
     }

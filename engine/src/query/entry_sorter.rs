@@ -3,10 +3,10 @@
 use aerodb_sql::{ExternalSorter, PrefixEncoder, SortSpace, SortedRecords, SqlError, SqlResult};
 
 use crate::document::body::BodyReader;
-use crate::document::index::{CompiledIndex, IndexingError};
+use crate::document::index::{CompiledIndex, EntryRole, IndexingError};
 use crate::storage::error::Error;
 use crate::storage::state::body::BodyView;
-use crate::storage::state::entry_run::{encode_record, split_entry};
+use crate::storage::state::entry_run::{finish_record, split_entry};
 
 /// The memory of one build's sort.
 pub(crate) const SORT_MEMORY_BYTES: usize = 32 << 20;
@@ -52,15 +52,28 @@ impl EntrySorter {
         id: &[u8],
         body: BodyView<'_>,
     ) -> Result<Result<(), IndexingError>, SortError> {
+        self.scratch.clear();
+        if let BodyView::Packed(packed) = body
+            && let Some(role) = index.encode_packed_entry(&packed, &mut self.scratch)
+        {
+            return self.push_entry(id, role).map(Ok);
+        }
         let members = reader.read_view(body).map_err(|e| Error::malformed("a document", e))?;
         let entries = index.new_entries(members, &mut self.scratch);
         for entry in entries.as_deref().unwrap_or_default() {
             let (role, values) = split_entry(entry)?;
-            encode_record(values, id, role, &mut self.scratch)?;
-            self.sorter.push(&self.scratch)?;
-            self.entry_count += 1;
+            values.clone_into(&mut self.scratch);
+            self.push_entry(id, role)?;
         }
         Ok(index.check_comparable(members).and(entries.map(drop)))
+    }
+
+    /// Adds the entry whose values are in `scratch`.
+    fn push_entry(&mut self, id: &[u8], role: EntryRole) -> Result<(), SortError> {
+        finish_record(id, role, &mut self.scratch)?;
+        self.sorter.push(&self.scratch)?;
+        self.entry_count += 1;
+        Ok(())
     }
 
     pub(crate) fn finish(self, is_cancelled: &dyn Fn() -> bool) -> SqlResult<SortedEntries> {

@@ -141,7 +141,7 @@ impl WriteJournal {
                 }
                 Kind::IndexStep(step) => {
                     let recorded = visit_step_keys(step, |key, role| {
-                        self.record_key((INDEX, step.collection_id), key, revision);
+                        self.record_key((INDEX, step.collection_id), key.to_vec(), revision);
                         if PLANNED_ROLES.contains(&role) {
                             let key = role_key(step.index_id, role);
                             self.record_key((META, step.collection_id), key, revision);

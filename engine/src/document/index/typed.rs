@@ -7,8 +7,10 @@ use super::{
     encode,
 };
 use crate::document::ids::format_integer_id;
-use crate::document::json::Value;
+use crate::document::json::{Value, convert_cell};
+use crate::storage::state::body::PackedView;
 use crate::storage::state::ordinals;
+use crate::storage::state::row_cell::RowCell;
 
 /// An upper bound on the bytes that a compact value saves.
 const SAVED_BYTES_MAX: usize = 32;
@@ -27,7 +29,36 @@ pub(crate) enum TypedKey<'v> {
     Stored(Value),
 }
 
+fn read_key<'r>(body: &PackedView<'r>, field: &str) -> Option<TypedKey<'r>> {
+    let cell = match body.row.find(field) {
+        Some(cell) => cell,
+        None if field == "id" => RowCell::Text(body.id),
+        None => return None,
+    };
+    Some(match cell {
+        RowCell::Text(text) => TypedKey::Text(str::from_utf8(text).ok()?),
+        RowCell::Uuid(uuid) => TypedKey::Uuid(uuid),
+        RowCell::Timestamp(micros) => TypedKey::Timestamp(micros),
+        RowCell::TimestampTz(micros) => TypedKey::TimestampTz(micros),
+        RowCell::Json([b'[' | b'{', ..]) => return None,
+        other => {
+            let mut value = Value::Null;
+            convert_cell(other, &mut value)?;
+            TypedKey::Stored(value)
+        }
+    })
+}
+
 impl CompiledIndex {
+    /// Like [`Self::encode_typed_entry`], for a packed row.
+    pub(crate) fn encode_packed_entry(
+        &self,
+        body: &PackedView<'_>,
+        out: &mut Vec<u8>,
+    ) -> Option<EntryRole> {
+        self.encode_typed_entry(|field| read_key(body, field), out)
+    }
+
     /// Appends the values of a row's only entry, and returns its role. `read` returns the value of
     /// a top-level field. `None` leaves `out` unchanged, and means that the row or the index needs
     /// [`Self::entries`].

@@ -36,17 +36,10 @@ impl<'a> RunEntry<'a> {
     }
 }
 
-/// Replaces the content of `record` with the record of an entry.
-pub(crate) fn encode_record(
-    values: &[u8],
-    id: &[u8],
-    role: EntryRole,
-    record: &mut Vec<u8>,
-) -> Result<(), Error> {
+/// Completes a `record` that has the values of an entry.
+pub(crate) fn finish_record(id: &[u8], role: EntryRole, record: &mut Vec<u8>) -> Result<(), Error> {
     let id_length = u16::try_from(id.len()).map_err(|e| Error::malformed("a document ID", e))?;
     let [high, low] = id_length.to_be_bytes();
-    record.clear();
-    record.extend_from_slice(values);
     record.extend_from_slice(id);
     record.extend_from_slice(&[0, role.byte(), high, low]);
     Ok(())
@@ -77,20 +70,23 @@ pub(crate) fn split_entry(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
 /// Visits the key and the role of each entry that `step` adds.
 pub(crate) fn visit_step_keys(
     step: &IndexStep,
-    mut visit: impl FnMut(Vec<u8>, EntryRole),
+    mut visit: impl FnMut(&[u8], EntryRole),
 ) -> Result<(), Error> {
-    let build_key = |values: &[u8], id: &[u8]| {
-        keys::index_entry(step.collection_id, step.index_id, values, id, step.id_form())
+    let mut key = Vec::new();
+    let id_form = step.id_form();
+    let mut visit_entry = |values: &[u8], id: &[u8], role: EntryRole| {
+        keys::write_index_entry(step.collection_id, step.index_id, values, id, id_form, &mut key);
+        visit(&key, role);
     };
     for document in &step.documents {
         for entry in &document.added {
             let (role, values) = split_entry(entry)?;
-            visit(build_key(values, &document.id), role);
+            visit_entry(values, &document.id, role);
         }
     }
     let mut entries = RunEntries::new(&step.run);
     while let Some(entry) = entries.read_next()? {
-        visit(build_key(entry.values, entry.id.as_bytes()), entry.role);
+        visit_entry(entry.values, entry.id.as_bytes(), entry.role);
     }
     Ok(())
 }

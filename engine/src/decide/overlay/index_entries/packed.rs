@@ -5,44 +5,21 @@ use bytes::Bytes;
 
 use super::IndexChangeSet;
 use crate::base::shared_bytes::SharedBytes;
-use crate::catalog::sql::tables::ID_FIELD;
 use crate::decide::base::stored::has_same_cells;
-use crate::document::index::{CompiledIndex, TypedKey};
-use crate::document::json::{Value, convert_cell};
-use crate::storage::state::body::{BodyView, PackedView};
+use crate::document::index::CompiledIndex;
+use crate::storage::state::body::BodyView;
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
-use crate::storage::state::row_cell::RowCell;
 
 /// An upper bound of what the log adds to an entry: tags, lengths and the index ID.
 const ENTRY_OVERHEAD_BYTES: usize = 20;
-
-fn read_key<'r>(body: &PackedView<'r>, field: &str) -> Option<TypedKey<'r>> {
-    let cell = match body.row.find(field) {
-        Some(cell) => cell,
-        None if field == ID_FIELD => RowCell::Text(body.id),
-        None => return None,
-    };
-    Some(match cell {
-        RowCell::Text(text) => TypedKey::Text(str::from_utf8(text).ok()?),
-        RowCell::Uuid(uuid) => TypedKey::Uuid(uuid),
-        RowCell::Timestamp(micros) => TypedKey::Timestamp(micros),
-        RowCell::TimestampTz(micros) => TypedKey::TimestampTz(micros),
-        RowCell::Json([b'[' | b'{', ..]) => return None,
-        other => {
-            let mut value = Value::Null;
-            convert_cell(other, &mut value)?;
-            TypedKey::Stored(value)
-        }
-    })
-}
 
 /// Appends the only entry of `row` in its log format: the role, and then the values.
 fn append_entry(index: &CompiledIndex, row: &DocumentRecord, out: &mut Vec<u8>) -> Option<()> {
     let BodyView::Packed(body) = row.body.view() else { return None };
     let start = out.len();
     out.push(0);
-    let role = index.encode_typed_entry(|field| read_key(&body, field), out)?;
+    let role = index.encode_packed_entry(&body, out)?;
     out[start] = role.byte();
     Some(())
 }
@@ -54,7 +31,7 @@ pub(in crate::decide) fn read_unique_value(
 ) -> Option<Vec<u8>> {
     let BodyView::Packed(body) = row.body.view() else { return None };
     let mut values = Vec::new();
-    index.encode_typed_entry(|field| read_key(&body, field), &mut values)?;
+    index.encode_packed_entry(&body, &mut values)?;
     index.claims(&values).then_some(values)
 }
 
@@ -138,6 +115,7 @@ mod tests {
     use crate::decide::base::stored::parse_stored;
     use crate::storage::state::body::{RecordBody, RowStamp};
     use crate::storage::state::packed_row::RowPacker;
+    use crate::storage::state::row_cell::RowCell;
 
     #[test]
     fn entries_equal_those_of_the_json() {

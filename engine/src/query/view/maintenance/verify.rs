@@ -10,7 +10,7 @@ use crate::document::index::{CompiledIndex, EntryRole, EntryRoles};
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
-use crate::storage::state::entry_run::encode_record;
+use crate::storage::state::entry_run::finish_record;
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{self, INDEX, META, keys};
 
@@ -156,7 +156,8 @@ impl StateView {
                 index.entries(&value).map_err(|e| Error::malformed("an indexed document", e))?;
             if !is_indexed {
                 for (values, role) in std::mem::take(&mut entries) {
-                    encode_record(&values, document.id, role, &mut record)?;
+                    record.clone_from(&values);
+                    finish_record(document.id, role, &mut record)?;
                     if record[..] <= progress.after_entry[..] {
                         entries.insert(values, role);
                     }

@@ -1,6 +1,6 @@
 //! Binds array subscripts, and assignments to a *part* of a column: an element, slice or field.
 //!
-//! The parser (`syntax::lower_parts`) turns `SET items[2].price = 5` into an assignment of the
+//! The parser (`syntax::lower::parts`) turns `SET items[2].price = 5` into an assignment of the
 //! whole column, whose value is the operator [`ASSIGN_PART`]. [`QueryBinder::bind_parts`] binds
 //! that as an [`ExprKind::WithPart`] with the operands `[old value, new part, subscripts..]`.
 //! [`assign_whole`] then casts the new part, once the column's type is known.

@@ -1,5 +1,5 @@
 //! Binds the SQL/JSON functions: checks their clauses, and passes them as arguments to the
-//! functions of `builtins::sql_json`.
+//! functions of `builtins::json::sql_json`.
 
 use super::casts::{assign, convert};
 use crate::base::{SqlResult, sqlstate};

@@ -1,7 +1,7 @@
 //! Runs `EXISTS` and `IN` subqueries as semi-joins. A *key* is the value by which an outer row is
 //! matched with the subquery's rows.
 //!
-//! `bind::semi_join` plans each such subquery in two ways:
+//! `optimize::rules::semi_join` plans each such subquery in two ways:
 //!
 //! - Probe: run the subquery once for each outer row, restricted to that row's key.
 //! - Load: run it once and buffer all its keys, which can then also narrow the outer scan.

@@ -2,8 +2,9 @@
 //!
 //! A subquery first runs for each outer row. Once that has become costly, its results are memoized
 //! by the outer values. Once it has cost more than reading all its rows would, they are loaded into
-//! the partitions that `bind::decorrelation` has planned. A *partition* holds the rows for one
-//! value of the correlation key: for `WHERE item.order_id = orders.id`, the items of one order.
+//! the partitions that `optimize::rules::decorrelation` has planned. A *partition* holds the rows
+//! for one value of the correlation key: for `WHERE item.order_id = orders.id`, the items of one
+//! order.
 
 use std::ops::Range;
 use std::rc::Rc;

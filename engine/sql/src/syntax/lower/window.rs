@@ -10,7 +10,7 @@ use crate::syntax::tree::{CallSyntax, SyntaxExpr, WindowSyntax};
 use crate::syntax::window_frame::{FrameBound, FrameExclusion, FrameUnit, WindowFrame};
 use crate::value::{SqlType, SqlValue};
 
-/// Whether `expr` is the reserved `name` that `rewrite_calls` has substituted for a clause.
+/// Whether `expr` is the reserved `name` that `rewrite::calls` has substituted for a clause.
 fn is_marker(expr: &Expr, name: &str) -> bool {
     matches!(expr, Expr::Identifier(ident) if ident.value == name)
 }
@@ -102,7 +102,7 @@ impl TreeLowering<'_> {
     }
 }
 
-/// Classifies `bound`, and adds its offset to `offsets`. If `rewrite_calls` has put an `EXCLUDE`
+/// Classifies `bound`, and adds its offset to `offsets`. If `rewrite::calls` has put an `EXCLUDE`
 /// clause into it, sets that in `frame`.
 pub(crate) fn read_bound<'e>(
     bound: &'e ast::WindowFrameBound,

@@ -7,7 +7,7 @@
 //! command that adds a reference to a document that it deletes is therefore rejected, regardless of
 //! the deletion rule.
 //!
-//! A reference from or to a SQL table is a foreign key, which `sql::foreign_keys` enforces.
+//! A reference from or to a SQL table is a foreign key, which `sql::keys::foreign_keys` enforces.
 //!
 //! Referring documents are found through the reference's index and its [`pending`] entries. Either
 //! can point to a document that has changed since, so each document is rechecked.

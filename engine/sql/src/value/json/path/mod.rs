@@ -1,7 +1,7 @@
 //! The type `jsonpath`: SQL/JSON path expressions, such as `$.items[*] ? (@.price > 5)`.
 //!
 //! This is a recursive descent parser. From lowest to highest precedence, it reads `||`, `&&`, `!`
-//! and `exists`, comparisons, sums, products, signs and accessors. `builtins::json_path` evaluates
+//! and `exists`, comparisons, sums, products, signs and accessors. `builtins::json::path` evaluates
 //! the result.
 
 mod literals;

@@ -8,9 +8,9 @@ use crate::value::SqlValue;
 
 /// Keeps a transaction that commits: its revision, deferred constraints and trigger mode.
 pub trait TransactionHost {
-    /// The value of `clock_timestamp()` once a session has worked for about `elapsed_micros`. A
-    /// host that writes returns a later time from every call, even in another session.
-    fn advance_clock(&mut self, elapsed_micros: i64) -> i64;
+    /// The value of `clock_timestamp()` when the time is about `estimate_micros`. A host that
+    /// writes returns a later time from every call, even in another session.
+    fn advance_clock(&mut self, estimate_micros: i64) -> i64;
 
     /// Whether the unique or exclusion constraint `name` of `table` is `DEFERRABLE`.
     fn is_constraint_deferrable(&self, table: &SqlTable, name: &str) -> bool;
@@ -81,8 +81,8 @@ pub trait TransactionHost {
 pub trait WithoutTransactions {}
 
 impl<Host: WithoutTransactions> TransactionHost for Host {
-    fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
-        self.now_micros() + elapsed_micros
+    fn advance_clock(&mut self, estimate_micros: i64) -> i64 {
+        estimate_micros
     }
 
     fn is_constraint_deferrable(&self, _: &SqlTable, _: &str) -> bool {

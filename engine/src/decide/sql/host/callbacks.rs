@@ -458,10 +458,9 @@ impl TransactionHost for OverlayHost<'_, '_> {
         self.writer.overlay.sql.deferred.modes.find(name)
     }
 
-    fn advance_clock(&mut self, elapsed_micros: i64) -> i64 {
-        let estimate = self.now_micros() + elapsed_micros;
+    fn advance_clock(&mut self, estimate_micros: i64) -> i64 {
         let last = &mut self.writer.overlay.sql.clock_micros;
-        *last = estimate.max(*last + 1);
+        *last = estimate_micros.max(*last + 1);
         *last
     }
 

@@ -45,7 +45,7 @@ impl OverlayHost<'_, '_> {
         let mut suffix = [0; 8];
         self.fill_random(&mut suffix);
         let elapsed_micros = 0;
-        let clock_micros = self.advance_clock(elapsed_micros);
+        let clock_micros = self.advance_clock(self.now_micros() + elapsed_micros);
         let id = format!("{clock_micros:017}-{:016x}", u64::from_be_bytes(suffix));
         let existing = None;
         Ok(stage_system_document(self.writer, &target, (id, fields.to_bytes()), existing)?)

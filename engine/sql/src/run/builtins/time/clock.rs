@@ -27,7 +27,8 @@ impl SqlSession<'_> {
             None => (self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed(),
         };
         self.running_micros = measured.max(self.running_micros + 1);
-        let clock = self.host.advance_clock(connection.elapsed_micros + self.running_micros);
+        let estimate = self.host.now_micros() + connection.elapsed_micros + self.running_micros;
+        let clock = self.host.advance_clock(estimate);
         // `pg_sleep` only schedules a wait for after the statement. Add it last, so that the host
         // does not remember a time that is still in the future.
         Ok(clock + connection.sleep_micros)

@@ -1,7 +1,7 @@
 //! Turns planned definitions into one atomic catalog change. Indexes, references, policies and
 //! settings that SQL did not define are left as they are.
 
-use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog};
+use aerodb_ddl::{CollectionChange, DefinitionPlan, FullName, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
@@ -65,14 +65,14 @@ pub fn check_function_names<'a>(
     let parsed = view.sql_schema().catalog().functions().map(|it| (it.source(), it.name()));
     let parsed: std::collections::BTreeMap<_, _> = parsed.collect();
     let name_function = |source: &str| match parsed.get(source) {
-        Some(&(schema, name)) => (schema.to_owned(), name.to_owned()),
+        Some(&(schema, name)) => FullName::new(schema, name),
         None => aerodb_ddl::find_defined_object(source),
     };
     let defined: Vec<_> =
         wanted.definitions.functions.iter().map(|it| name_function(&it.source)).collect();
     let taken = files.filter_map(|file| Some((file.strip_prefix("queries/")?, "a stored query")));
     for (name, owner) in taken.chain([("transaction", "the built-in transaction endpoint")]) {
-        if defined.contains(&("public".to_owned(), name.to_owned())) {
+        if defined.contains(&FullName::new("public", name)) {
             let message = format!(
                 "function \"{name}\" has the same RPC name as {owner}; rename the function"
             );

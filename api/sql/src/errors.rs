@@ -1,5 +1,6 @@
 //! Errors of a script: which statement failed, where it is, and what was committed before it.
 
+use aerodb_ddl::FullName;
 use aerodb_ddl::find_defined_object;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::sql::interpreter::{SqlError, SqlState};
@@ -155,7 +156,7 @@ impl ScriptFailure {
 
 /// Whether a definition is about the function or the collection `object`.
 fn is_about(statement: &OwnedStatement, object: &str) -> bool {
-    let (schema, name) = find_defined_object(&statement.text);
+    let FullName { schema, name } = find_defined_object(&statement.text);
     object == name || object == format!("{schema}_{name}")
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aerodb_ddl::FullVacuum;
+use aerodb_ddl::{FullName, FullVacuum};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto::SqlNotice;
@@ -63,7 +63,7 @@ pub(super) async fn run_vacuum(
 fn resolve_tables(view: &StateView, vacuum: &FullVacuum) -> Result<Vec<String>, Problem> {
     let sql_schema = view.sql_schema();
     let mut collections = Vec::new();
-    for (schema, name) in &vacuum.tables {
+    for FullName { schema, name } in &vacuum.tables {
         let table = sql_schema.tables().find(|it| {
             let definition = &it.table.definition;
             *definition.schema == **schema && *definition.name == **name

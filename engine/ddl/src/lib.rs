@@ -34,6 +34,7 @@ pub use adoption::{
 };
 pub use aerodb_engine::ids::{digest_key, format_integer_id, join_key};
 pub use aerodb_engine::json as stored_json;
+pub use aerodb_sql::FullName;
 pub use commands::blocks::{BlockContext, RowSampler};
 pub use commands::buckets::MigrationBucket;
 pub use commands::script::{

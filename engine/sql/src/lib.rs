@@ -33,10 +33,10 @@ pub use base::profile::ScanPath;
 pub use base::spool::{SpoolDisk, SpoolFile};
 pub use base::{
     ConversionCharge, ErrorCause, ErrorKind, ErrorReport, ExternalSorter, FREE_QUERY_BYTES,
-    MemoryLease, OperatorWork, PrefixDecoder, PrefixEncoder, ProfileEntry, QueryProfile, SortSpace,
-    SortedRecords, SourcePosition, SpillThreshold, SqlError, SqlLimits, SqlMeter, SqlResult,
-    SqlState, contain_panics, is_panic_contained, limit_conversion, set_memory_contended,
-    with_memory_pool,
+    FullName, MemoryLease, OperatorWork, PrefixDecoder, PrefixEncoder, ProfileEntry, QueryProfile,
+    SortSpace, SortedRecords, SourcePosition, SpillThreshold, SqlError, SqlLimits, SqlMeter,
+    SqlResult, SqlState, contain_panics, is_panic_contained, limit_conversion,
+    set_memory_contended, with_memory_pool,
 };
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use catalog::{

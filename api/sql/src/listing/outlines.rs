@@ -106,7 +106,8 @@ fn describe_reference(
     let target = key.table.unwrap_or_default();
     let mut referenced_columns = key.referenced;
     if referenced_columns.is_empty() {
-        let table = tables.values().find(|it| it.key.0 == target.schema && it.key.1 == target.name);
+        let table =
+            tables.values().find(|it| it.key.schema == target.schema && it.key.name == target.name);
         referenced_columns =
             table.map_or_else(|| vec!["id".to_owned()], |it| it.declaration.primary_key.clone());
     }

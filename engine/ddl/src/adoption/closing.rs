@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::FullName;
+
 use super::routines::SourceRoutine;
 use super::skipped::find_check_condition;
 use crate::model::grants::GrantSet;
@@ -15,7 +17,6 @@ use crate::planning::lenient::{
     LenientReader, ObjectKind, SkippedPart, StatementAction, StatementSubject,
 };
 use crate::rendering::{quote_always, quote_key};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{SqlToken, TokenCursor, TokenKind, flatten_tokens, tokenize};
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::translation::USE_DUMP;
@@ -68,7 +69,7 @@ const NEW_TRIGGERS: [&str; 6] = [
 /// Operations on a table or view that are denied to the app's callers.
 #[derive(Clone, Debug)]
 pub(super) struct AccessClosure {
-    pub(super) key: ObjectKey,
+    pub(super) key: FullName,
     pub(super) operations: Vec<&'static str>,
     pub(super) reason: String,
     /// The index of the statement that is the reason.
@@ -110,12 +111,12 @@ impl NamedObjects {
         Self { names: list_names(tokens).collect(), schemas, is_dynamic }
     }
 
-    fn contains(&self, key: &ObjectKey) -> bool {
+    fn contains(&self, key: &FullName) -> bool {
         // Code reaches Supabase's tables only if it names their schema.
-        let is_spared = !is_app_schema(&key.0) && !self.names.contains(&key.0);
+        let is_spared = !is_app_schema(&key.schema) && !self.names.contains(&key.schema);
         (self.is_dynamic && !is_spared)
-            || self.names.contains(&key.1)
-            || self.schemas.contains(&key.0)
+            || self.names.contains(&key.name)
+            || self.schemas.contains(&key.schema)
     }
 }
 
@@ -162,7 +163,7 @@ impl PrivilegeScope {
     }
 
     /// Whether it names this privilege of a role on a table.
-    pub(super) fn covers(&self, table: &ObjectKey, role: &str, operation: &str) -> bool {
+    pub(super) fn covers(&self, table: &FullName, role: &str, operation: &str) -> bool {
         self.objects == "tables"
             && self.named.contains(table)
             && self.names_role(role)
@@ -179,7 +180,7 @@ pub(super) fn is_client(role: &str) -> bool {
 /// Returns whether any role had one of them.
 pub(super) fn revoke_rows(
     lenient: &mut LenientReader,
-    key: &ObjectKey,
+    key: &FullName,
     operations: &[&'static str],
     is_revoked: &dyn Fn(&str) -> bool,
 ) -> bool {
@@ -222,7 +223,7 @@ pub(super) fn revoke_rows(
 /// Denies the functions that `is_named` selects to the roles that `is_revoked` selects.
 pub(super) fn revoke_calls(
     lenient: &mut LenientReader,
-    is_named: &dyn Fn(&ObjectKey) -> bool,
+    is_named: &dyn Fn(&FullName) -> bool,
     is_revoked: &dyn Fn(&str) -> bool,
 ) {
     lenient.reader.collect_routines();
@@ -261,14 +262,14 @@ impl SkippedStatement<'_> {
     }
 
     /// The tables that it may name, including those of Supabase that can have the app's rules.
-    fn list_tables(&self, lenient: &LenientReader) -> Vec<ObjectKey> {
+    fn list_tables(&self, lenient: &LenientReader) -> Vec<FullName> {
         let services = [("storage", "objects"), ("realtime", "messages"), ("auth", "users")];
         // Many conditions name `auth` too.
         let services = services.into_iter().filter(|(schema, name)| {
             self.named.names.contains(*schema)
                 && (*schema != "auth" || self.named.names.contains(*name))
         });
-        let services = services.map(|(schema, name)| (schema.to_owned(), name.to_owned()));
+        let services = services.map(|(schema, name)| FullName::new(schema, name));
         let tables = lenient.reader.model.tables.keys().cloned().chain(services);
         tables.filter(|key| self.named.contains(key)).collect()
     }
@@ -285,12 +286,7 @@ impl SkippedStatement<'_> {
         lenient.skipped.push(part);
     }
 
-    fn close(
-        &self,
-        key: ObjectKey,
-        operations: &[&'static str],
-        closures: &mut Vec<AccessClosure>,
-    ) {
+    fn close(&self, key: FullName, operations: &[&'static str], closures: &mut Vec<AccessClosure>) {
         let reason = "a statement that was skipped may restrict access".to_owned();
         let (operations, origin) = (operations.to_vec(), Some(self.part.origin));
         closures.push(AccessClosure { key, operations, reason, origin });
@@ -374,7 +370,7 @@ impl SkippedStatement<'_> {
         let is_revoked = |role: &str| {
             is_client(role) && (self.named.is_dynamic || is_schema || scope.names_role(role))
         };
-        let is_named = |key: &ObjectKey| scope.named.contains(key);
+        let is_named = |key: &FullName| scope.named.contains(key);
         if is_schema || scope.objects == "functions" {
             revoke_calls(lenient, &is_named, &is_revoked);
         }
@@ -388,8 +384,7 @@ impl SkippedStatement<'_> {
         if is_schema || scope.objects == "tables" {
             let mut operations = ROW_OPERATIONS.to_vec();
             operations.retain(|operation| is_schema || scope.includes(operation));
-            let (model, files) =
-                (&lenient.reader.model, ("storage".to_owned(), "objects".to_owned()));
+            let (model, files) = (&lenient.reader.model, FullName::new("storage", "objects"));
             let keys = model.tables.keys().chain(model.views.keys()).chain([&files]);
             let keys = keys.chain(model.service_policies.keys());
             for key in keys.filter(|key| is_named(key)).cloned().collect::<Vec<_>>() {
@@ -413,7 +408,7 @@ fn has_unknown_effect(lenient: &LenientReader, part: &SkippedPart) -> bool {
             ObjectKind::Policy | ObjectKind::Trigger | ObjectKind::Rule | ObjectKind::Check,
         ) => {
             let (key, model) = (&subject.key, &lenient.reader.model);
-            is_app_schema(&key.0)
+            is_app_schema(&key.schema)
                 && !model.tables.contains_key(key)
                 && !model.views.contains_key(key)
         }
@@ -430,7 +425,9 @@ fn skip_domain_checks(lenient: &mut LenientReader) {
     for part in domains {
         let (domain, model) = (&part.subject.key, &lenient.reader.model);
         let replaced = lenient.replaced_types.iter().filter(|(_, written)| {
-            TokenCursor(&tokenize(written)).qualified_name().is_some_and(|it| it.name == domain.1)
+            TokenCursor(&tokenize(written))
+                .qualified_name()
+                .is_some_and(|it| it.name == domain.name)
         });
         let typed = model.tables.iter().filter(|(_, table)| {
             table.columns.iter().any(|column| column.column_type.named() == Some(domain))
@@ -480,8 +477,9 @@ pub(super) fn list_called_bodies(lenient: &mut LenientReader, text: &str) -> Str
     lenient.reader.collect_routines();
     let defined = lenient.reader.model.functions.iter().map(|it| it.source.as_str());
     let skipped = lenient.list_current(ObjectKind::Function).map(|it| it.text.as_str());
-    let name =
-        |source: &str| StatementSubject::read(source.split('(').next().unwrap_or_default()).key.1;
+    let name = |source: &str| {
+        StatementSubject::read(source.split('(').next().unwrap_or_default()).key.name
+    };
     let mut unread: Vec<_> = defined.chain(skipped).map(|it| (name(it), it)).collect();
     let (mut pending, mut bodies) = (vec![text.to_owned()], Vec::new());
     while let Some(code) = pending.pop() {

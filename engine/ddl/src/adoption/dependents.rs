@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{CodeFacts, QualifiedName, SqlError, SqlResult};
+use aerodb_sql::{CodeFacts, FullName, QualifiedName, SqlError, SqlResult};
 
 use super::routines::{RoutineResult, SourceRoutine};
 use super::skipped::{find_check_condition, is_skipped};
 use crate::model::names::is_app_schema;
 use crate::planning::lenient::{LenientReader, ObjectKind, StatementAction, StatementSubject};
 use crate::rendering::{quote_key, render_policy};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::system_catalog::is_supported_relation;
 
@@ -49,9 +48,9 @@ impl CodeUnit {
 
     /// Whether it may use the function, view or table `key`. Any overload counts, because a call
     /// could resolve to one that stays.
-    fn uses(&self, kind: ObjectKind, key: &ObjectKey) -> bool {
+    fn uses(&self, kind: ObjectKind, key: &FullName) -> bool {
         let names = if kind == ObjectKind::Function { &self.calls } else { &self.relations };
-        names.iter().any(|it| it.can_mean(&key.0, &key.1))
+        names.iter().any(|it| it.can_mean(&key.schema, &key.name))
     }
 
     fn is_callable(&self) -> bool {
@@ -66,7 +65,7 @@ fn list_units(lenient: &mut LenientReader) -> Vec<CodeUnit> {
     for source in functions.chain(lenient.list_triggers()) {
         units.push(CodeUnit::read(StatementSubject::read(&source), &source));
     }
-    let mut add = |kind, key: &ObjectKey, name: &str, text: &str| {
+    let mut add = |kind, key: &FullName, name: &str, text: &str| {
         units.push(CodeUnit::read(StatementSubject::new(kind, key, name), text));
     };
     for (key, view) in &model.views {
@@ -84,7 +83,7 @@ fn list_units(lenient: &mut LenientReader) -> Vec<CodeUnit> {
 }
 
 /// The tables of which callers can read fewer rows than in the source.
-pub(super) fn list_hidden_tables(lenient: &LenientReader) -> BTreeSet<ObjectKey> {
+pub(super) fn list_hidden_tables(lenient: &LenientReader) -> BTreeSet<FullName> {
     let policies = lenient.list_current(ObjectKind::Policy).filter(|part| {
         let tokens = tokenize(&part.text);
         let mut cursor = TokenCursor(&tokens);
@@ -119,7 +118,7 @@ fn is_used_by(used: &CodeUnit, user: &CodeUnit) -> bool {
 
 /// The units that decide about access on the rows of a hidden table, with that table. They could
 /// miss the row that should make them refuse a request.
-fn list_misled(units: &[CodeUnit], hidden: &BTreeSet<ObjectKey>) -> BTreeMap<usize, ObjectKey> {
+fn list_misled(units: &[CodeUnit], hidden: &BTreeSet<FullName>) -> BTreeMap<usize, FullName> {
     let readers =
         units.iter().enumerate().filter(|it| !it.1.is_definer).filter_map(|(at, unit)| {
             Some((at, hidden.iter().find(|key| unit.uses(ObjectKind::Table, key))?.clone()))
@@ -130,8 +129,10 @@ fn list_misled(units: &[CodeUnit], hidden: &BTreeSet<ObjectKey>) -> BTreeMap<usi
         return readers;
     }
     // Code that authorizes a call of a definer, which clients cannot call directly, is a guard too.
-    let definers =
-        units.iter().enumerate().filter(|it| it.1.is_definer && it.1.subject.key.0 != "public");
+    let definers = units
+        .iter()
+        .enumerate()
+        .filter(|it| it.1.is_definer && it.1.subject.key.schema != "public");
     let callers = spread(units, definers.map(|it| (it.0, ())).collect(), is_used_by);
     let functions: Vec<_> = readers.keys().map(|at| &units[*at]).collect();
     let calls_reader = |unit: &CodeUnit| {
@@ -143,7 +144,7 @@ fn list_misled(units: &[CodeUnit], hidden: &BTreeSet<ObjectKey>) -> BTreeMap<usi
             ObjectKind::Function => callers.contains_key(at) && !unit.is_trigger_function,
             ObjectKind::View => callers.contains_key(at) || calls_reader(unit),
             // Triggers on users run without a caller.
-            _ => unit.subject.key.0 != "auth",
+            _ => unit.subject.key.schema != "auth",
         }
     });
     readers
@@ -157,7 +158,8 @@ fn list_missing_names(
     lenient.reader.steps = 0;
     let (catalog, mut missing) = (lenient.reader.compile()?.catalog(), BTreeMap::new());
     for unit in units.iter().filter(|unit| unit.subject.kind == ObjectKind::Function) {
-        let overloads = catalog.list_overloads(&unit.subject.key.0, &unit.subject.key.1).iter();
+        let overloads =
+            catalog.list_overloads(&unit.subject.key.schema, &unit.subject.key.name).iter();
         let source = catalog.truncate_identifiers(&unit.text);
         let own = overloads.filter(|function| function.source() == source);
         let calls = own.flat_map(|function| catalog.list_missing_calls(function));
@@ -205,7 +207,7 @@ fn remove_unit(lenient: &mut LenientReader, unit: &CodeUnit) {
 fn list_problems(
     lenient: &LenientReader,
     units: &[CodeUnit],
-    (absent, missing): (&BTreeSet<ObjectKey>, &BTreeMap<String, String>),
+    (absent, missing): (&BTreeSet<FullName>, &BTreeMap<String, String>),
 ) -> BTreeMap<usize, String> {
     let mut lost: Vec<_> =
         absent.iter().map(|key| StatementSubject::new(ObjectKind::Table, key, "")).collect();
@@ -229,7 +231,7 @@ fn list_problems(
     for (at, table) in list_misled(units, &list_hidden_tables(lenient)) {
         let reason = format!(
             "it reads {} as the caller, who can see fewer rows than in the source",
-            table.1
+            table.name
         );
         problems.entry(at).or_insert(reason);
     }
@@ -248,7 +250,7 @@ fn list_problems(
 /// Returns the functions that stay although they name something which is missing, with that name.
 pub(super) fn skip_dependents(
     lenient: &mut LenientReader,
-    absent: &BTreeSet<ObjectKey>,
+    absent: &BTreeSet<FullName>,
 ) -> SqlResult<Vec<(StatementSubject, String)>> {
     let mut units = list_units(lenient);
     let missing = list_missing_names(lenient, &units)?;

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::CodeFacts;
+use aerodb_sql::{CodeFacts, FullName};
 
 use super::routines::depends_on_caller;
 use super::skipped::TableCheck;
@@ -21,7 +21,6 @@ use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::plan::NoteSubject;
 use crate::model::table_parts::ROW_OPERATIONS;
-use crate::syntax::names::ObjectKey;
 use crate::translation::policies::AccessRestriction;
 
 /// Trigger functions of PostgreSQL and its extensions that restrict nothing.
@@ -36,7 +35,7 @@ const HARMLESS_FUNCTIONS: [&str; 4] = [
 pub(super) struct GuardSearch<'s> {
     source: &'s SourceDatabase,
     /// The columns that any policy may read, each with its table.
-    trusted: BTreeSet<(&'s ObjectKey, &'s str)>,
+    trusted: BTreeSet<(&'s FullName, &'s str)>,
 }
 
 impl SourceTable {
@@ -55,7 +54,7 @@ impl SourceDatabase {
         }
         let Some(body) = self.find_trigger_function(trigger).and_then(|it| it.outline.as_ref())
         else {
-            return trigger.function().is_some_and(|(_, name)| name == "moddatetime");
+            return trigger.function().is_some_and(|FullName { name, .. }| name == "moddatetime");
         };
         let effects = TriggerEffects::find(body, "update");
         !effects.can_skip
@@ -72,7 +71,7 @@ impl<'s> GuardSearch<'s> {
         for table in &source.tables {
             for code in table.list_policy_facts().map(|code| source.collect_reachable_facts(code)) {
                 let is_read = |other: &&SourceTable| {
-                    code.relations().any(|it| it.can_mean(&other.key.0, &other.key.1))
+                    code.relations().any(|it| it.can_mean(&other.key.schema, &other.key.name))
                 };
                 for read in source.tables.iter().filter(is_read).chain([table]) {
                     let columns =
@@ -85,7 +84,7 @@ impl<'s> GuardSearch<'s> {
     }
 
     /// Whether a policy may read this column.
-    pub(super) fn is_trusted(&self, table: &ObjectKey, column: &str) -> bool {
+    pub(super) fn is_trusted(&self, table: &FullName, column: &str) -> bool {
         self.trusted.contains(&(table, column))
     }
 
@@ -93,12 +92,12 @@ impl<'s> GuardSearch<'s> {
     /// `auth`, use `list_auth_guards`.
     pub(super) fn list_trigger_guards(
         &self,
-        table: &ObjectKey,
+        table: &FullName,
         triggers: &[SourceTrigger],
     ) -> Vec<AccessRestriction> {
         let mut guards: Vec<AccessRestriction> = Vec::new();
         // Of Supabase's own tables, only `storage.objects` is handled here.
-        let (schema, _) = table;
+        let FullName { schema, .. } = table;
         if !is_app_schema(schema) && !is_key(table, "storage", "objects") {
             return guards;
         }
@@ -136,8 +135,8 @@ impl<'s> GuardSearch<'s> {
     pub(super) fn list_auth_guards(&self, is_wanted: fn(&str, &str) -> bool) -> Vec<String> {
         let guards = self.source.triggers.iter().filter(|trigger| {
             let mut operations =
-                trigger.operations.iter().filter(|it| is_wanted(&trigger.table.1, it));
-            trigger.table.0 == "auth"
+                trigger.operations.iter().filter(|it| is_wanted(&trigger.table.name, it));
+            trigger.table.schema == "auth"
                 && operations.any(|it| self.describe_effect(trigger, it).is_some())
         });
         guards.map(|trigger| trigger.name.clone()).collect()
@@ -173,7 +172,7 @@ impl<'s> GuardSearch<'s> {
 
     /// Returns a restriction on all operations of `table` if the source has a PostgREST
     /// `db_pre_request` function that may reject requests.
-    pub(super) fn find_request_guard(&self, table: &ObjectKey) -> Option<AccessRestriction> {
+    pub(super) fn find_request_guard(&self, table: &FullName) -> Option<AccessRestriction> {
         let function = self.source.settings.pre_request.as_ref()?;
         let call = CodeFacts::of_expression(&format!("{}()", function.name));
         // A function that is missing, or is written neither in SQL nor in PL/pgSQL (`is_foreign`),
@@ -181,7 +180,7 @@ impl<'s> GuardSearch<'s> {
         let has_readable_body =
             call.calls.iter().flat_map(|it| self.source.find_routines(it)).any(|it| !it.is_foreign);
         let can_reject =
-            is_app_schema(&table.0) && (!has_readable_body || self.source.raises_error(call));
+            is_app_schema(&table.schema) && (!has_readable_body || self.source.raises_error(call));
         can_reject.then(|| AccessRestriction {
             operations: ROW_OPERATIONS.to_vec(),
             role: None,
@@ -206,7 +205,7 @@ impl<'s> GuardSearch<'s> {
             TriggerAction::Also if self.source.settings.fails_closed => {
                 return Some("the rule can reject the write".to_owned());
             }
-            TriggerAction::Function((schema, name)) if is_app_schema(schema) => name,
+            TriggerAction::Function(FullName { schema, name }) if is_app_schema(schema) => name,
             _ => return None,
         };
         // The body is unknown if a skipped statement may have replaced the function
@@ -236,7 +235,7 @@ impl<'s> GuardSearch<'s> {
     }
 
     /// Whether an assignment such as `NEW.updated_at := now()` has no bearing on access control.
-    fn is_bookkeeping(&self, table: &ObjectKey, assigned: &ColumnOverride) -> bool {
+    fn is_bookkeeping(&self, table: &FullName, assigned: &ColumnOverride) -> bool {
         let Some(column) = &assigned.column else { return false };
         let field = self.source.find_table(table).and_then(|it| it.find_field(column));
         let is_time = field

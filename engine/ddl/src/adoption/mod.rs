@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{NativeTable, SqlDefinitions, SqlTableSchema};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 use serde_json::Value;
 
 pub use custom_settings::describe_custom_settings;
@@ -62,7 +62,6 @@ use crate::rendering::{
     render_table_file,
 };
 use crate::syntax::cursor::refuse;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use closing::{AccessClosure, is_client, revoke_calls, revoke_rows};
 use guards::GuardSearch;
@@ -109,13 +108,13 @@ struct AdoptionPlanner<'s> {
     /// The tables that are migrated.
     tables: Vec<&'s SourceTable>,
     /// The other tables of the model: partitions, and those that the user leaves out.
-    absent: BTreeSet<ObjectKey>,
+    absent: BTreeSet<FullName>,
     /// The translation without any SQL.
     native: &'s ProjectPlan,
     lost_checks: &'s LostChecks,
     closures: Vec<AccessClosure>,
     /// The operations that are refused for everyone, because their guards are left out.
-    closed_writes: BTreeMap<ObjectKey, Vec<&'static str>>,
+    closed_writes: BTreeMap<FullName, Vec<&'static str>>,
     /// The functions that fail when they reach a missing name, with that name.
     failing: Vec<(StatementSubject, String)>,
 }
@@ -139,7 +138,7 @@ pub fn plan_adoption(
     let mut tables: Vec<_> = source.list_app_tables().collect();
     tables.retain(|table| {
         !absent.contains(&table.collection)
-            && !absent.contains(&format!("{}.{}", table.key.0, table.key.1))
+            && !absent.contains(&format!("{}.{}", table.key.schema, table.key.name))
     });
     let mut absent: BTreeSet<_> = source.lenient.reader.model.tables.keys().cloned().collect();
     absent.retain(|key| tables.iter().all(|table| table.key != *key));
@@ -261,7 +260,7 @@ impl AdoptionPlanner<'_> {
         !self.source.settings.fails_closed && !self.source.settings.is_exposed("public")
     }
 
-    fn close(&mut self, key: &ObjectKey, operations: &[&'static str], reason: &str) {
+    fn close(&mut self, key: &FullName, operations: &[&'static str], reason: &str) {
         if revoke_rows(&mut self.lenient, key, operations, &is_client) {
             let (key, operations, reason) = (key.clone(), operations.to_vec(), reason.to_owned());
             self.closures.push(AccessClosure { key, operations, reason, origin: None });
@@ -304,7 +303,7 @@ impl AdoptionPlanner<'_> {
             }
         }
         for (key, table) in &source.lenient.reader.model.tables {
-            if key.0 == "public" && self.hides_public() {
+            if key.schema == "public" && self.hides_public() {
                 self.close(key, &ROW_OPERATIONS, "`pgrst.db_schemas` does not list this schema");
             }
             // The source need not be a Supabase project, so its tables are not opened to everyone.
@@ -373,7 +372,7 @@ impl AdoptionPlanner<'_> {
     }
 
     /// The operations that skipped guards restrict, by table, each with the reason.
-    fn list_guarded_operations(&self) -> Vec<(ObjectKey, Vec<&'static str>, String)> {
+    fn list_guarded_operations(&self) -> Vec<(FullName, Vec<&'static str>, String)> {
         let source = self.source;
         let search = GuardSearch::new(source);
         let skipped = source.list_skipped_triggers(&self.lenient);
@@ -439,7 +438,7 @@ impl AdoptionPlanner<'_> {
         let lenient = &self.lenient;
         let parts =
             lenient.list_current(ObjectKind::Trigger).chain(lenient.list_current(ObjectKind::Rule));
-        let mut views: BTreeSet<ObjectKey> = parts.map(|it| it.subject.key.clone()).collect();
+        let mut views: BTreeSet<FullName> = parts.map(|it| it.subject.key.clone()).collect();
         views.retain(|key| lenient.reader.model.views.contains_key(key));
         for key in views {
             self.close(&key, &WRITE_OPERATIONS, "a trigger or rule of the view is not migrated");

@@ -5,12 +5,13 @@
 //! `lenient` is the reader that has applied the source's statements and recorded the skipped ones.
 //! Its *model* holds the definitions that it accepted.
 
+use aerodb_sql::FullName;
+
 use super::skipped::{TableCheck, is_skipped, list_created};
 use super::source::SourceDatabase;
 use super::tables::SourceTable;
 use crate::model::{ModelCheck, ModelColumn};
 use crate::planning::lenient::{ObjectKind, StatementSubject};
-use crate::syntax::names::ObjectKey;
 
 /// The part name with which `locate` finds an object itself, instead of one of its constraints.
 const WHOLE_OBJECT: &str = "";
@@ -27,7 +28,7 @@ pub struct DomainConstraints {
 /// A view of a source.
 pub struct SourceView<'s> {
     /// Its schema and name.
-    pub key: &'s ObjectKey,
+    pub key: &'s FullName,
     /// `None` if the view renames its columns, or if a skipped statement may have changed it.
     pub query: Option<&'s str>,
     /// The file and line of its `CREATE VIEW`.
@@ -87,7 +88,7 @@ impl SourceDatabase {
     /// The name of each extension, and where it is created.
     pub fn list_extensions(&self) -> Vec<(&str, String)> {
         // Statements about extensions are recorded under this placeholder key, and differ by name.
-        let public = ("public".to_owned(), String::new());
+        let public = FullName::new("public", String::new());
         let created = self.lenient.reader.model.extensions.iter();
         let created =
             created.map(|name| (name.as_str(), self.locate(ObjectKind::Extension, &public, name)));

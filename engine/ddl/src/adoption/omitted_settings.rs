@@ -5,7 +5,7 @@
 //! the code that uses them. For example, a policy that calls `current_setting('app.tenant')`
 //! implies that setting, unless other code sets it.
 
-use aerodb_sql::{CodeFacts, CodeFeature};
+use aerodb_sql::{CodeFacts, CodeFeature, FullName};
 
 use super::custom_settings::{describe_unreadable_setting, list_custom_settings};
 use super::routines::{RoutineResult, SourceRoutine};
@@ -64,7 +64,7 @@ fn collect_app_code(source: &SourceDatabase) -> CodeFacts {
         code.merge(&definition.collect_facts());
     }
     for function in &source.routines {
-        let (schema, _) = &function.name;
+        let FullName { schema, .. } = &function.name;
         if is_app_schema(schema) {
             code.merge(&function.facts);
         }
@@ -91,12 +91,12 @@ fn guess_pre_request(source: &SourceDatabase, app_code: &CodeFacts) -> Option<Pr
         return None;
     }
     let function = source.routines.iter().find(|function| {
-        let (schema, name) = &function.name;
+        let FullName { schema, name } = &function.name;
         is_app_schema(schema)
             && looks_like_request_check(source, function)
             && !app_code.calls.iter().any(|call| call.can_mean(schema, name))
     })?;
-    let (schema, name) = &function.name;
+    let FullName { schema, name } = &function.name;
     Some(PreRequestFunction {
         name: format!("{schema}.{name}"),
         place: function.source.place.clone(),

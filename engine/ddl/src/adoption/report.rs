@@ -1,6 +1,6 @@
 //! The plan and the report of a source whose SQL definitions are installed.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 use serde_json::Value;
 
 use super::closing::AccessClosure;
@@ -20,7 +20,6 @@ use crate::planning::lenient::{ObjectKind, SkippedPart, StatementAction};
 use crate::planning::stored_state::StoredState;
 use crate::planning::{DefinitionPlan, StoredCatalog, StoredCollection, run_guarded};
 use crate::rendering::{quote_key, quote_name};
-use crate::syntax::names::ObjectKey;
 use crate::translation::{USE_DUMP, is_policy_role};
 
 const REWRITE: &str = "rewrite it in the supported SQL, and create it with `aerodb sql`";
@@ -36,9 +35,9 @@ fn is_difference(settings: &SourceSettings, table: &SourceTable, note: &PlanNote
     match note.subject {
         NoteSubject::Table(_) => note.cause == NoteCause::RowSecurityOff,
         NoteSubject::Schema(_) => {
-            table.key.0 != "public"
-                && !settings.exposed_schemas.contains(&table.key.0)
-                && settings.served_schemas.iter().flatten().any(|name| *name == table.key.0)
+            table.key.schema != "public"
+                && !settings.exposed_schemas.contains(&table.key.schema)
+                && settings.served_schemas.iter().flatten().any(|name| *name == table.key.schema)
         }
         // PostgreSQL denies the same operations.
         _ => note.cause != NoteCause::AccessDenied,
@@ -116,7 +115,7 @@ pub(super) fn describe_closure(source: &SourceDatabase, closure: &AccessClosure)
     let AccessClosure { key, operations, reason, origin } = closure;
     let verb = if operations.len() == 1 { "is" } else { "are" };
     let text = format!("{reason}, so {} {verb} denied to the app's callers", operations.join(", "));
-    let note = PlanNote::new(NoteKind::Missing, format!("privileges on {}", key.1), text)
+    let note = PlanNote::new(NoteKind::Missing, format!("privileges on {}", key.name), text)
         .because(NoteCause::AccessDenied);
     let advice = "once the same rules apply here, restore the privileges with `aerodb sql`";
     note.at(origin.map_or("", |origin| source.find_place(origin))).advise(advice)
@@ -188,7 +187,9 @@ impl AdoptionPlanner<'_> {
         self.add_settings(defined, &mut plan.notes);
         let skipped = self.source.list_skipped_triggers(&self.lenient);
         for guards in [&mut plan.lost_sign_up_guards, &mut plan.lost_account_guards] {
-            guards.retain(|name| skipped.iter().any(|it| it.table.0 == "auth" && it.name == *name));
+            guards.retain(|name| {
+                skipped.iter().any(|it| it.table.schema == "auth" && it.name == *name)
+            });
         }
         Ok(plan)
     }
@@ -231,14 +232,14 @@ impl AdoptionPlanner<'_> {
 
     /// Adds the notes about what is skipped and closed.
     fn add_omissions(&self, plan: &mut ProjectPlan) {
-        let mut notes: Vec<(Option<&ObjectKey>, PlanNote)> = Vec::new();
+        let mut notes: Vec<(Option<&FullName>, PlanNote)> = Vec::new();
         for part in self.lenient.skipped.iter().filter(|part| !self.is_unused(part)) {
             let Some(mut note) = describe_part(self.source, part) else { continue };
             let is_code = matches!(
                 part.subject.kind,
                 ObjectKind::Function | ObjectKind::Trigger | ObjectKind::Rule
             );
-            if part.subject.key.0 == "auth"
+            if part.subject.key.schema == "auth"
                 && part.subject.kind == ObjectKind::Trigger
                 && self.source.can_reject(&SourceTrigger::read(&part.subject, &part.text, ""))
             {
@@ -255,7 +256,7 @@ impl AdoptionPlanner<'_> {
             self.closures.iter().map(|it| (Some(&it.key), describe_closure(self.source, it))),
         );
         for (key, note) in notes {
-            let source = key.map(|key| format!("{}.{}", key.0, key.1)).unwrap_or_default();
+            let source = key.map(|key| format!("{}.{}", key.schema, key.name)).unwrap_or_default();
             let own = match plan.collections.iter_mut().find(|it| it.source == source) {
                 Some(collection) => &mut collection.notes,
                 None if source == "storage.objects" => &mut plan.file_notes,
@@ -293,8 +294,8 @@ impl AdoptionPlanner<'_> {
             self.source.service_tables.iter().any(|it| is_key(&it.0, "auth", "users"));
         let functions = &self.lenient.reader.model.functions;
         let mut has_callable = false;
-        for function in routines.iter().filter(|it| is_app_schema(&it.name.0)) {
-            let (own, name) = &function.name;
+        for function in routines.iter().filter(|it| is_app_schema(&it.name.schema)) {
+            let FullName { schema: own, name } = &function.name;
             let mut note = |text: &str, advice: &str| {
                 let note = PlanNote::new(NoteKind::Missing, format!("function {name}"), text);
                 notes.push(note.at(&function.source.place).advise(advice));
@@ -327,10 +328,12 @@ impl AdoptionPlanner<'_> {
             if let Some(key) = self
                 .closed_writes
                 .keys()
-                .find(|key| targets.iter().any(|it| it.can_mean(&key.0, &key.1)))
+                .find(|key| targets.iter().any(|it| it.can_mean(&key.schema, &key.name)))
             {
-                let text =
-                    format!("it writes to {}, whose guard is not migrated, so it can fail", key.1);
+                let text = format!(
+                    "it writes to {}, whose guard is not migrated, so it can fail",
+                    key.name
+                );
                 note(&text, "replace the guard");
             }
         }
@@ -346,9 +349,9 @@ impl AdoptionPlanner<'_> {
     fn describe_closed_writes(&self) -> Vec<PlanNote> {
         let model = &self.lenient.reader.model;
         let closed = self.closed_writes.iter();
-        let closed =
-            closed.filter(|(key, _)| model.tables.contains_key(*key) || !is_app_schema(&key.0));
-        let describe = |(key, operations): (&ObjectKey, &Vec<&'static str>)| {
+        let closed = closed
+            .filter(|(key, _)| model.tables.contains_key(*key) || !is_app_schema(&key.schema));
+        let describe = |(key, operations): (&FullName, &Vec<&'static str>)| {
             let text = format!(
                 "a guard is not migrated, so every {} fails, even with the service key",
                 operations.join(" or ")
@@ -357,7 +360,7 @@ impl AdoptionPlanner<'_> {
                 "replace the guard, then run `drop trigger {CLOSING_TRIGGER} on {}`",
                 quote_key(key)
             );
-            PlanNote::new(NoteKind::Missing, format!("writes to {}.{}", key.0, key.1), text)
+            PlanNote::new(NoteKind::Missing, format!("writes to {}.{}", key.schema, key.name), text)
                 .advise(&advice)
         };
         closed.map(describe).collect()

@@ -7,13 +7,14 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{BodySignature, CodeFacts, CodeFeature, QualifiedName, StatementOutline};
+use aerodb_sql::{
+    BodySignature, CodeFacts, CodeFeature, FullName, QualifiedName, StatementOutline,
+};
 
 use super::skipped::{is_skipped, list_created};
 use super::source::{SourceDatabase, SqlStatement};
 use crate::model::names::is_app_schema;
 use crate::planning::lenient::{ObjectKind, StatementSubject};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::CREATE_VERBS;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
@@ -21,7 +22,7 @@ use crate::syntax::tokens::{TokenCursor, tokenize};
 #[derive(Debug, Default)]
 pub struct SourceRoutine {
     /// Its schema and name.
-    pub name: ObjectKey,
+    pub name: FullName,
     /// What it returns.
     pub result: RoutineResult,
     /// The statement that creates it.
@@ -202,10 +203,13 @@ impl SourceDatabase {
     /// Returns the functions to which the name `called` can refer. Matches in `public` hide those
     /// in other schemas.
     pub(super) fn find_routines(&self, called: &QualifiedName) -> Vec<&SourceRoutine> {
-        let mut found: Vec<_> =
-            self.routines.iter().filter(|it| called.can_mean(&it.name.0, &it.name.1)).collect();
-        if found.iter().any(|routine| routine.name.0 == "public") {
-            found.retain(|routine| routine.name.0 == "public");
+        let mut found: Vec<_> = self
+            .routines
+            .iter()
+            .filter(|it| called.can_mean(&it.name.schema, &it.name.name))
+            .collect();
+        if found.iter().any(|routine| routine.name.schema == "public") {
+            found.retain(|routine| routine.name.schema == "public");
         }
         found
     }
@@ -216,7 +220,7 @@ impl SourceDatabase {
         let mut pending: Vec<_> = code.calls.iter().cloned().collect();
         while let Some(called) = pending.pop() {
             for routine in
-                self.find_routines(&called).into_iter().filter(|it| is_app_schema(&it.name.0))
+                self.find_routines(&called).into_iter().filter(|it| is_app_schema(&it.name.schema))
             {
                 pending.extend(routine.facts.calls.difference(&code.calls).cloned());
                 code.merge(&routine.facts);

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_sql::FullName;
+
 use super::AdoptionPlanner;
 use super::tables::SourceTable;
 use crate::model::ValueSource;
@@ -51,7 +53,10 @@ impl AdoptionPlanner<'_> {
         let model = &self.source.lenient.reader.model;
         let counters = self.tables.iter().filter_map(|table| {
             let id = model.find_integer_id(model.tables.get(&table.key)?)?;
-            let usual = (table.key.0.clone(), format!("{}_{}_seq", table.key.1, id.name));
+            let usual = FullName::new(
+                table.key.schema.clone(),
+                format!("{}_{}_seq", table.key.name, id.name),
+            );
             let sequence = id.source.sequence().unwrap_or(&usual);
             let position = self.source.settings.sequence_values.get(sequence);
             let last =
@@ -108,7 +113,7 @@ impl AdoptionPlanner<'_> {
     ) -> (String, Vec<String>) {
         let (mut starts, mut updates) = (String::new(), Vec::new());
         for sequence in defined.definitions.iter().flat_map(|all| &all.sequences) {
-            let key = (sequence.schema.clone(), sequence.name.clone());
+            let key = FullName::new(sequence.schema.clone(), sequence.name.clone());
             let Some(&(value, is_used)) = self.source.settings.sequence_values.get(&key) else {
                 continue;
             };

@@ -3,13 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use crate::commands::blocks::is_defining;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::is_app_schema;
 use crate::rendering::settings::{SCHEMAS, render_api_setting};
-use crate::syntax::names::ObjectKey;
 
 /// What is known about a source besides its definitions.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +38,7 @@ pub struct SourceSettings {
     /// The value of `pgrst.db_pre_request`.
     pub(super) pre_request: Option<PreRequestFunction>,
     /// The arguments of the last `setval` of each sequence: a value, and whether it has been used.
-    pub(super) sequence_values: BTreeMap<ObjectKey, (i64, bool)>,
+    pub(super) sequence_values: BTreeMap<FullName, (i64, bool)>,
 }
 
 /// The function that PostgREST calls before each request.
@@ -114,7 +113,7 @@ pub(super) fn secure_new_tables(reader: &mut DefinitionReader) {
     schemas.retain(|schema| is_app_schema(schema));
     for function in functions {
         let (function_schema, function_name) = function.name();
-        let key = (function_schema.to_owned(), function_name.to_owned());
+        let key = FullName::new(function_schema, function_name);
         for schema in &schemas {
             let enables_rls = reader.probe_event_function(&key, schema);
             if enables_rls.unwrap_or_else(|_| is_defining(function.source())) {

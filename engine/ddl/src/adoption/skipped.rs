@@ -3,11 +3,12 @@
 //! [`LenientReader`] does not fail on a statement that AeroDB cannot apply, but records it as a
 //! [`SkippedPart`]. A *place* is the file and line of a statement, for the migration report.
 
+use aerodb_sql::FullName;
+
 use super::source::SourceDatabase;
 use crate::planning::lenient::{
     LenientReader, ObjectKind, SkippedPart, StatementAction, StatementSubject,
 };
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// A `CHECK` constraint.
@@ -64,7 +65,7 @@ impl SourceDatabase {
 
     /// Returns the file and line of the statement that creates an object. For a constraint or an
     /// index, `key` is the table and `name` is the object's own name.
-    pub(super) fn locate(&self, kind: ObjectKind, key: &ObjectKey, name: &str) -> String {
+    pub(super) fn locate(&self, kind: ObjectKind, key: &FullName, name: &str) -> String {
         self.find_place(self.lenient.find_origin(&StatementSubject::new(kind, key, name)))
             .to_owned()
     }
@@ -73,7 +74,7 @@ impl SourceDatabase {
     pub(super) fn list_skipped_checks(
         &self,
         lenient: &LenientReader,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> Vec<TableCheck> {
         let describe = |part: &SkippedPart| TableCheck {
             name: part.subject.name.clone(),

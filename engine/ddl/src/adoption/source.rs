@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlError};
+use aerodb_sql::{CodeFacts, CodeFeature, FullName, QualifiedName, SqlError};
 
 use super::closing::{
     AccessClosure, PrivilegeScope, close_skipped, list_called_bodies, revoke_rows,
@@ -27,7 +27,6 @@ use crate::planning::{DefinitionError, run_guarded};
 use crate::rendering::settings::{AGGREGATES, MAX_ROWS, SCHEMAS};
 use crate::rendering::{quote_key, quote_name};
 use crate::syntax::cursor::refuse;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, WrittenName, tokenize};
 use crate::translation::policies::{is_policy_role, list_inherited_roles};
 
@@ -106,7 +105,7 @@ pub struct SourceDatabase {
     /// The grants and revocations that the statements spell out.
     pub(super) privileges: Vec<PrivilegeScope>,
     /// The columns of the tables in Supabase's schemas.
-    pub(super) service_tables: Vec<(ObjectKey, Vec<String>)>,
+    pub(super) service_tables: Vec<(FullName, Vec<String>)>,
     /// The reader has accepted `pgrst.db_pre_request`.
     pub(super) applies_pre_request: bool,
 }
@@ -226,7 +225,7 @@ fn order_dump(texts: &[String], subjects: &[StatementSubject]) -> Vec<usize> {
             // A dump also lists the privileges on the objects of extensions.
             StatementAction::Grant | StatementAction::Revoke => {
                 matches!(subject.kind, ObjectKind::Function | ObjectKind::Table | ObjectKind::Type)
-                    && is_app_schema(&subject.key.0)
+                    && is_app_schema(&subject.key.schema)
                     && !created.contains(&subject.key)
             }
             _ => false,
@@ -235,7 +234,7 @@ fn order_dump(texts: &[String], subjects: &[StatementSubject]) -> Vec<usize> {
         order.extend((!is_left_out).then_some(origin));
     }
     // These come from a file of their own, which can precede the functions that they call.
-    order.sort_by_key(|origin| !is_app_schema(&subjects[*origin].key.0));
+    order.sort_by_key(|origin| !is_app_schema(&subjects[*origin].key.schema));
     order.sort_by_key(|origin| is_comment(&texts[*origin]));
     order
 }
@@ -247,7 +246,7 @@ fn list_items(value: TokenCursor<'_>) -> Vec<String> {
 }
 
 /// The sequence and the arguments of `SELECT setval(...)`.
-fn read_sequence_value(mut statement: TokenCursor<'_>) -> Option<(ObjectKey, (i64, bool))> {
+fn read_sequence_value(mut statement: TokenCursor<'_>) -> Option<(FullName, (i64, bool))> {
     statement.eat_any(&["select pg_catalog . setval", "select setval"]).then_some(())?;
     let arguments = statement.parenthesized()?;
     let name = tokenize(arguments.first()?.literals().next()?);
@@ -314,7 +313,7 @@ impl SourceReader {
         self.source.lenient.start_statement(origin);
         let (subject, tokens) = (self.source.lenient.identify(text), tokenize(text));
         let cursor = TokenCursor(&tokens);
-        if !is_app_schema(&subject.key.0) || subject.key.0 == QUEUE_EXTENSION {
+        if !is_app_schema(&subject.key.schema) || subject.key.schema == QUEUE_EXTENSION {
             return self.read_service_statement(&subject, text, cursor);
         }
         match (subject.action, subject.kind) {
@@ -354,7 +353,7 @@ impl SourceReader {
         cursor: TokenCursor<'_>,
     ) {
         let path = self.search_path.clone().filter(|path| path.0 == self.find_file(origin));
-        let (lenient, schema) = (&mut self.source.lenient, &subject.key.0);
+        let (lenient, schema) = (&mut self.source.lenient, &subject.key.schema);
         // A dump of some schemas need not create them.
         if matches!(subject.action, StatementAction::Create | StatementAction::Grant)
             && schema != "public"
@@ -396,10 +395,10 @@ impl SourceReader {
         let (is_users, is_files) =
             (is_key(key, "auth", "users"), is_key(key, "storage", "objects"));
         let is_own = match subject.kind {
-            ObjectKind::Policy => matches!(key.0.as_str(), "auth" | "realtime" | "storage"),
+            ObjectKind::Policy => matches!(key.schema.as_str(), "auth" | "realtime" | "storage"),
             ObjectKind::Trigger if subject.action == StatementAction::Create => {
                 let trigger = SourceTrigger::read(subject, text, "");
-                let is_apps = |(schema, _): &ObjectKey| {
+                let is_apps = |FullName { schema, .. }: &FullName| {
                     is_app_schema(schema) || schema == "supabase_functions"
                 };
                 is_users || trigger.function().is_some_and(is_apps)
@@ -421,7 +420,7 @@ impl SourceReader {
         {
             lenient.refuse(text, refuse("revoking access to channels", "Use policies."));
         } else if is_about_privileges(subject)
-            && (is_files || (key.0 == "storage" && subject.kind == ObjectKind::Schema))
+            && (is_files || (key.schema == "storage" && subject.kind == ObjectKind::Schema))
         {
             let scope = PrivilegeScope::read(cursor, false);
             if let Some(mut scope) = scope.filter(|it| ["schema", "tables"].contains(&it.objects)) {
@@ -432,9 +431,9 @@ impl SourceReader {
         }
     }
 
-    fn is_definer(&mut self, key: &ObjectKey) -> bool {
+    fn is_definer(&mut self, key: &FullName) -> bool {
         let Ok(compiled) = self.source.lenient.reader.compile() else { return true };
-        compiled.catalog().list_overloads(&key.0, &key.1).iter().any(|it| it.is_definer())
+        compiled.catalog().list_overloads(&key.schema, &key.name).iter().any(|it| it.is_definer())
     }
 
     /// The owner matters if code runs with its rights, or if it is a role of clients.
@@ -590,7 +589,7 @@ impl SourceReader {
             self.file_privileges.iter().partition(|scope| scope.objects == "schema");
         // A dump that has some grants on files has all of them.
         let is_complete = self.kind != SourceKind::Files && tables.iter().any(|it| it.is_granted);
-        let objects = ("storage".to_owned(), "objects".to_owned());
+        let objects = FullName::new("storage", "objects");
         for role in CLIENT_ROLES {
             let find_last = |scopes: &[&PrivilegeScope], privilege: &str| {
                 let last = scopes.iter().rfind(|it| {

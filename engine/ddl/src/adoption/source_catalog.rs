@@ -6,7 +6,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlDefinitions;
 use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::{
-    ColumnDefinition, ColumnSource, SqlCatalog, SqlStatement, SqlType, TableDefinition,
+    ColumnDefinition, ColumnSource, FullName, SqlCatalog, SqlStatement, SqlType, TableDefinition,
 };
 
 use super::source::SourceDatabase;
@@ -27,10 +27,10 @@ impl SourceCatalog {
         let model = &source.lenient.reader.model;
         let services = SqlSchema::compile(&[], &SqlDefinitions::default(), None);
         let mut catalog = services.catalog().clone();
-        for ((schema, name), labels) in &model.enums {
+        for (FullName { schema, name }, labels) in &model.enums {
             let _ = catalog.add_enum(schema, name, labels.clone());
         }
-        for ((schema, name), domain) in &model.domains {
+        for (FullName { schema, name }, domain) in &model.domains {
             let base = resolve_type(&catalog, &describe_type(&domain.base));
             let _ = catalog.add_type(schema, name, base);
         }
@@ -48,7 +48,7 @@ impl SourceCatalog {
                     .is_ok();
             if !is_defined || routine.is_uncertain {
                 unknown_functions.push(UnknownFunction {
-                    name: routine.name.1.clone(),
+                    name: routine.name.name.clone(),
                     executors: routine.executors.clone(),
                 });
             }
@@ -65,8 +65,8 @@ fn describe_table(catalog: &SqlCatalog, table: &SourceTable) -> TableDefinition 
         source: ColumnSource::Plain,
     });
     TableDefinition {
-        schema: table.key.0.clone(),
-        name: table.key.1.clone(),
+        schema: table.key.schema.clone(),
+        name: table.key.name.clone(),
         columns: columns.collect(),
         ..TableDefinition::default()
     }

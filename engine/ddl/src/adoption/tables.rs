@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 
+use aerodb_sql::FullName;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
@@ -25,7 +26,6 @@ use crate::model::{
     ColumnType, DefinitionModel, ElementType, ModelColumn, ModelTable, TableDeclaration, is_key,
 };
 use crate::planning::lenient::{ObjectKind, StatementSubject, list_column_names};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::targets::attached_partition;
 use crate::translation::columns::{describe_type, find_kind, list_row_kinds};
 use crate::translation::layout::TableLayout;
@@ -64,7 +64,7 @@ fn read_unsupported_type(written: &str) -> Option<ColumnType> {
 fn add_references(
     model: &DefinitionModel,
     layout: &mut TableLayout,
-    referrers: &mut BTreeMap<ObjectKey, usize>,
+    referrers: &mut BTreeMap<FullName, usize>,
 ) {
     let table = layout.declaration.clone();
     for key in list_distinct_keys(model, &table) {
@@ -74,7 +74,7 @@ fn add_references(
         } else if layout.add_reference(model, key) {
             *count += 1;
             if key.on_delete == "set default" {
-                let (schema, name) = &key.table;
+                let FullName { schema, name } = &key.table;
                 let text = format!(
                     "a delete in {schema}.{name} is rejected instead of setting the default"
                 );
@@ -92,7 +92,7 @@ fn add_references(
 
 impl SourceDatabase {
     /// The table with this schema and name.
-    pub fn find_table(&self, key: &ObjectKey) -> Option<&SourceTable> {
+    pub fn find_table(&self, key: &FullName) -> Option<&SourceTable> {
         self.tables.iter().find(|table| table.key == *key)
     }
 
@@ -104,7 +104,7 @@ impl SourceDatabase {
     /// Whether an explicit `GRANT` (if `is_granted`) or `REVOKE` (otherwise) covers this privilege.
     pub(super) fn is_stated(
         &self,
-        key: &ObjectKey,
+        key: &FullName,
         role: &str,
         operation: &str,
         is_granted: bool,
@@ -115,8 +115,8 @@ impl SourceDatabase {
 
     /// Whether Supabase's implicit default grants would expose all rows of this table, because it
     /// is in `public` and has no row-level security.
-    pub(super) fn assumes_grants(&self, key: &ObjectKey, table: &ModelTable) -> bool {
-        !self.settings.has_all_grants && key.0 == "public" && !table.has_row_security
+    pub(super) fn assumes_grants(&self, key: &FullName, table: &ModelTable) -> bool {
+        !self.settings.has_all_grants && key.schema == "public" && !table.has_row_security
     }
 
     /// Returns a copy of the reader's model, with the unsupported tables and column types added.
@@ -162,12 +162,12 @@ impl SourceDatabase {
     }
 
     /// The tables of Supabase that the source defines, or on which it has policies or triggers.
-    fn list_service_tables(&self) -> BTreeMap<ObjectKey, ModelTable> {
+    fn list_service_tables(&self) -> BTreeMap<FullName, ModelTable> {
         let model = &self.lenient.reader.model;
         let defined =
             self.service_tables.iter().map(|(key, names)| (key.clone(), declare_columns(names)));
         let mut tables: BTreeMap<_, _> = defined.collect();
-        let files = ("storage".to_owned(), "objects".to_owned());
+        let files = FullName::new("storage", "objects");
         let has_file_triggers = self.triggers.iter().any(|it| it.table == files);
         for (key, policies) in model.service_policies.iter().chain([(&files, &model.file_policies)])
         {
@@ -221,7 +221,7 @@ impl SourceDatabase {
         let has_defaults = !self.settings.has_all_grants && !self.settings.has_no_default_grants;
         // Unlike the method of the same name, this flag is independent of row-level security.
         access.assumes_grants =
-            is_key(key, "storage", "objects") || (key.0 == "public" && has_defaults);
+            is_key(key, "storage", "objects") || (key.schema == "public" && has_defaults);
         let Some(table) = self.lenient.reader.model.tables.get(&*key) else { return };
         let is_granted = |role: &str, operation: &str| self.is_stated(key, role, operation, true);
         let is_revoked = |role: &str, operation: &str| self.is_stated(key, role, operation, false);

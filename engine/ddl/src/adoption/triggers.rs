@@ -4,14 +4,13 @@
 //! `lenient` is the reader that has applied the source's statements and recorded the skipped ones.
 //! Its *model* holds the definitions that it accepted.
 
-use aerodb_sql::TriggerState;
+use aerodb_sql::{FullName, TriggerState};
 
 use super::routines::SourceRoutine;
 use super::skipped::{is_skipped, list_created};
 use super::source::SourceDatabase;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::planning::lenient::{LenientReader, ObjectKind, SkippedPart, StatementSubject};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, WrittenName, tokenize};
 use crate::syntax::triggers::{RULE_PREFIX, read_plain_trigger};
 
@@ -21,7 +20,7 @@ pub struct SourceTrigger {
     /// Its name.
     pub name: String,
     /// The schema and name of its table.
-    pub table: ObjectKey,
+    pub table: FullName,
     /// What it does.
     pub action: TriggerAction,
     /// The file and line of the statement that creates it.
@@ -37,7 +36,7 @@ pub struct SourceTrigger {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TriggerAction {
     /// It calls the function with this schema and name, which are empty if they are unknown.
-    Function(ObjectKey),
+    Function(FullName),
     /// It is a rule that replaces the operation.
     Instead,
     /// It is a rule that runs further statements.
@@ -102,7 +101,7 @@ impl SourceTrigger {
         }
     }
 
-    pub(super) fn function(&self) -> Option<&ObjectKey> {
+    pub(super) fn function(&self) -> Option<&FullName> {
         if let TriggerAction::Function(name) = &self.action { Some(name) } else { None }
     }
 }

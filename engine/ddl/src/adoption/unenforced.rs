@@ -1,5 +1,7 @@
 //! Reports the statements that the server accepts without their effect.
 
+use aerodb_sql::FullName;
+
 use super::source::SourceDatabase;
 use crate::model::names::is_app_schema;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
@@ -26,17 +28,17 @@ pub(super) fn describe_unenforced(source: &SourceDatabase, notes: &mut Vec<PlanN
 /// Adds a note for each function that looks like an Auth hook: Supabase Auth can execute it, and it
 /// takes one JSON event.
 pub(super) fn describe_auth_hooks(source: &SourceDatabase, notes: &mut Vec<PlanNote>) {
-    for function in source.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
+    for function in source.routines.iter().filter(|it| is_app_schema(&it.name.schema)) {
         let takes_event = function.arguments == 1 && function.takes_json;
         let is_hook = function.executors.contains("supabase_auth_admin")
-            || function.name.1 == "custom_access_token_hook";
+            || function.name.name == "custom_access_token_hook";
         if takes_event && is_hook {
             let text = "this function looks like an Auth hook, but no config.toml enables it, so it \
                         will not change claims or reject a sign-up or sign-in";
             let place = &function.source.place;
             let note = PlanNote::new(
                 NoteKind::Missing,
-                NoteSubject::AuthHook(function.name.1.clone()),
+                NoteSubject::AuthHook(function.name.name.clone()),
                 text,
             );
             notes.push(
@@ -51,7 +53,7 @@ fn describe_deferral(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
     cursor.eat_any(&["alter table", "create table", "create unlogged table"]).then_some(())?;
     cursor.eat_any(&["if not exists", "if exists"]);
     cursor.eat("only");
-    let (schema, table) = cursor.qualified_name()?.resolve();
+    let FullName { schema, name: table } = cursor.qualified_name()?.resolve();
     let items = cursor.parenthesized().unwrap_or_else(|| cursor.split(","));
     let is_deferred_key = |mut item: TokenCursor<'_>| {
         item.take_until(&["primary", "exclude"]);
@@ -68,7 +70,7 @@ fn describe_deferral(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
 fn describe_foreign_table(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
     cursor.eat("create foreign table").then_some(())?;
     cursor.eat("if not exists");
-    let (schema, table) = cursor.qualified_name()?.resolve();
+    let FullName { schema, name: table } = cursor.qualified_name()?.resolve();
     let subject = format!("foreign table {schema}.{table}");
     let note = PlanNote::new(NoteKind::Missing, subject, "it is defined, but using it fails");
     Some(note.advise("call the remote service from an Edge Function"))
@@ -81,7 +83,7 @@ fn describe_service_policy(
     cursor.eat("create policy").then_some(())?;
     cursor.take_until(&["on"]);
     cursor.eat("on");
-    let (schema, table) = cursor.qualified_name()?.resolve();
+    let FullName { schema, name: table } = cursor.qualified_name()?.resolve();
     let advice = match (schema.as_str(), table.as_str()) {
         ("storage", "objects") => return None,
         ("realtime", "messages") if has_postgres_rules => return None,

@@ -12,6 +12,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{Index, NativeTable, Policy};
+use aerodb_sql::FullName;
 
 use super::guards::GuardSearch;
 use super::report::{describe_closure, describe_part};
@@ -25,7 +26,6 @@ use crate::model::grants::GrantObject;
 use crate::model::plan::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan};
 use crate::model::roles::AUTHENTICATOR;
 use crate::planning::lenient::{ObjectKind, SkippedPart};
-use crate::syntax::names::ObjectKey;
 use crate::translation::COLLECTIONS_MAX;
 use crate::translation::indexes::{IndexRequest, translate_indexes};
 use crate::translation::policies::{
@@ -35,7 +35,7 @@ use crate::translation::policies::{
 use crate::translation::references::order_collections;
 
 /// For each table, the checks that its collection's JSON Schema does not enforce.
-pub type LostChecks = BTreeMap<ObjectKey, Vec<TableCheck>>;
+pub type LostChecks = BTreeMap<FullName, Vec<TableCheck>>;
 
 struct SourceTranslator<'s> {
     source: &'s SourceDatabase,
@@ -43,7 +43,7 @@ struct SourceTranslator<'s> {
     guards: GuardSearch<'s>,
     lost_checks: &'s LostChecks,
     /// The notes about skipped statements, each with its object.
-    omissions: Vec<(&'s ObjectKey, PlanNote)>,
+    omissions: Vec<(&'s FullName, PlanNote)>,
 }
 
 impl SourceDatabase {
@@ -144,7 +144,7 @@ impl SourceDatabase {
 
     /// Returns notes about the skipped statements, and about the access that was revoked because of
     /// them (`closures`). Each note is paired with the object that it concerns.
-    fn list_omissions(&self) -> Vec<(&ObjectKey, PlanNote)> {
+    fn list_omissions(&self) -> Vec<(&FullName, PlanNote)> {
         // Code, checks and named policies are reported where they are translated.
         let needs_note = |part: &&SkippedPart| match part.subject.kind {
             ObjectKind::Policy => part.subject.name.is_empty(),
@@ -186,7 +186,7 @@ impl SourceTranslator<'_> {
             let indexes = self.translate_indexes(table, &mut notes);
             let policies = self.translate_access(table, &mut notes);
             notes.extend_from_slice(&table.key_notes);
-            let source = format!("{}.{}", table.key.0, table.key.1);
+            let source = format!("{}.{}", table.key.schema, table.key.name);
             let native = NativeTable { indexes, policies, ..native };
             plan.collections.push(CollectionPlan {
                 source,
@@ -249,7 +249,7 @@ impl SourceTranslator<'_> {
     fn add_services(&self, plan: &mut ProjectPlan) {
         // The tables of Supabase's services are those without a collection.
         for table in self.source.tables.iter().filter(|table| table.collection.is_empty()) {
-            let (schema, name) = &table.key;
+            let FullName { schema, name } = &table.key;
             let has_rules = !table.policies.is_empty()
                 || self.omissions.iter().any(|(key, _)| **key == table.key);
             let advice = match schema.as_str() {

@@ -5,15 +5,14 @@
 //! They are kept in `model.identities`. An annotation is a list of strings, which is empty for a
 //! flag such as `UNLOGGED`.
 
-use aerodb_sql::SqlResult;
 use aerodb_sql::catalog::names::find_quoted_body;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind};
 use crate::rendering::settings::TEMPORARY_MARK;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 /// The actions of `ALTER TABLE` that restate what every table has.
 const DEFAULT_ACTIONS: [&str; 3] =
@@ -119,7 +118,7 @@ impl DefinitionReader {
     /// Records a clause of the relation `key`, or of one of its parts.
     pub(super) fn annotate(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         part: ObjectPart,
         kind: AnnotationKind,
         values: Vec<String>,
@@ -129,7 +128,7 @@ impl DefinitionReader {
 
     pub(super) fn remove_annotation(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         part: ObjectPart,
         kind: AnnotationKind,
     ) {
@@ -137,7 +136,7 @@ impl DefinitionReader {
     }
 
     /// Removes the annotation `kind` from all parts of a table, and sets it on `to`.
-    fn move_annotation(&mut self, key: &ObjectKey, kind: AnnotationKind, to: Option<ObjectPart>) {
+    fn move_annotation(&mut self, key: &FullName, kind: AnnotationKind, to: Option<ObjectPart>) {
         for part in self.model.list_parts(&ObjectName::Relation(key.clone()), None) {
             self.remove_annotation(key, part, kind);
         }
@@ -150,7 +149,7 @@ impl DefinitionReader {
     pub(super) fn annotate_options(
         &mut self,
         mut list: StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         part: ObjectPart,
         change: OptionChange,
     ) -> SqlResult<()> {
@@ -166,7 +165,7 @@ impl DefinitionReader {
     pub(super) fn apply_inert_action(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<bool> {
         // `holder` is the part that gets the annotation, or `None` to remove it. `FORCE ROW LEVEL
         // SECURITY` has no effect because the owner always bypasses policies, as in Supabase.
@@ -196,7 +195,7 @@ impl DefinitionReader {
     pub(super) fn set_replica_identity(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         let kind = cursor.eat_any(&["full", "default", "nothing", "using index"]);
         // `NOTHING` is recorded on the table, `USING INDEX` on the index, and `FULL` as a flag.
@@ -217,7 +216,7 @@ impl DefinitionReader {
     pub(super) fn annotate_column(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         column: &str,
         kind: AnnotationKind,
     ) -> SqlResult<()> {
@@ -298,7 +297,7 @@ impl DefinitionReader {
 
     /// Records the sort order of a label that is about to be inserted at `position`. As in
     /// PostgreSQL, the other labels keep theirs while a `real` fits between its neighbors.
-    pub(super) fn order_new_label(&mut self, key: &ObjectKey, position: usize) {
+    pub(super) fn order_new_label(&mut self, key: &FullName, position: usize) {
         let mut orders = self.model.list_label_orders(key);
         let order = match (orders[..position].last().copied(), orders.get(position).copied()) {
             (Some(before), Some(after)) => {
@@ -319,13 +318,13 @@ impl DefinitionReader {
     }
 
     /// Forgets the sort order of the label at `position`, which is about to be removed.
-    pub(super) fn remove_label_order(&mut self, key: &ObjectKey, position: usize) {
+    pub(super) fn remove_label_order(&mut self, key: &FullName, position: usize) {
         let mut orders = self.model.list_label_orders(key);
         orders.remove(position);
         self.record_label_orders(key, &orders);
     }
 
-    fn record_label_orders(&mut self, key: &ObjectKey, orders: &[f32]) {
+    fn record_label_orders(&mut self, key: &FullName, orders: &[f32]) {
         let orders = Some(orders.iter().map(ToString::to_string).collect());
         self.annotate_object(
             &ObjectName::Type(key.clone()),

@@ -6,7 +6,7 @@
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
-use aerodb_sql::{SqlError, SqlResult, SqlValue};
+use aerodb_sql::{FullName, SqlError, SqlResult, SqlValue};
 
 use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;
@@ -16,7 +16,6 @@ use crate::model::{
     report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, exceed};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::read_signature;
 use crate::syntax::tokens::{SqlToken, TokenKind};
 use crate::system_catalog::CatalogSnapshot;
@@ -162,7 +161,7 @@ impl DefinitionReader {
             ObjectName::ForeignWrapper(cursor.read_name()?)
         } else if cursor.eat_any(&["function", "procedure", "routine"]).is_some() {
             let mut ahead = *cursor;
-            let (_, name) = ahead.read_key()?;
+            let FullName { name, .. } = ahead.read_key()?;
             let signature = read_signature(cursor)?;
             let Ok(function) = self.select_function(signature) else {
                 return self.identify_built_in(&name, signature);
@@ -197,29 +196,37 @@ impl DefinitionReader {
             (leading_names, cursor.read_name()?)
         } else {
             let (table, column) = leading_names;
-            (("public".to_owned(), table), column)
+            (FullName::new("public", table), column)
         };
         let is_missing =
             self.model.tables.get(&key).is_some_and(|it| it.find_column(&column).is_none());
         // Earlier releases ignored comments, so existing project files can comment on columns that
         // no longer exist. Those files must stay valid.
         if is_missing && !self.is_reading_files {
-            let message = format!("column \"{column}\" of relation \"{}\" does not exist", key.1);
+            let message =
+                format!("column \"{column}\" of relation \"{}\" does not exist", key.name);
             return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, message));
         }
         Ok((self.model.name_column_parent(&key), ObjectPart::new(PartKind::Column, &column)))
     }
 
-    pub(super) fn identify_index(&self, (schema, name): &ObjectKey) -> Option<CommentTarget> {
+    pub(super) fn identify_index(
+        &self,
+        FullName { schema, name }: &FullName,
+    ) -> Option<CommentTarget> {
         let mut tables = self.model.tables.iter();
-        let (key, _) = tables.find(|(key, table)| key.0 == *schema && table.has_index(name))?;
+        let (key, _) =
+            tables.find(|(key, table)| key.schema == *schema && table.has_index(name))?;
         Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
     }
 
-    fn identify_inherited_index(&self, (schema, name): &ObjectKey) -> Option<CommentTarget> {
+    fn identify_inherited_index(
+        &self,
+        FullName { schema, name }: &FullName,
+    ) -> Option<CommentTarget> {
         let mut partitions = self.model.tables.values().flat_map(ModelTable::list_partitions);
-        let key =
-            partitions.find(|key| key.0 == *schema && self.model.has_inherited_index(key, name))?;
+        let key = partitions
+            .find(|key| key.schema == *schema && self.model.has_inherited_index(key, name))?;
         Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
     }
 
@@ -264,7 +271,7 @@ impl DefinitionReader {
     fn list_column_users(
         &self,
         table: &ModelTable,
-        partition: &ObjectKey,
+        partition: &FullName,
         column: &str,
     ) -> Vec<String> {
         let copies = self.model.list_inherited_indexes(partition);
@@ -280,7 +287,7 @@ impl DefinitionReader {
 
     /// Changing the type of a column recreates the indexes and constraints that use it. PostgreSQL
     /// restores their comments, but not those of their copies in partitions.
-    pub(super) fn forget_partition_comments(&mut self, retyped: &ObjectKey, column: &str) {
+    pub(super) fn forget_partition_comments(&mut self, retyped: &FullName, column: &str) {
         let indexes = self.model.tables.get(retyped).map(ModelTable::list_declared_indexes);
         let is_in_primary_key =
             indexes.iter().flatten().any(|index| index.is_primary && is_built_on(index, column));

@@ -5,20 +5,16 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use crate::model::composite_types::CompositeField;
 use crate::model::{ColumnType, DefinitionModel, describe_key};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 
 impl DefinitionModel {
     /// The type `key`, and the named types of its fields at any depth.
-    pub(super) fn list_contained_types<'m>(
-        &'m self,
-        key: &'m ObjectKey,
-    ) -> BTreeSet<&'m ObjectKey> {
+    pub(super) fn list_contained_types<'m>(&'m self, key: &'m FullName) -> BTreeSet<&'m FullName> {
         let mut found = BTreeSet::new();
         let mut pending = vec![key];
         while let Some(key) = pending.pop() {
@@ -36,7 +32,7 @@ impl DefinitionModel {
     }
 
     /// Whether the composite type of some column is or contains the type `key`.
-    pub(super) fn is_stored_in_composite(&self, key: &ObjectKey) -> bool {
+    pub(super) fn is_stored_in_composite(&self, key: &FullName) -> bool {
         let types = self.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
         let stored: BTreeSet<_> = types
             .filter(|it| self.is_composite(it))
@@ -97,7 +93,7 @@ impl DefinitionReader {
     pub(super) fn create_composite_type(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: ObjectKey,
+        key: FullName,
     ) -> SqlResult<()> {
         cursor.expect("as")?;
         let fields = cursor.read_group(|cursor| self.read_field(cursor))?;
@@ -109,7 +105,7 @@ impl DefinitionReader {
     pub(super) fn alter_composite_type(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: ObjectKey,
+        key: FullName,
     ) -> SqlResult<()> {
         let is_stored = self.model.is_stored_in_composite(&key);
         cursor.read_list(|cursor| {
@@ -123,7 +119,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    fn change_field(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
+    fn change_field(&mut self, cursor: &mut StatementCursor<'_>, key: &FullName) -> SqlResult<()> {
         let mut fields = self.model.composite_types.get(key).cloned().unwrap_or_default();
         let actions = ["add attribute", "drop attribute", "alter attribute", "rename attribute"];
         match cursor.eat_any(&actions) {
@@ -172,7 +168,7 @@ impl DefinitionReader {
 
     fn store_composite_type(
         &mut self,
-        key: ObjectKey,
+        key: FullName,
         fields: Vec<CompositeField>,
     ) -> SqlResult<()> {
         let mut names = BTreeSet::new();
@@ -202,11 +198,12 @@ impl DefinitionReader {
     }
 
     /// Removes the fields that have a dropped type, and describes them.
-    pub(super) fn remove_typed_fields(&mut self, dropped: &ObjectKey) -> Vec<String> {
+    pub(super) fn remove_typed_fields(&mut self, dropped: &FullName) -> Vec<String> {
         let mut removed = Vec::new();
         for (key, fields) in &mut self.model.composite_types {
             let typed = fields.extract_if(.., |field| field.1.named() == Some(dropped));
-            removed.extend(typed.map(|it| format!("column {} of composite type {}", it.0, key.1)));
+            removed
+                .extend(typed.map(|it| format!("column {} of composite type {}", it.0, key.name)));
         }
         removed
     }

@@ -4,7 +4,7 @@
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::index_clauses::{IndexClauses, read_null_treatment};
 use super::reader::DefinitionReader;
@@ -17,7 +17,6 @@ use crate::model::{
 };
 use crate::rendering::render_type;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 
 /// The maximum number of constraints and indexes on one table or domain.
 pub(super) const CONSTRAINTS_MAX: usize = 256;
@@ -30,7 +29,7 @@ impl DefinitionReader {
     pub(crate) fn add_constraint(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         column: Option<&str>,
     ) -> SqlResult<()> {
         self.check_constraint_count(key)?;
@@ -38,7 +37,7 @@ impl DefinitionReader {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if let Some(name) = name.as_ref().filter(|name| table.has_constraint(name)) {
             let message =
-                format!("constraint \"{name}\" for relation \"{}\" already exists", key.1);
+                format!("constraint \"{name}\" for relation \"{}\" already exists", key.name);
             return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, message));
         }
         let reference = if column.is_some() { "references" } else { "foreign key" };
@@ -76,7 +75,7 @@ impl DefinitionReader {
     pub(super) fn alter_constraint(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         cursor.expect("constraint")?;
         let name = cursor.read_name()?;
@@ -100,7 +99,7 @@ impl DefinitionReader {
     fn add_exclusion(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         name: Option<String>,
     ) -> SqlResult<()> {
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
@@ -125,7 +124,7 @@ impl DefinitionReader {
     /// Adds an index, under a generated name if it has none.
     fn add_index(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         name: Option<String>,
         mut index: ModelIndex,
         clauses: IndexClauses<'_>,
@@ -157,7 +156,7 @@ impl DefinitionReader {
     /// The name that PostgreSQL generates for an index.
     pub(super) fn name_index(
         &self,
-        key: &ObjectKey,
+        key: &FullName,
         index: &ModelIndex,
         included: &[String],
     ) -> String {
@@ -174,7 +173,7 @@ impl DefinitionReader {
         if is_stored(&former_name) && !is_stored(&name) { former_name } else { name }
     }
 
-    fn check_constraint_count(&mut self, key: &ObjectKey) -> SqlResult<()> {
+    fn check_constraint_count(&mut self, key: &FullName) -> SqlResult<()> {
         self.spend_search()?;
         let table = self.edit_table(key, USE_INDEX_API)?;
         if table.indexes.len() + table.checks.len() + table.foreign_keys.len() >= CONSTRAINTS_MAX {
@@ -186,7 +185,7 @@ impl DefinitionReader {
     fn add_check(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         name: Option<String>,
     ) -> SqlResult<()> {
         let expression = read_row_expression(cursor)?;
@@ -201,7 +200,7 @@ impl DefinitionReader {
                 (Some(only), None) => only.name.as_str(),
                 _ => "",
             };
-            choose_name(&key.1, column, "check", |name| table.has_constraint(name))
+            choose_name(&key.name, column, "check", |name| table.has_constraint(name))
         });
         let part = ObjectPart::new(PartKind::Constraint, &name);
         table.checks.push(ModelCheck { name, expression, is_unvalidated: cursor.eat("not valid") });
@@ -215,7 +214,7 @@ impl DefinitionReader {
     fn read_columns(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         column: Option<&str>,
     ) -> SqlResult<Vec<String>> {
         let names = match column {
@@ -234,7 +233,7 @@ impl DefinitionReader {
     fn add_key(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         (mut name, column): (Option<String>, Option<&str>),
         is_primary: bool,
     ) -> SqlResult<()> {
@@ -283,7 +282,7 @@ impl DefinitionReader {
     }
 
     /// As in PostgreSQL, a new table's unique constraint that repeats the primary key is omitted.
-    pub(super) fn remove_repeated_keys(&mut self, key: &ObjectKey) -> SqlResult<()> {
+    pub(super) fn remove_repeated_keys(&mut self, key: &FullName) -> SqlResult<()> {
         let Some(table) = self.model.tables.get(key) else { return Ok(()) };
         let object = ObjectName::Relation(key.clone());
         let find_included = |index: &str| {
@@ -309,7 +308,7 @@ impl DefinitionReader {
     fn accept_key_deferral(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         columns: &[String],
     ) -> SqlResult<bool> {
         let mut ahead = *cursor;
@@ -331,10 +330,11 @@ impl DefinitionReader {
     }
 
     /// Makes the columns of a new primary key `NOT NULL`. Fails if the table already has one.
-    fn prepare_primary_key(&mut self, key: &ObjectKey, columns: &[String]) -> SqlResult<()> {
+    fn prepare_primary_key(&mut self, key: &FullName, columns: &[String]) -> SqlResult<()> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if !table.primary_key.is_empty() || table.indexes.iter().any(|it| it.is_primary) {
-            let message = format!("multiple primary keys for table \"{}\" are not allowed", key.1);
+            let message =
+                format!("multiple primary keys for table \"{}\" are not allowed", key.name);
             return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
         }
         for column in &mut table.columns {
@@ -345,7 +345,7 @@ impl DefinitionReader {
     }
 
     /// Removes the index of `USING INDEX`, and returns it.
-    fn take_unique_index(&mut self, key: &ObjectKey, name: &str) -> SqlResult<ModelIndex> {
+    fn take_unique_index(&mut self, key: &FullName, name: &str) -> SqlResult<ModelIndex> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let Some(at) = table.indexes.iter().position(|index| index.name == name) else {
             return Err(SqlError::new(
@@ -363,23 +363,23 @@ impl DefinitionReader {
         Ok(index)
     }
 
-    fn claim_index_name(&self, table: &ObjectKey, name: String) -> SqlResult<String> {
-        let key = (table.0.clone(), name);
+    fn claim_index_name(&self, table: &FullName, name: String) -> SqlResult<String> {
+        let key = FullName::new(table.schema.clone(), name);
         if !self.is_loading() && self.model.has_relation(&key) {
             Err(report_duplicate_relation(&key))
         } else {
-            Ok(key.1)
+            Ok(key.name)
         }
     }
 
     pub(super) fn choose_relation_name(
         &self,
-        table: &ObjectKey,
+        table: &FullName,
         columns: &str,
         label: &str,
     ) -> String {
-        choose_name(&table.1, columns, label, |name| {
-            self.model.has_relation(&(table.0.clone(), name.to_owned()))
+        choose_name(&table.name, columns, label, |name| {
+            self.model.has_relation(&FullName::new(table.schema.clone(), name))
                 || self.model.tables.get(table).is_some_and(|it| it.has_constraint(name))
         })
     }
@@ -388,7 +388,7 @@ impl DefinitionReader {
     fn add_foreign_key(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         (name, column): (Option<String>, Option<&str>),
     ) -> SqlResult<()> {
         let columns = self.read_columns(cursor, key, column)?;
@@ -429,8 +429,9 @@ impl DefinitionReader {
         let creation_order = self.model.rank_new_foreign_key();
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let stem = columns.join("_");
-        let name = name
-            .unwrap_or_else(|| choose_name(&key.1, &stem, "fkey", |it| table.has_constraint(it)));
+        let name = name.unwrap_or_else(|| {
+            choose_name(&key.name, &stem, "fkey", |it| table.has_constraint(it))
+        });
         let on_delete = on_delete.to_owned();
         let on_update = on_update.to_owned();
         let part = ObjectPart::new(PartKind::Constraint, &name);
@@ -454,7 +455,7 @@ impl DefinitionReader {
     pub(super) fn validate_constraint(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         let name = cursor.read_name()?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
@@ -473,7 +474,7 @@ impl DefinitionReader {
     pub(super) fn drop_constraint(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         let is_optional = cursor.eat("if exists");
         let name = cursor.read_name()?;
@@ -508,7 +509,7 @@ impl DefinitionReader {
             self.check_constraint_count(&key)?;
         } else if is_optional
             && let Some(name) = &name
-            && self.model.has_relation(&(key.0.clone(), name.clone()))
+            && self.model.has_relation(&FullName::new(key.schema.clone(), name.clone()))
         {
             cursor.take_until(&[]);
             return Ok(());
@@ -533,7 +534,7 @@ impl DefinitionReader {
 
     pub(super) fn drop_index(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         is_optional: bool,
         cascades: bool,
     ) -> SqlResult<()> {
@@ -542,24 +543,26 @@ impl DefinitionReader {
             return Ok(());
         }
         let mut tables = self.model.tables.iter_mut();
-        let Some((owner, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
+        let Some((owner, table)) =
+            tables.find(|(at, it)| at.schema == key.schema && it.has_index(&key.name))
         else {
             let mut error = report_missing_relation(key);
             error.code = sqlstate::UNDEFINED_OBJECT;
             return self.fail_unless(is_optional, error);
         };
-        if table.has_constraint(&key.1) {
-            let message = format!("cannot drop index {} because a constraint requires it", key.1);
+        if table.has_constraint(&key.name) {
+            let message =
+                format!("cannot drop index {} because a constraint requires it", key.name);
             return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        table.indexes.retain(|index| index.name != key.1);
+        table.indexes.retain(|index| index.name != key.name);
         table.origin = self.origin;
         let owner = owner.clone();
-        self.drop_unique_users(&owner, &format!("index {}", key.1), cascades)
+        self.drop_unique_users(&owner, &format!("index {}", key.name), cascades)
     }
 }
 
-fn report_missing_constraint(name: &str, table: &ObjectKey) -> SqlError {
+fn report_missing_constraint(name: &str, table: &FullName) -> SqlError {
     let table = describe_key(table);
     SqlError::new(
         sqlstate::UNDEFINED_OBJECT,
@@ -614,10 +617,12 @@ impl DefinitionReader {
         cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
         if cursor.eat_any(&["index", "table"]).is_some() {
             cursor.eat("concurrently");
-            let (schema, name) = cursor.read_key()?;
-            for (key, table) in self.model.tables.iter_mut().filter(|(key, _)| key.0 == schema) {
-                table.is_reindexed |= key.1 == name;
-                for index in table.indexes.iter_mut().filter(|it| key.1 == name || it.name == name)
+            let FullName { schema, name } = cursor.read_key()?;
+            for (key, table) in self.model.tables.iter_mut().filter(|(key, _)| key.schema == schema)
+            {
+                table.is_reindexed |= key.name == name;
+                for index in
+                    table.indexes.iter_mut().filter(|it| key.name == name || it.name == name)
                 {
                     index.origin = self.origin;
                 }

@@ -2,7 +2,7 @@
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlResult, SqlState, SqlStatement};
+use aerodb_sql::{FullName, SqlResult, SqlState, SqlStatement};
 
 use crate::derivation::validate::run_probe;
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -27,7 +27,7 @@ pub(crate) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()>
     }
     SqlStatement::parse(text)?;
     if cursor.eat_any(&["insert into", "delete from"]).is_some()
-        && let Ok((schema, name)) = cursor.read_key()
+        && let Ok(FullName { schema, name }) = cursor.read_key()
         && (schema == "storage" || (schema == "auth" && name == "mfa_factors"))
     {
         let what = format!("this write to {schema}.{name}");

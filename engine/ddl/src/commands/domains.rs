@@ -2,7 +2,7 @@
 //! existing rows are validated as for a constraint of the table.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::constraints::CONSTRAINTS_MAX;
 use super::reader::DefinitionReader;
@@ -13,29 +13,29 @@ use crate::model::{
     describe_key,
 };
 use crate::syntax::cursor::{StatementCursor, exceed};
-use crate::syntax::names::ObjectKey;
 
 impl ModelDomain {
     /// Reads what follows `CHECK` in the domain `key`.
     pub(crate) fn add_check(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         name: Option<String>,
     ) -> SqlResult<()> {
         if self.checks.len() >= CONSTRAINTS_MAX {
             return Err(exceed("constraints_max", CONSTRAINTS_MAX));
         }
         let is_taken = |name: &str| self.checks.iter().any(|check| check.name == name);
-        let name = name.unwrap_or_else(|| choose_name(&key.1, "", "check", is_taken));
+        let name = name.unwrap_or_else(|| choose_name(&key.name, "", "check", is_taken));
         let expression = read_row_expression(cursor)?;
         self.checks.push(ModelCheck { name, expression, is_unvalidated: false });
         Ok(())
     }
 
-    fn find_check(&self, key: &ObjectKey, name: &str) -> SqlResult<usize> {
+    fn find_check(&self, key: &FullName, name: &str) -> SqlResult<usize> {
         self.checks.iter().position(|check| check.name == name).ok_or_else(|| {
-            let message = format!("constraint \"{name}\" of domain \"{}\" does not exist", key.1);
+            let message =
+                format!("constraint \"{name}\" of domain \"{}\" does not exist", key.name);
             SqlError::new(sqlstate::UNDEFINED_OBJECT, message)
         })
     }
@@ -43,11 +43,12 @@ impl ModelDomain {
     fn read_unused_name(
         &self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<String> {
         let name = cursor.read_name()?;
         if self.checks.iter().any(|check| check.name == name) {
-            let message = format!("constraint \"{name}\" for domain \"{}\" already exists", key.1);
+            let message =
+                format!("constraint \"{name}\" for domain \"{}\" already exists", key.name);
             return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, message));
         }
         Ok(name)

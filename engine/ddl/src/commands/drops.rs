@@ -2,7 +2,7 @@
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::CatalogObject;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::{DefinitionReader, refuse_object};
 use super::tables::USE_COLLECTION_API;
@@ -12,7 +12,6 @@ use crate::model::column_edits::ColumnEdit;
 use crate::model::table_parts::ForeignKey;
 use crate::model::{describe_key, report_missing_relation};
 use crate::syntax::cursor::{StatementCursor, advise};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
 use crate::syntax::tokens::TokenCursor;
 
@@ -74,9 +73,9 @@ impl DefinitionReader {
             match kind {
                 "type" | "domain" => self.drop_type(key, is_optional, cascades)?,
                 "sequence" => self.drop_sequence(key, is_optional, cascades)?,
-                "schema" => self.drop_schema(&key.1, is_optional, cascades)?,
+                "schema" => self.drop_schema(&key.name, is_optional, cascades)?,
                 "extension" => {
-                    self.model.extensions.remove(&key.1);
+                    self.model.extensions.remove(&key.name);
                     self.notify("notice", "built-in functions stay available".to_owned());
                 }
                 _ => self.drop_index(key, is_optional, cascades)?,
@@ -111,7 +110,7 @@ impl DefinitionReader {
     /// descriptions.
     fn remove_references(
         &mut self,
-        target: &ObjectKey,
+        target: &FullName,
         is_dependent: impl Fn(&ForeignKey) -> bool,
     ) -> Vec<String> {
         let mut removed = Vec::new();
@@ -122,15 +121,16 @@ impl DefinitionReader {
             let Some(table) = self.model.tables.get_mut(key) else { continue };
             let dependents =
                 table.foreign_keys.extract_if(.., |it| it.table == *target && is_dependent(it));
-            removed
-                .extend(dependents.map(|it| format!("constraint {} on table {}", it.name, key.1)));
+            removed.extend(
+                dependents.map(|it| format!("constraint {} on table {}", it.name, key.name)),
+            );
         }
         removed
     }
 
     pub(super) fn drop_tables(
         &mut self,
-        keys: &[ObjectKey],
+        keys: &[FullName],
         is_optional: bool,
         cascades: bool,
     ) -> SqlResult<()> {
@@ -157,7 +157,7 @@ impl DefinitionReader {
     pub(super) fn drop_relations(
         &mut self,
         kind: &str,
-        keys: &[&ObjectKey],
+        keys: &[&FullName],
         cascades: bool,
     ) -> SqlResult<()> {
         let names: Vec<_> = keys.iter().map(|key| describe_key(key)).collect();
@@ -201,7 +201,7 @@ impl DefinitionReader {
         Ok(dependents)
     }
 
-    fn remove_relation(&mut self, key: &ObjectKey) -> SqlResult<()> {
+    fn remove_relation(&mut self, key: &FullName) -> SqlResult<()> {
         if self.model.views.remove(key).is_some() {
             return self.remove_view_triggers(key);
         }
@@ -215,7 +215,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    pub(super) fn drop_primary_key(&mut self, key: &ObjectKey, cascades: bool) -> SqlResult<()> {
+    pub(super) fn drop_primary_key(&mut self, key: &FullName, cascades: bool) -> SqlResult<()> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let columns = std::mem::take(&mut table.primary_key);
         let object = format!("constraint {}", std::mem::take(&mut table.primary_key_name));
@@ -228,7 +228,7 @@ impl DefinitionReader {
     /// Removes the foreign keys that needed the dropped unique index or constraint `name`.
     pub(super) fn drop_unique_users(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         name: &str,
         cascades: bool,
     ) -> SqlResult<()> {
@@ -243,7 +243,7 @@ impl DefinitionReader {
     pub(super) fn drop_column(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         cursor.eat("column");
         let is_optional = cursor.eat("if exists");
@@ -266,7 +266,7 @@ impl DefinitionReader {
     /// foreign keys that referenced it.
     fn remove_column(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         name: &str,
         cascades: bool,
     ) -> SqlResult<Vec<String>> {
@@ -289,7 +289,7 @@ impl DefinitionReader {
         Ok(dependents)
     }
 
-    fn drop_type(&mut self, key: &ObjectKey, is_optional: bool, cascades: bool) -> SqlResult<()> {
+    fn drop_type(&mut self, key: &FullName, is_optional: bool, cascades: bool) -> SqlResult<()> {
         if !self.model.has_type(key) {
             return self.fail_unless(is_optional, report_missing_type(key));
         }
@@ -312,8 +312,8 @@ impl DefinitionReader {
         let functions = self.compile()?.catalog().functions().filter(|it| it.name().0 == name);
         let functions: Vec<_> = functions.map(|it| find_signature(it.source())).collect();
         let model = &self.model;
-        let select = |keys: Vec<&ObjectKey>| -> Vec<ObjectKey> {
-            keys.into_iter().filter(|key| key.0 == name).cloned().collect()
+        let select = |keys: Vec<&FullName>| -> Vec<FullName> {
+            keys.into_iter().filter(|key| key.schema == name).cloned().collect()
         };
         let tables = select(model.tables.keys().collect());
         let sequences = select(model.sequences.keys().collect());

@@ -1,9 +1,10 @@
 //! The rows of `pg_event_trigger_ddl_commands()`. PostgreSQL runs `CREATE TABLE` as a series of
 //! commands for the table, its sequences, indexes and foreign keys, and reports each of them.
 
+use aerodb_sql::FullName;
+
 use crate::model::DefinitionModel;
 use crate::rendering::{quote_key, quote_string};
-use crate::syntax::names::ObjectKey;
 
 /// What a `LIKE` clause has copied besides columns.
 #[derive(Clone)]
@@ -18,20 +19,20 @@ pub(crate) struct CopiedParts {
 #[derive(Clone)]
 pub(crate) struct TableCreation {
     pub(super) tag: &'static str,
-    pub(super) table: ObjectKey,
+    pub(super) table: FullName,
     /// Its commands, as rows of a `VALUES` list.
     commands: Vec<String>,
 }
 
-fn render_command(tag: &str, object_type: &str, key: &ObjectKey) -> String {
+fn render_command(tag: &str, object_type: &str, key: &FullName) -> String {
     let relation = quote_string(&quote_key(key));
-    let schema = quote_string(&key.0);
-    let name = quote_string(&key.1);
+    let schema = quote_string(&key.schema);
+    let name = quote_string(&key.name);
     format!("('{tag}', '{object_type}', {relation}, {schema}, {name})")
 }
 
 impl TableCreation {
-    pub(super) fn new(tag: &'static str, table: ObjectKey) -> Self {
+    pub(super) fn new(tag: &'static str, table: FullName) -> Self {
         Self { tag, commands: vec![render_command(tag, "table", &table)], table }
     }
 
@@ -55,8 +56,13 @@ impl TableCreation {
         indexes.retain(|name| !copies.iter().any(|copy| copy.indexes.contains(*name)));
 
         let alter_table = || render_command("ALTER TABLE", "table", key);
-        let create_index =
-            |name: &String| render_command("CREATE INDEX", "index", &(key.0.clone(), name.clone()));
+        let create_index = |name: &String| {
+            render_command(
+                "CREATE INDEX",
+                "index",
+                &FullName::new(key.schema.clone(), name.clone()),
+            )
+        };
         let mut commands: Vec<_> =
             sequences.iter().map(|it| render_command("CREATE SEQUENCE", "sequence", it)).collect();
         commands.append(&mut self.commands);

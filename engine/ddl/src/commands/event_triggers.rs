@@ -5,7 +5,7 @@
 
 use aerodb_proto::SqlEventTrigger;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{ErrorKind, SqlError, SqlResult};
+use aerodb_sql::{ErrorKind, FullName, SqlError, SqlResult};
 
 use super::event_commands::TableCreation;
 use super::reader::{DefinitionReader, read_owner};
@@ -13,7 +13,6 @@ use crate::model::names::is_app_schema;
 use crate::model::{ObjectName, choose_name, describe_key};
 use crate::rendering::quote_key;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// The maximum number of event triggers.
@@ -43,8 +42,8 @@ pub(crate) fn mark_as_replica(text: &mut String) {
     }
 }
 
-fn function_key(trigger: &SqlEventTrigger) -> ObjectKey {
-    (trigger.function_schema.clone(), trigger.function_name.clone())
+fn function_key(trigger: &SqlEventTrigger) -> FullName {
+    FullName::new(trigger.function_schema.clone(), trigger.function_name.clone())
 }
 
 impl DefinitionReader {
@@ -84,7 +83,7 @@ impl DefinitionReader {
         {
             return Err(error);
         }
-        let (function_schema, function_name) = function;
+        let FullName { schema: function_schema, name: function_name } = function;
         let triggers = &mut self.model.event_triggers;
         triggers.push(SqlEventTrigger {
             name,
@@ -141,7 +140,7 @@ impl DefinitionReader {
     /// Drops the triggers that execute `function`, which is being dropped.
     pub(super) fn drop_dependent_event_triggers(
         &mut self,
-        function: &ObjectKey,
+        function: &FullName,
         cascades: bool,
     ) -> SqlResult<()> {
         let dependents =
@@ -156,10 +155,10 @@ impl DefinitionReader {
         Ok(())
     }
 
-    pub(super) fn rename_event_function(&mut self, from: &ObjectKey, to: &ObjectKey) {
+    pub(super) fn rename_event_function(&mut self, from: &FullName, to: &FullName) {
         for trigger in self.model.event_triggers.iter_mut().filter(|it| function_key(it) == *from) {
-            trigger.function_schema.clone_from(&to.0);
-            trigger.function_name.clone_from(&to.1);
+            trigger.function_schema.clone_from(&to.schema);
+            trigger.function_name.clone_from(&to.name);
         }
     }
 
@@ -221,11 +220,11 @@ impl DefinitionReader {
     /// whether it enables row-level security.
     pub(crate) fn probe_event_function(
         &mut self,
-        function: &ObjectKey,
+        function: &FullName,
         schema: &str,
     ) -> SqlResult<bool> {
         self.spend(self.measure_model())?;
-        let locate = |name: &str| (schema.to_owned(), name.to_owned());
+        let locate = |name: &str| FullName::new(schema, name);
         let is_taken = |name: &str| self.model.has_relation(&locate(name));
         let table = locate(&choose_name("event_trigger", "", "probe", is_taken));
         let mut copy = self.clone();
@@ -239,7 +238,7 @@ impl DefinitionReader {
 
     fn run_event_function(
         &mut self,
-        function: &ObjectKey,
+        function: &FullName,
         creation: &TableCreation,
     ) -> SqlResult<()> {
         let body = self.find_event_trigger_body(function)?;
@@ -281,9 +280,9 @@ impl DefinitionReader {
         refuse(&what, "Use only the functions and columns that the SQL reference lists.")
     }
 
-    fn find_event_trigger_body(&mut self, key: &ObjectKey) -> SqlResult<String> {
+    fn find_event_trigger_body(&mut self, key: &FullName) -> SqlResult<String> {
         let name = describe_key(key);
-        let overloads = self.compile()?.catalog().list_overloads(&key.0, &key.1);
+        let overloads = self.compile()?.catalog().list_overloads(&key.schema, &key.name);
         let Some(function) = overloads.iter().find(|it| it.inputs().next().is_none()) else {
             let message = format!("function {name}() does not exist");
             let error = SqlError::new(sqlstate::UNDEFINED_FUNCTION, message);

@@ -1,13 +1,12 @@
 //! Reads the keys and options of indexes, and records the clauses that only the catalog shows.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::annotations::OptionChange;
 use super::reader::DefinitionReader;
 use super::tables::is_linguistic;
 use crate::model::{AnnotationKind, IndexKey, ObjectName, ObjectPart, PartKind};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 /// The optional clauses of one index, collected while it is parsed.
 #[derive(Default)]
@@ -43,13 +42,13 @@ impl<'c> IndexClauses<'c> {
             (cursor.read_name()?, false)
         };
         // These options only decide which queries use the index.
-        let collation = if cursor.eat("collate") { cursor.read_key()?.1 } else { String::new() };
+        let collation = if cursor.eat("collate") { cursor.read_key()?.name } else { String::new() };
         let is_collated = is_linguistic(&collation);
 
         // Any other word at this position names an operator class, such as `gin_trgm_ops`.
         let has_class =
             ![",", ")", "asc", "desc", "nulls", "with"].iter().any(|word| cursor.is_at(word));
-        let operator_class = if has_class { cursor.read_key()?.1 } else { String::new() };
+        let operator_class = if has_class { cursor.read_key()?.name } else { String::new() };
 
         // Record the class with its normalized parameters, as in `gist_trgm_ops siglen=32`.
         let mut class_clause = operator_class.clone();
@@ -82,7 +81,7 @@ impl DefinitionReader {
     /// Records the clauses of the new index `name`.
     pub(super) fn annotate_index(
         &mut self,
-        table: &ObjectKey,
+        table: &FullName,
         name: &str,
         clauses: IndexClauses<'_>,
     ) -> SqlResult<()> {

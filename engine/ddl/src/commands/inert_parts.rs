@@ -4,8 +4,8 @@
 //! A duplicate replaces the known object, and a missing policy or statistics object is not an
 //! error: earlier releases did not store them, and reverting a migration does not remove them.
 
-use aerodb_sql::SqlResult;
 use aerodb_sql::catalog::names::quote_key;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::index_clauses::IndexClauses;
 use super::policies::{read_new_policy, read_policy_clauses, read_policy_name};
@@ -16,7 +16,6 @@ use crate::model::{
     report_duplicate_relation, report_missing_relation,
 };
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 /// The kinds of statistics on several columns, with their letters in `stxkind`.
 const STATISTICS_KINDS: [(&str, &str); 3] =
@@ -25,18 +24,18 @@ const STATISTICS_KINDS: [(&str, &str); 3] =
 const EXPRESSION_KIND: &str = "e";
 
 impl DefinitionReader {
-    fn add_inert_part(&mut self, relation: &ObjectKey, inert: InertPart) {
+    fn add_inert_part(&mut self, relation: &FullName, inert: InertPart) {
         self.model.store_inert_part(relation, inert);
         self.touch_record(&ObjectName::Relation(relation.clone()));
     }
 
-    pub(super) fn drop_inert_part(&mut self, relation: &ObjectKey, part: &ObjectPart) {
+    pub(super) fn drop_inert_part(&mut self, relation: &FullName, part: &ObjectPart) {
         let object = ObjectName::Relation(relation.clone());
         self.model.identities.edit(&object).parts.remove(part);
         self.touch_record(&object);
     }
 
-    pub(super) fn rename_inert_part(&mut self, relation: ObjectKey, part: &ObjectPart, to: &str) {
+    pub(super) fn rename_inert_part(&mut self, relation: FullName, part: &ObjectPart, to: &str) {
         let object = ObjectName::Relation(relation);
         self.model.rename_part(&object, part.kind, &part.name, to);
         self.touch_record(&object);
@@ -77,14 +76,17 @@ impl DefinitionReader {
             kinds.push(EXPRESSION_KIND.to_owned());
         }
         let exists =
-            |key: &ObjectKey| !self.model.list_holders(&identify_statistics(key)).is_empty();
+            |key: &FullName| !self.model.list_holders(&identify_statistics(key)).is_empty();
         let key = key.unwrap_or_else(|| {
             let names: Vec<_> = targets
                 .iter()
                 .map(|it| if it.is_expression { "expr" } else { it.source.as_str() })
                 .collect();
-            let is_taken = |name: &str| exists(&(table.0.clone(), name.to_owned()));
-            (table.0.clone(), choose_name(&table.1, &names.join("_"), "stat", is_taken))
+            let is_taken = |name: &str| exists(&FullName::new(table.schema.clone(), name));
+            FullName::new(
+                table.schema.clone(),
+                choose_name(&table.name, &names.join("_"), "stat", is_taken),
+            )
         });
         if is_optional && exists(&key) {
             return Ok(());
@@ -107,7 +109,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    fn forget_statistics(&mut self, key: &ObjectKey) {
+    fn forget_statistics(&mut self, key: &FullName) {
         let part = identify_statistics(key);
         for table in self.model.list_holders(&part) {
             self.drop_inert_part(&table, &part);
@@ -149,7 +151,7 @@ impl DefinitionReader {
     /// Records an index of one partition, under a generated name if it has none.
     pub(super) fn add_partition_index(
         &mut self,
-        partition: &ObjectKey,
+        partition: &FullName,
         name: Option<String>,
         mut index: ModelIndex,
         clauses: IndexClauses<'_>,
@@ -158,16 +160,16 @@ impl DefinitionReader {
         let is_inherited = |name: &str| inherited.iter().any(|it| it.name == name);
         index.name = name.unwrap_or_else(|| {
             let (columns, label) = index.list_name_parts(&index.included);
-            choose_name(&partition.1, &columns, label, |name| {
+            choose_name(&partition.name, &columns, label, |name| {
                 is_inherited(name)
-                    || self.model.has_relation(&(partition.0.clone(), name.to_owned()))
+                    || self.model.has_relation(&FullName::new(partition.schema.clone(), name))
             })
         });
         // Dumps repeat the table's indexes on each partition.
         if is_inherited(&index.name) {
             return Ok(());
         }
-        let key = (partition.0.clone(), index.name.clone());
+        let key = FullName::new(partition.schema.clone(), index.name.clone());
         if let Some((holder, part)) = self.model.find_inert_index(&key) {
             self.drop_inert_part(&holder, &part);
         } else if self.model.has_relation(&key) {
@@ -178,7 +180,7 @@ impl DefinitionReader {
     }
 
     /// Makes the inert index `child` its partition's copy of the table's index `parent_index`.
-    pub(super) fn attach_index(&mut self, parent_index: &str, child: &ObjectKey) {
+    pub(super) fn attach_index(&mut self, parent_index: &str, child: &FullName) {
         let Some((partition, child_part)) = self.model.find_inert_index(child) else { return };
         let Some(table) = self.model.find_parent(&partition) else { return };
         self.drop_inert_part(&partition, &child_part);
@@ -190,22 +192,22 @@ impl DefinitionReader {
     }
 
     /// As in PostgreSQL, a partition that has an equivalent of its table's `index` gets no copy.
-    pub(super) fn attach_equivalent_index(&mut self, partition: &ObjectKey, index: &ModelIndex) {
+    pub(super) fn attach_equivalent_index(&mut self, partition: &FullName, index: &ModelIndex) {
         let wanted = InertPart::from_index(index);
         let own =
             self.model.list_inert_parts(partition).into_iter().find(|it| it.is_equivalent(&wanted));
         if let Some(own) = own
             && !index.is_constraint
         {
-            self.attach_index(&index.name, &(partition.0.clone(), own.part.name));
+            self.attach_index(&index.name, &FullName::new(partition.schema.clone(), own.part.name));
         }
     }
 
     /// Records what the `former` table had before it became a `partition` of `parent`.
     pub(super) fn keep_attached_parts(
         &mut self,
-        parent: &ObjectKey,
-        partition: &ObjectKey,
+        parent: &FullName,
+        partition: &FullName,
         former: &ModelTable,
     ) {
         if former.has_row_security {

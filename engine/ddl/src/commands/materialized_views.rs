@@ -2,7 +2,7 @@
 //! names that view and refuses every write besides those of `REFRESH`.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{MATERIALIZED_SCHEMA, SqlError, SqlResult};
+use aerodb_sql::{FullName, MATERIALIZED_SCHEMA, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
@@ -12,7 +12,6 @@ use crate::model::{
 };
 use crate::rendering::{quote_key, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// The internal suffix that [`split_creation`] adds to show that a `REFRESH` follows. Creation
@@ -43,8 +42,8 @@ pub(super) fn split_creation(text: &str) -> Option<[String; 2]> {
 
 impl DefinitionModel {
     /// The materialized view whose query is in `view`.
-    pub(super) fn find_materialized_view(&self, view: &ObjectKey) -> Option<&ObjectKey> {
-        if view.0 != MATERIALIZED_SCHEMA {
+    pub(super) fn find_materialized_view(&self, view: &FullName) -> Option<&FullName> {
+        if view.schema != MATERIALIZED_SCHEMA {
             return None;
         }
         self.tables.keys().find(|key| self.find_query_view(key).as_ref() == Some(view))
@@ -79,8 +78,8 @@ impl DefinitionReader {
         if self.model.has_relation(&key) {
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
         }
-        let locate = |name: &str| (MATERIALIZED_SCHEMA.to_owned(), name.to_owned());
-        let name = choose_name(&key.1, "", "query", |it| self.model.has_relation(&locate(it)));
+        let locate = |name: &str| FullName::new(MATERIALIZED_SCHEMA, name);
+        let name = choose_name(&key.name, "", "query", |it| self.model.has_relation(&locate(it)));
         let table = quote_key(&key);
         let view = quote_key(&locate(&name));
         self.is_stale |= self.model.schemas.insert(MATERIALIZED_SCHEMA.to_owned());
@@ -105,7 +104,7 @@ impl DefinitionReader {
 
     pub(super) fn drop_materialized_views(
         &mut self,
-        keys: &[ObjectKey],
+        keys: &[FullName],
         is_optional: bool,
         cascades: bool,
     ) -> SqlResult<()> {

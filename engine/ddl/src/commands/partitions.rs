@@ -2,7 +2,7 @@
 //! it, so its privileges and policies have nothing to protect.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::index_clauses::IndexClauses;
 use super::partition_bounds::render_condition;
@@ -16,7 +16,6 @@ use crate::model::{
 };
 use crate::rendering::quote_key;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 
 /// The maximum number of partitions of one table.
 const PARTITIONS_MAX: usize = 1_024;
@@ -43,7 +42,7 @@ impl ModelTable {
 
 impl DefinitionModel {
     /// The table that has the partition `key`.
-    pub(super) fn find_parent(&self, key: &ObjectKey) -> Option<ObjectKey> {
+    pub(super) fn find_parent(&self, key: &FullName) -> Option<FullName> {
         self.tables.iter().find(|(_, it)| it.has_partition(key)).map(|(parent, _)| parent.clone())
     }
 }
@@ -53,7 +52,7 @@ impl DefinitionReader {
     pub(super) fn read_partitioning(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        table: &ObjectKey,
+        table: &FullName,
     ) -> SqlResult<()> {
         let method = cursor.eat_any(&["hash", "list", "range"]);
         let method = method.ok_or_else(|| cursor.reject("HASH, LIST or RANGE"))?;
@@ -101,7 +100,7 @@ impl DefinitionReader {
             Some("create table" | "create unlogged table") => self.create_partition(&mut ahead)?,
             Some("alter table") => self.alter_partitions(&mut ahead)?,
             Some("alter index") => {
-                if let Ok((_, parent_index)) = ahead.read_key()
+                if let Ok(FullName { name: parent_index, .. }) = ahead.read_key()
                     && ahead.eat("attach partition")
                 {
                     self.attach_index(&parent_index, &ahead.read_key()?);
@@ -119,11 +118,11 @@ impl DefinitionReader {
         Ok(is_applied)
     }
 
-    fn edit_partitioning(&mut self, parent: &ObjectKey) -> SqlResult<&mut TablePartitioning> {
+    fn edit_partitioning(&mut self, parent: &FullName) -> SqlResult<&mut TablePartitioning> {
         self.edit_table(parent, USE_COLLECTION_API)?.partitioning.as_mut().ok_or_else(|| {
             SqlError::new(
                 sqlstate::INVALID_OBJECT_DEFINITION,
-                format!("table \"{}\" is not partitioned", parent.1),
+                format!("table \"{}\" is not partitioned", parent.name),
             )
         })
     }
@@ -134,7 +133,7 @@ impl DefinitionReader {
         if !cursor.eat("partition of") {
             return Ok(false);
         }
-        self.require_own_schema(&key.0)?;
+        self.require_own_schema(&key.schema)?;
         if self.model.has_relation(&key) {
             cursor.take_until(&[]);
             self.fail_unless(is_optional, report_duplicate_relation(&key))?;
@@ -151,8 +150,8 @@ impl DefinitionReader {
     fn add_partition(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        parent: &ObjectKey,
-        key: ObjectKey,
+        parent: &FullName,
+        key: FullName,
     ) -> SqlResult<()> {
         let is_new = !self.is_loading();
         let partitioning = self.edit_partitioning(parent)?;
@@ -209,14 +208,14 @@ impl DefinitionReader {
     fn attach_partition(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        parent: &ObjectKey,
+        parent: &FullName,
     ) -> SqlResult<()> {
         let key = cursor.read_key()?;
         self.edit_partitioning(parent)?;
         self.collect_routines();
         let model = &self.model;
         let find =
-            |key: &ObjectKey| model.tables.get(key).ok_or_else(|| report_missing_relation(key));
+            |key: &FullName| model.tables.get(key).ok_or_else(|| report_missing_relation(key));
         let parent_table = find(parent)?;
         let attached = find(&key)?;
         if !attached.is_unstored() || attached.partitioning.is_some() {
@@ -231,7 +230,8 @@ impl DefinitionReader {
                     .is_some_and(|it| it.has_type_and_collation_of(column))
             });
         if !has_same_columns {
-            let message = format!("table \"{}\" has other columns than \"{}\"", key.1, parent.1);
+            let message =
+                format!("table \"{}\" has other columns than \"{}\"", key.name, parent.name);
             return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message));
         }
         let is_shared = |check: &ModelCheck| {
@@ -286,7 +286,7 @@ impl DefinitionReader {
     }
 
     /// Drops `key` if it is a partition, and returns whether it is one.
-    pub(super) fn drop_partition(&mut self, key: &ObjectKey) -> SqlResult<bool> {
+    pub(super) fn drop_partition(&mut self, key: &FullName) -> SqlResult<bool> {
         let Some(parent) = self.model.find_parent(key) else { return Ok(false) };
         let partitioning = self.edit_partitioning(&parent)?;
         partitioning.bounds.remove(key);

@@ -1,7 +1,7 @@
 //! `CREATE`, `ALTER` and `DROP POLICY`.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement};
+use aerodb_sql::{ErrorKind, FullName, SqlError, SqlResult, SqlStatement};
 
 use super::grants::read_roles;
 use super::reader::DefinitionReader;
@@ -10,25 +10,24 @@ use crate::model::names::is_app_schema;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{ObjectName, PartKind, describe_key, format_origin, is_key};
 use crate::syntax::cursor::{StatementCursor, exceed};
-use crate::syntax::names::ObjectKey;
 
 /// The maximum number of SQL policies on one table. Their translations have a separate limit.
 const TABLE_POLICIES_MAX: usize = 256;
 
 impl DefinitionReader {
-    fn edit_policies(&mut self, key: &ObjectKey) -> SqlResult<&mut Vec<PolicyStatement>> {
+    fn edit_policies(&mut self, key: &FullName) -> SqlResult<&mut Vec<PolicyStatement>> {
         if is_key(key, "storage", "objects") {
             return Ok(&mut self.model.file_policies);
         }
         // Earlier releases had no queue tables, but stored policies for them, which must still
         // load.
-        let is_orphan = self.is_loading() && key.0 == QUEUE_EXTENSION && !self.has_table(key);
+        let is_orphan = self.is_loading() && key.schema == QUEUE_EXTENSION && !self.has_table(key);
         if self.model.is_service_relation(key) || is_orphan {
             return Ok(self.model.service_policies.entry(key.clone()).or_default());
         }
         let exists = self.model.has_relation(key) || self.model.composite_types.contains_key(key);
         if exists && !self.has_table(key) {
-            let message = format!("\"{}\" is not a table", key.1);
+            let message = format!("\"{}\" is not a table", key.name);
             return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
         }
         let alternative = "Use `aerodb policy`, or /admin/collections/NAME/policies.";
@@ -89,7 +88,7 @@ impl DefinitionReader {
             self.model.views.contains_key(&key) || self.model.sequences.contains_key(&key);
         let dropped = if (is_optional || is_view_or_sequence)
             && !self.has_table(&key)
-            && is_app_schema(&key.0)
+            && is_app_schema(&key.schema)
         {
             None
         } else {
@@ -102,7 +101,7 @@ impl DefinitionReader {
     }
 }
 
-pub(super) fn read_policy_name(cursor: &mut StatementCursor<'_>) -> SqlResult<(String, ObjectKey)> {
+pub(super) fn read_policy_name(cursor: &mut StatementCursor<'_>) -> SqlResult<(String, FullName)> {
     let name = cursor.read_label()?;
     cursor.expect("on")?;
     Ok((name, cursor.read_key()?))
@@ -163,7 +162,7 @@ fn read_condition(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
     }
 }
 
-fn require_free_name(policies: &[PolicyStatement], name: &str, key: &ObjectKey) -> SqlResult<()> {
+fn require_free_name(policies: &[PolicyStatement], name: &str, key: &FullName) -> SqlResult<()> {
     if policies.iter().all(|policy| policy.name != name) {
         return Ok(());
     }
@@ -174,7 +173,7 @@ fn require_free_name(policies: &[PolicyStatement], name: &str, key: &ObjectKey) 
     ))
 }
 
-fn report_missing_policy(name: &str, key: &ObjectKey) -> SqlError {
+fn report_missing_policy(name: &str, key: &FullName) -> SqlError {
     let table = describe_key(key);
     SqlError::new(
         sqlstate::UNDEFINED_OBJECT,

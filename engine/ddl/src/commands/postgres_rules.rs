@@ -96,7 +96,7 @@ impl DefinitionReader {
     fn warn_of_unpublished_tables(&mut self) {
         let model = &self.model;
         let closed = model.tables.iter().filter(|(key, table)| {
-            key.0 == "public" && !table.has_client_history && !model.is_published(key)
+            key.schema == "public" && !table.has_client_history && !model.is_published(key)
         });
         let names = closed.map(|(key, _)| describe_key(key)).collect::<Vec<_>>().join(", ");
         if !names.is_empty() {

@@ -1,6 +1,6 @@
 //! The extension `pgmq`. It installs ordinary functions and tables, and each queue is two tables.
 
-use aerodb_sql::{SqlResult, split_script};
+use aerodb_sql::{FullName, SqlResult, split_script};
 
 use super::reader::DefinitionReader;
 use crate::model::extensions::QUEUE_EXTENSION;
@@ -14,7 +14,7 @@ pub(super) fn split_queue_call(text: &str) -> Option<[String; 2]> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.eat_any(&["select * from", "select from", "select"])?;
-    let (schema, function) = cursor.read_key().ok()?;
+    let FullName { schema, name: function } = cursor.read_key().ok()?;
     let (define, record) = match (schema.as_str(), function.as_str()) {
         (QUEUE_EXTENSION, "create") => ("create_tables", "register_queue"),
         (QUEUE_EXTENSION, "drop_queue") => ("drop_tables", "unregister_queue"),

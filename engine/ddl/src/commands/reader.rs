@@ -11,7 +11,7 @@ use aerodb_engine::view::InitialGrants;
 use aerodb_proto::SqlNotice;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::has_long_identifier;
-use aerodb_sql::{SessionZone, SqlError, SqlResult, is_tuning_setting};
+use aerodb_sql::{FullName, SessionZone, SqlError, SqlResult, is_tuning_setting};
 
 use super::database_settings::read_setting_name;
 use super::dependencies::SharedDependencies;
@@ -25,7 +25,6 @@ use crate::model::{
 };
 use crate::syntax::current_path::capture_current_path;
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::tokens::{TokenKind, tokenize};
 use crate::syntax::vacuum::read_full_vacuum;
@@ -79,7 +78,7 @@ pub(crate) struct DefinitionReader {
     /// Something was dropped or retyped that an unchanged table may depend on.
     pub(crate) revalidates_all: bool,
     /// The stored name of each sequence that statements have renamed, or `None` for a new one.
-    pub(crate) sequence_origins: BTreeMap<ObjectKey, Option<ObjectKey>>,
+    pub(crate) sequence_origins: BTreeMap<FullName, Option<FullName>>,
     /// The former collections of renamed tables.
     pub(crate) renamed_collections: Vec<String>,
     /// `DROP SCHEMA public` has emptied it, and it has not been created again.
@@ -95,10 +94,10 @@ pub(crate) struct DefinitionReader {
     pub(crate) initial_grants: InitialGrants,
     /// The columns of each stored primary key that stays the document ID even if a project file
     /// declares it `DEFERRABLE`. Earlier releases ignored that clause.
-    pub(crate) kept_keys: BTreeMap<ObjectKey, Vec<String>>,
+    pub(crate) kept_keys: BTreeMap<FullName, Vec<String>>,
     /// The stored indexes of each table, while project files replace them. An unnamed index keeps
     /// the name that an earlier release generated without its `INCLUDE` columns.
-    pub(crate) stored_indexes: BTreeMap<ObjectKey, Vec<ModelIndex>>,
+    pub(crate) stored_indexes: BTreeMap<FullName, Vec<ModelIndex>>,
     /// The time zone of the session.
     pub(crate) zone: SessionZone,
     /// The command whose event trigger is running.
@@ -421,7 +420,7 @@ impl DefinitionReader {
         }
         // `DROP SCHEMA public` only empties it, possibly in an earlier statement of a connection.
         let was_dropped = name == "public" && std::mem::take(&mut self.is_public_dropped);
-        let has_tables = self.model.tables.keys().any(|(schema, _)| *schema == name);
+        let has_tables = self.model.tables.keys().any(|FullName { schema, .. }| *schema == name);
         if was_dropped || (name == "public" && !has_tables && !is_optional) {
             return Ok(());
         }
@@ -465,7 +464,7 @@ impl DefinitionReader {
     }
 
     /// Whether SQL can name this table, whoever created it.
-    pub(crate) fn has_table(&self, key: &ObjectKey) -> bool {
+    pub(crate) fn has_table(&self, key: &FullName) -> bool {
         self.model.tables.contains_key(key)
             || self.model.is_native(key)
             || is_key(key, "auth", "users")
@@ -476,7 +475,7 @@ impl DefinitionReader {
     /// to make the same change to a native collection.
     pub(crate) fn edit_table(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         alternative: &str,
     ) -> SqlResult<&mut ModelTable> {
         let name = describe_key(key);

@@ -2,21 +2,20 @@
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::{DefinitionModel, ObjectName, ObjectPart, PartKind};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 impl DefinitionReader {
     /// Reads what follows `RENAME`.
     pub(crate) fn rename_column(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         cursor.eat("column");
         let from = cursor.read_name()?;
@@ -38,7 +37,7 @@ impl DefinitionReader {
     }
 
     /// Renames a column in its table, and in the keys and sequences that list it.
-    fn set_column_name(&mut self, key: &ObjectKey, from: String, to: String) -> SqlResult<()> {
+    fn set_column_name(&mut self, key: &FullName, from: String, to: String) -> SqlResult<()> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.require_column(&from)?.name.clone_from(&to);
         let table = &mut **table;
@@ -142,7 +141,7 @@ impl DefinitionModel {
     }
 
     /// Follows the rename of an index, of a constraint, or of a key, which is both.
-    pub(crate) fn rename_key_parts(&mut self, table: &ObjectKey, from: &str, to: &str) {
+    pub(crate) fn rename_key_parts(&mut self, table: &FullName, from: &str, to: &str) {
         let table = ObjectName::Relation(table.clone());
         let parts = self.list_parts(&table, None);
         for kind in [PartKind::Index, PartKind::Constraint] {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{ErrorKind, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement};
+use aerodb_sql::{ErrorKind, FullName, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement};
 
 use super::database_settings::read_setting_name;
 use super::reader::{DefinitionReader, read_owner};
@@ -18,7 +18,6 @@ use crate::derivation::ModelCompilation;
 use crate::model::grants::FutureKind;
 use crate::model::{CopyOnWrite, DefinitionModel, describe_key};
 use crate::syntax::cursor::{StatementCursor, advise, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
@@ -134,7 +133,7 @@ impl DefinitionReader {
     }
 
     pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (schema, name) = cursor.read_key()?;
+        let FullName { schema, name } = cursor.read_key()?;
         if matches!(schema.as_str(), "auth" | "storage") {
             // Ordinary functions are allowed here, because older projects keep the helpers of their
             // policies in these schemas. The API never exposes them.
@@ -264,15 +263,15 @@ impl DefinitionReader {
         Ok(())
     }
 
-    fn rename_function(&mut self, function: &SqlFunction, new_key: &ObjectKey) -> SqlResult<()> {
-        self.require_own_schema(&new_key.0)?;
+    fn rename_function(&mut self, function: &SqlFunction, new_key: &FullName) -> SqlResult<()> {
+        self.require_own_schema(&new_key.schema)?;
         let catalog = self.compile()?.catalog();
         let from = catalog.identify_function(function);
         let mut to = from.clone();
         if let CatalogObject::Function { key, .. } = &mut to {
             key.clone_from(new_key);
         }
-        let overloads = catalog.list_overloads(&new_key.0, &new_key.1);
+        let overloads = catalog.list_overloads(&new_key.schema, &new_key.name);
         if overloads.iter().any(|overload| catalog.identify_function(overload) == to) {
             let message = format!("function {} already exists", describe_key(new_key));
             return Err(SqlError::new(sqlstate::DUPLICATE_FUNCTION, message));

@@ -1,12 +1,12 @@
 //! Rules. Only an unconditional `DO INSTEAD NOTHING` is supported. It is stored as a trigger whose
 //! name sorts first, so that it precedes the table's other triggers.
 
-use aerodb_sql::{SqlResult, TriggerState};
+use aerodb_sql::{FullName, SqlResult, TriggerState};
 
 use super::reader::DefinitionReader;
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::{ObjectKey, truncate_name};
+use crate::syntax::names::truncate_name;
 use crate::syntax::tokens::tokenize;
 use crate::syntax::triggers::RULE_PREFIX;
 
@@ -64,7 +64,7 @@ impl DefinitionReader {
     pub(super) fn switch_rule(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         state: TriggerState,
     ) -> SqlResult<()> {
         let name = read_trigger_name(cursor)?;

@@ -6,7 +6,7 @@
 
 use aerodb_proto::SqlSequenceBounds;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use crate::model::ModelSequence;
 use crate::syntax::cursor::StatementCursor;
@@ -120,7 +120,7 @@ impl SequenceOptions {
             }
             self.cache = Some(size);
         } else if cursor.eat("as") {
-            let (_, name) = cursor.read_key()?;
+            let FullName { name, .. } = cursor.read_key()?;
             let integer_type = SequenceType::from_name(&name);
             if is_strict && integer_type.is_none() {
                 return Err(report_invalid("sequence type must be smallint, integer, or bigint"));

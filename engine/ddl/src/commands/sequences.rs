@@ -7,7 +7,7 @@
 //! contain what only an earlier release accepted. `aerodb move` imports a PostgreSQL database.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::sequence_options::{
@@ -21,7 +21,6 @@ use crate::model::{
 };
 use crate::rendering::render_type;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 
 /// The maximum number of sequences in a cluster.
 const SEQUENCES_MAX: usize = 2_000;
@@ -95,7 +94,7 @@ impl DefinitionReader {
     pub(super) fn alter_identity(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        table: &ObjectKey,
+        table: &FullName,
         name: &str,
     ) -> SqlResult<bool> {
         let start = cursor.offset();
@@ -117,7 +116,7 @@ impl DefinitionReader {
         Ok(cursor.offset() > start)
     }
 
-    fn annotate_sequence(&mut self, key: &ObjectKey, options: &SequenceOptions) {
+    fn annotate_sequence(&mut self, key: &FullName, options: &SequenceOptions) {
         // Pushing the files that were pulled must change nothing.
         let is_restated = !self.is_strict() && options.has_implied_minimum();
         let minimum = if is_restated { None } else { options.new_minimum() };
@@ -133,7 +132,7 @@ impl DefinitionReader {
     }
 
     /// Reads back what [`Self::annotate_sequence`] has recorded.
-    fn read_sequence_history(&self, key: &ObjectKey) -> SequenceHistory {
+    fn read_sequence_history(&self, key: &FullName) -> SequenceHistory {
         let mut history = SequenceHistory { is_new: false, ..SequenceHistory::NEW };
         // Stored definitions and project files are read without the stored annotations.
         if !self.is_strict() {
@@ -153,7 +152,7 @@ impl DefinitionReader {
     fn change_sequence(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         let mut sequence =
             self.model.sequences.get(key).ok_or_else(|| report_missing_relation(key))?.clone();
@@ -183,9 +182,9 @@ impl DefinitionReader {
     /// Creates the sequence of a `serial` column.
     pub(super) fn add_owned_sequence(
         &mut self,
-        table: &ObjectKey,
+        table: &FullName,
         column: &str,
-    ) -> SqlResult<ObjectKey> {
+    ) -> SqlResult<FullName> {
         let owner = Some((table.clone(), column.to_owned()));
         let key = self.name_sequence(table, column);
         let key = self.add_sequence(key, ModelSequence { owner, ..DEFAULT_SEQUENCE })?;
@@ -194,7 +193,7 @@ impl DefinitionReader {
     }
 
     /// Records that a new sequence has the type of its column, by an annotation without a value.
-    fn record_column_type(&mut self, key: &ObjectKey) {
+    fn record_column_type(&mut self, key: &FullName) {
         if self.is_strict() {
             self.annotate(key, ObjectPart::WHOLE, AnnotationKind::SequenceType, Vec::new());
         }
@@ -202,7 +201,7 @@ impl DefinitionReader {
 
     /// Records the type of a `serial` column's sequence before the column's type changes. Only the
     /// sequence of an identity column follows such a change.
-    pub(super) fn keep_serial_type(&mut self, table: &ObjectKey, name: &str) {
+    pub(super) fn keep_serial_type(&mut self, table: &FullName, name: &str) {
         let column = self.model.tables.get(table).and_then(|table| table.find_column(name));
         let Some(column) = column.filter(|it| it.column_type.is_integer()) else { return };
         let type_name = render_type(&column.column_type);
@@ -222,10 +221,10 @@ impl DefinitionReader {
     /// Creates the sequence of an identity column, with the options of the sequence `original`.
     pub(super) fn copy_owned_sequence(
         &mut self,
-        original: &ObjectKey,
-        table: &ObjectKey,
+        original: &FullName,
+        table: &FullName,
         column: &str,
-    ) -> SqlResult<ObjectKey> {
+    ) -> SqlResult<FullName> {
         let options = self.model.sequences.get(original).cloned().unwrap_or(DEFAULT_SEQUENCE);
         let owner = Some((table.clone(), column.to_owned()));
         let key = self.name_sequence(table, column);
@@ -241,15 +240,15 @@ impl DefinitionReader {
     pub(super) fn read_identity_sequence(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        table: &ObjectKey,
+        table: &FullName,
         column: &str,
-    ) -> SqlResult<ObjectKey> {
+    ) -> SqlResult<FullName> {
         let mut key = self.name_sequence(table, column);
         let mut sequence = DEFAULT_SEQUENCE;
         let mut options = SequenceOptions::default();
         if cursor.eat("(") {
             if cursor.eat("sequence name") {
-                key = (table.0.clone(), cursor.read_key()?.1);
+                key = FullName::new(table.schema.clone(), cursor.read_key()?.name);
             }
             options = self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
             cursor.expect(")")?;
@@ -261,23 +260,19 @@ impl DefinitionReader {
         Ok(key)
     }
 
-    fn name_sequence(&self, table: &ObjectKey, column: &str) -> ObjectKey {
-        (table.0.clone(), self.choose_relation_name(table, column, "seq"))
+    fn name_sequence(&self, table: &FullName, column: &str) -> FullName {
+        FullName::new(table.schema.clone(), self.choose_relation_name(table, column, "seq"))
     }
 
-    fn add_sequence(
-        &mut self,
-        key: ObjectKey,
-        mut sequence: ModelSequence,
-    ) -> SqlResult<ObjectKey> {
-        self.require_table_schema(&key.0)?;
+    fn add_sequence(&mut self, key: FullName, mut sequence: ModelSequence) -> SqlResult<FullName> {
+        self.require_table_schema(&key.schema)?;
         if self.model.has_relation(&key) {
             return Err(report_duplicate_relation(&key));
         }
         if self.model.sequences.len() >= SEQUENCES_MAX {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
         }
-        sequence.grants = self.list_initial_sequence_grants(&key.0);
+        sequence.grants = self.list_initial_sequence_grants(&key.schema);
         self.remove_implied_bounds(&mut sequence);
         self.model.sequences.insert(key.clone(), sequence);
         if self.is_strict() {
@@ -331,7 +326,7 @@ impl DefinitionReader {
     fn read_owning_column(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-    ) -> SqlResult<Option<(ObjectKey, String)>> {
+    ) -> SqlResult<Option<(FullName, String)>> {
         if cursor.eat("none") {
             return Ok(None);
         }
@@ -341,13 +336,13 @@ impl DefinitionReader {
         let (table, column) = if cursor.eat(".") {
             ((first, second), cursor.read_name()?)
         } else {
-            (("public".to_owned(), first), second)
+            (FullName::new("public", first), second)
         };
         self.edit_table(&table, USE_COLLECTION_API)?.require_column(&column)?;
         Ok(Some((table, column)))
     }
 
-    fn is_identity_sequence(&self, key: &ObjectKey) -> bool {
+    fn is_identity_sequence(&self, key: &FullName) -> bool {
         let owner = self.model.sequences.get(key).and_then(|sequence| sequence.owner.as_ref());
         let column =
             owner.and_then(|(table, name)| self.model.tables.get(table)?.find_column(name));
@@ -358,7 +353,7 @@ impl DefinitionReader {
     }
 
     /// Drops the sequences of a table, or of one of its columns.
-    pub(crate) fn drop_owned_sequences(&mut self, table: &ObjectKey, column: Option<&str>) {
+    pub(crate) fn drop_owned_sequences(&mut self, table: &FullName, column: Option<&str>) {
         let count_before = self.model.sequences.len();
         self.model.sequences.retain(|_, sequence| {
             let owner = sequence.owner.as_ref();
@@ -373,12 +368,12 @@ impl DefinitionReader {
 
     pub(super) fn drop_sequence(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         is_optional: bool,
         cascades: bool,
     ) -> SqlResult<()> {
         if self.is_identity_sequence(key) {
-            let message = format!("cannot drop sequence {} because a column requires it", key.1);
+            let message = format!("cannot drop sequence {} because a column requires it", key.name);
             return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
         if self.model.sequences.remove(key).is_none() {
@@ -389,9 +384,9 @@ impl DefinitionReader {
         for (name, table) in &mut self.model.tables {
             for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(key)) {
                 column.source = ValueSource::Plain;
-                dependents.push(format!("the default of {}.{}", name.1, column.name));
+                dependents.push(format!("the default of {}.{}", name.name, column.name));
             }
         }
-        self.report_dependents(&format!("sequence {}", key.1), dependents, cascades)
+        self.report_dependents(&format!("sequence {}", key.name), dependents, cascades)
     }
 }

@@ -6,13 +6,12 @@
 //! The option is part of the table's `source`, so project files, reverts and restores keep it.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
 use crate::model::table_parts::IntegerForm;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 impl DefinitionReader {
     /// Applies the next action of `ALTER COLUMN` if it sets or resets the option, and returns
@@ -20,7 +19,7 @@ impl DefinitionReader {
     pub(super) fn apply_stored_form(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         column: &str,
     ) -> SqlResult<bool> {
         let form = if cursor.eat("set ( aerodb . stored_as") {

@@ -12,7 +12,7 @@ use std::ops::Range;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::apply_edits;
 use aerodb_sql::{
-    DeclaredType, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType,
+    DeclaredType, FullName, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType,
 };
 
 use super::event_commands::CopiedParts;
@@ -31,7 +31,6 @@ use crate::model::{
 use crate::rendering::settings::TEMPORARY_MARK;
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA};
 use crate::syntax::tokens::tokenize;
 
@@ -45,7 +44,7 @@ impl DefinitionReader {
     pub(super) fn copy_columns(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         const OPTIONS: [&str; 10] = [
             "all",
@@ -328,7 +327,7 @@ fn is_temporary_function(text: &str) -> bool {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.eat_any(&CREATE_VERBS);
-    cursor.read_key().is_ok_and(|(schema, _)| schema == TEMPORARY_SCHEMA)
+    cursor.read_key().is_ok_and(|FullName { schema, .. }| schema == TEMPORARY_SCHEMA)
 }
 
 /// Stops tracking the names that a statement drops or renames, since a permanent table can take
@@ -351,9 +350,13 @@ fn release_names(
         was_temporary |= temporary.remove(&quote_key(key));
     }
     let action = action?;
-    let (schema, name) = keys.into_iter().next()?;
+    let FullName { schema, name } = keys.into_iter().next()?;
     let target = cursor.read_name().ok()?;
-    let renamed = if action == "rename to" { (schema, target) } else { (target, name) };
+    let renamed = if action == "rename to" {
+        FullName { schema, name: target }
+    } else {
+        FullName { schema: target, name }
+    };
     let renamed = quote_key(&renamed);
     temporary.remove(&renamed);
     was_temporary.then_some(renamed)
@@ -454,7 +457,7 @@ fn expand_hypertable(text: &str) -> Option<String> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.eat_any(&["select * from", "select"])?;
-    if cursor.read_key().ok()?.1 != "create_hypertable" || !cursor.eat("(") {
+    if cursor.read_key().ok()?.name != "create_hypertable" || !cursor.eat("(") {
         return None;
     }
     let table = cursor.read_string().ok()?;

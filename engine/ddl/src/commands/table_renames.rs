@@ -5,7 +5,7 @@
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::{DefinitionReader, read_owner};
 use super::tables::USE_COLLECTION_API;
@@ -15,7 +15,6 @@ use crate::model::{
     report_duplicate_relation, report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 
 /// The table that holds the rows of another one while a migration changes its primary key.
 pub(crate) const FORMER_TABLE: &str = "aerodb_former";
@@ -25,8 +24,8 @@ pub(crate) const SET_ASIDE: &str = "aerodb set rows aside";
 impl DefinitionReader {
     /// Gives the collection of the table `key` to [`FORMER_TABLE`], which clients cannot access.
     /// The table keeps its definition, and gets a new, empty collection.
-    pub(super) fn set_rows_aside(&mut self, key: &ObjectKey) -> SqlResult<()> {
-        let former = (key.0.clone(), FORMER_TABLE.to_owned());
+    pub(super) fn set_rows_aside(&mut self, key: &FullName) -> SqlResult<()> {
+        let former = FullName::new(key.schema.clone(), FORMER_TABLE);
         if self.model.has_relation(&former) {
             return Err(report_duplicate_relation(&former));
         }
@@ -54,8 +53,8 @@ impl DefinitionReader {
         Ok(())
     }
 
-    pub(super) fn rename_table(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
-        self.require_table_schema(&to.0)?;
+    pub(super) fn rename_table(&mut self, from: &FullName, to: &FullName) -> SqlResult<()> {
+        self.require_table_schema(&to.schema)?;
         if self.model.has_relation(to) {
             return Err(report_duplicate_relation(to));
         }
@@ -66,7 +65,7 @@ impl DefinitionReader {
         self.rename_object(&rename, |reader| reader.move_table(from, to))
     }
 
-    fn move_table(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
+    fn move_table(&mut self, from: &FullName, to: &FullName) -> SqlResult<()> {
         self.model.follow_type(from, to);
         let Some(mut table) = self.model.tables.remove(from) else { return Ok(()) };
         self.check_table_name(to)?;
@@ -88,8 +87,8 @@ impl DefinitionReader {
             }
         }
         // A sequence is always in the schema of the table that owns it.
-        for key in owned.into_iter().filter(|key| key.0 != to.0) {
-            self.rename_sequence(&key, (to.0.clone(), key.1.clone()))?;
+        for key in owned.into_iter().filter(|key| key.schema != to.schema) {
+            self.rename_sequence(&key, FullName::new(to.schema.clone(), key.name.clone()))?;
         }
         let triggers = self.model.triggers.remove(&old_collection).unwrap_or_default();
         self.model.triggers.insert(new_collection, triggers);
@@ -101,22 +100,22 @@ impl DefinitionReader {
     pub(super) fn change_sequence_name(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         if !cursor.eat("rename to") {
             return read_owner(cursor);
         }
-        self.rename_sequence(key, (key.0.clone(), cursor.read_name()?))
+        self.rename_sequence(key, FullName::new(key.schema.clone(), cursor.read_name()?))
     }
 
-    fn rename_sequence(&mut self, from: &ObjectKey, to: ObjectKey) -> SqlResult<()> {
+    fn rename_sequence(&mut self, from: &FullName, to: FullName) -> SqlResult<()> {
         if self.model.has_relation(&to) {
             return Err(report_duplicate_relation(&to));
         }
         // A sequence's last value is stored under its name, and would be lost. A collection's
         // counter of IDs does not depend on the name.
         if !is_id_counter(&self.model, from) {
-            let what = format!("renaming or moving sequence {}", from.1);
+            let what = format!("renaming or moving sequence {}", from.name);
             return Err(refuse(&what, "Create another sequence, and call setval."));
         }
         for table in self.model.tables.values_mut() {
@@ -156,7 +155,7 @@ impl DefinitionReader {
     pub(super) fn change_index(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         if cursor.eat("set tablespace pg_default") {
             return Ok(());
@@ -172,30 +171,31 @@ impl DefinitionReader {
         if !cursor.eat("rename to") {
             return read_owner(cursor);
         }
-        let to = (key.0.clone(), cursor.read_name()?);
+        let to = FullName::new(key.schema.clone(), cursor.read_name()?);
         if self.model.has_relation(&to) {
             return Err(report_duplicate_relation(&to));
         }
         if let Some((partition, part)) = self.model.find_inert_index(key) {
-            self.rename_inert_part(partition, &part, &to.1);
+            self.rename_inert_part(partition, &part, &to.name);
             return Ok(());
         }
         let mut tables = self.model.tables.iter_mut();
-        let Some((parent, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
+        let Some((parent, table)) =
+            tables.find(|(at, it)| at.schema == key.schema && it.has_index(&key.name))
         else {
             return Err(SqlError::new(
                 sqlstate::WRONG_OBJECT_TYPE,
-                format!("\"{}\" is not an index", key.1),
+                format!("\"{}\" is not an index", key.name),
             ));
         };
         let table = &mut **table;
         let names = table.indexes.iter_mut().map(|index| &mut index.name);
         let names = names.chain([&mut table.primary_key_name]);
-        names.filter(|name| **name == key.1).for_each(|name| name.clone_from(&to.1));
+        names.filter(|name| **name == key.name).for_each(|name| name.clone_from(&to.name));
         table.origin = self.origin;
         self.is_stale = true;
         let parent = parent.clone();
-        self.model.rename_key_parts(&parent, &key.1, &to.1);
+        self.model.rename_key_parts(&parent, &key.name, &to.name);
         Ok(())
     }
 
@@ -203,15 +203,16 @@ impl DefinitionReader {
     pub(super) fn rename_constraint(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         let from = cursor.read_name()?;
         cursor.expect("to")?;
         let to = cursor.read_name()?;
-        let is_taken = self.model.has_relation(&(key.0.clone(), to.clone()));
+        let is_taken = self.model.has_relation(&FullName::new(key.schema.clone(), to.clone()));
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if !table.has_constraint(&from) {
-            let message = format!("constraint \"{from}\" for table \"{}\" does not exist", key.1);
+            let message =
+                format!("constraint \"{from}\" for table \"{}\" does not exist", key.name);
             return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message));
         }
         if table.has_constraint(&to) || (is_taken && table.has_index(&from)) {

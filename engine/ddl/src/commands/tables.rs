@@ -3,7 +3,7 @@
 use aerodb_proto::SqlCollation;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, list_row_references};
-use aerodb_sql::{CodeFacts, CodeFeature, SqlError, SqlResult};
+use aerodb_sql::{CodeFacts, CodeFeature, FullName, SqlError, SqlResult};
 
 use super::annotations::OptionChange;
 use super::dependencies::DefinitionKind;
@@ -20,7 +20,6 @@ use crate::model::{
 };
 use crate::rendering::settings::COLLECTION;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use crate::syntax::triggers::eat_switch;
 use crate::translation::COLLECTIONS_MAX;
@@ -80,7 +79,7 @@ impl DefinitionReader {
     pub(super) fn create_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let is_optional = cursor.eat("if not exists");
         let key = cursor.read_key()?;
-        self.require_table_schema(&key.0)?;
+        self.require_table_schema(&key.schema)?;
         if self.model.has_relation(&key) {
             cursor.take_until(&[]);
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
@@ -89,7 +88,7 @@ impl DefinitionReader {
         let copied = self.read_copied_columns(cursor)?;
         let table = ModelTable::from(TableDeclaration {
             collection: self.model.choose_collection(&key),
-            grants: self.list_initial_table_grants(&key.0),
+            grants: self.list_initial_table_grants(&key.schema),
             has_row_security: self.model.api_settings.secures_new_tables,
             origin: self.origin,
             is_new: true,
@@ -164,7 +163,7 @@ impl DefinitionReader {
     fn apply_storage_parameters(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         change: OptionChange,
     ) -> SqlResult<Option<String>> {
         self.annotate_options(*cursor, key, ObjectPart::WHOLE, change)?;
@@ -176,7 +175,7 @@ impl DefinitionReader {
         Ok(parameters.collection)
     }
 
-    pub(super) fn check_table_name(&self, key: &ObjectKey) -> SqlResult<()> {
+    pub(super) fn check_table_name(&self, key: &FullName) -> SqlResult<()> {
         let model = &self.model;
         if model.tables.len() + model.native_collections.len() >= COLLECTIONS_MAX {
             return Err(exceed("collections_max", COLLECTIONS_MAX));
@@ -184,7 +183,7 @@ impl DefinitionReader {
         if model.has_type(key) {
             return Err(SqlError::new(
                 sqlstate::DUPLICATE_OBJECT,
-                format!("type \"{}\" already exists", key.1),
+                format!("type \"{}\" already exists", key.name),
             ));
         }
         Ok(())
@@ -201,7 +200,7 @@ impl DefinitionReader {
         Err(advise(error, &format!("Create the table WITH ({COLLECTION} = 'another_name').")))
     }
 
-    fn assign_collection(&mut self, key: &ObjectKey, collection: String) -> SqlResult<()> {
+    fn assign_collection(&mut self, key: &FullName, collection: String) -> SqlResult<()> {
         if self.model.name_collection(key) != collection {
             self.check_collection_name(&collection)?;
             self.edit_table(key, USE_COLLECTION_API)?.collection =
@@ -211,7 +210,7 @@ impl DefinitionReader {
     }
 
     /// Fails unless a column of this name can be added.
-    pub(super) fn require_new_column(&mut self, key: &ObjectKey, name: &str) -> SqlResult<()> {
+    pub(super) fn require_new_column(&mut self, key: &FullName, name: &str) -> SqlResult<()> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if table.find_column(name).is_some() {
             return Err(report_duplicate_column(name, key));
@@ -222,7 +221,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    fn add_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
+    fn add_column(&mut self, cursor: &mut StatementCursor<'_>, key: &FullName) -> SqlResult<()> {
         let start = *cursor;
         let name = cursor.read_name()?;
         self.require_new_column(key, &name).map_err(|error| start.locate(error))?;
@@ -284,7 +283,7 @@ impl DefinitionReader {
     fn apply_collation(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         name: &str,
     ) -> SqlResult<bool> {
         let mut ahead = *cursor;
@@ -294,7 +293,7 @@ impl DefinitionReader {
         let column_type = self.edit_column(key, name)?.column_type.clone();
         let can_sort_bytes =
             !self.is_below_level_10 && self.model.find_type_collation(&column_type).is_some();
-        let wanted = if ahead.read_key()?.1 == "C" && can_sort_bytes {
+        let wanted = if ahead.read_key()?.name == "C" && can_sort_bytes {
             *cursor = ahead;
             SqlCollation::Bytes
         } else {
@@ -308,7 +307,7 @@ impl DefinitionReader {
     }
 
     /// Fails if a generated column reads itself or another one, whose value would be undefined.
-    fn check_generated_columns(&self, key: &ObjectKey) -> SqlResult<()> {
+    fn check_generated_columns(&self, key: &FullName) -> SqlResult<()> {
         let Some(table) = self.model.tables.get(key) else { return Ok(()) };
         let is_generated =
             |column: &ModelColumn| matches!(column.source, ValueSource::Generated(_));
@@ -328,14 +327,14 @@ impl DefinitionReader {
     }
 
     /// Records the definition with which the table's last column was added.
-    fn record_added_column(&mut self, key: &ObjectKey) -> SqlResult<()> {
+    fn record_added_column(&mut self, key: &FullName) -> SqlResult<()> {
         let table = self.model.tables.get(key);
         let added = table.and_then(|it| Some(describe_column(&self.model, it, it.columns.last()?)));
         self.edit_table(key, USE_COLLECTION_API)?.column_edits.extend(added.map(ColumnEdit::Add));
         Ok(())
     }
 
-    fn edit_column(&mut self, key: &ObjectKey, name: &str) -> SqlResult<&mut ModelColumn> {
+    fn edit_column(&mut self, key: &FullName, name: &str) -> SqlResult<&mut ModelColumn> {
         self.edit_table(key, USE_COLLECTION_API)?.require_column(name)
     }
 
@@ -343,7 +342,7 @@ impl DefinitionReader {
     fn read_column_default(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         name: &str,
     ) -> SqlResult<ValueSource> {
         let column_type = self.edit_column(key, name)?.column_type.clone();
@@ -360,7 +359,7 @@ impl DefinitionReader {
     fn read_generated(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         name: &str,
     ) -> SqlResult<ValueSource> {
         let Some(kind) = cursor.eat_any(&["always as identity", "by default as identity"]) else {
@@ -404,7 +403,7 @@ impl DefinitionReader {
         if self.model.has_relation(&key) && !self.has_table(&key) {
             return self.change_index(cursor, &key);
         }
-        if !self.has_table(&key) && is_app_schema(&key.0) {
+        if !self.has_table(&key) && is_app_schema(&key.schema) {
             cursor.take_until(&[]);
             return self.fail_unless(is_optional, report_missing_relation(&key));
         }
@@ -414,7 +413,7 @@ impl DefinitionReader {
     fn apply_table_action(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         self.spend_search()?;
         let is_always_secured = self.model.is_native(key) || self.model.is_service_relation(key);
@@ -441,11 +440,11 @@ impl DefinitionReader {
         }
         // Built-in tables cannot change, but adding a column that already exists changes nothing.
         let mut ahead = *cursor;
-        if !is_app_schema(&key.0)
+        if !is_app_schema(&key.schema)
             && ahead.eat_any(&["add column if not exists", "add if not exists"]).is_some()
         {
             let name = ahead.read_name()?;
-            let known = self.compile()?.catalog().table(&key.0, &key.1);
+            let known = self.compile()?.catalog().table(&key.schema, &key.name);
             if known.is_some_and(|it| it.row_type.find(&name).is_some()) {
                 cursor.take_until(&[","]);
                 return self.fail_unless(true, report_duplicate_column(&name, key));
@@ -509,7 +508,7 @@ impl DefinitionReader {
 
     /// Fails if a definition was bound to the column's current type. As in PostgreSQL, only checks,
     /// indexes and statistics are bound again for the new one.
-    pub(super) fn check_retype(&mut self, key: &ObjectKey, name: &str) -> SqlResult<()> {
+    pub(super) fn check_retype(&mut self, key: &FullName, name: &str) -> SqlResult<()> {
         let column = CatalogObject::column(key, name);
         for dependent in self.list_dependents(&column, &[])? {
             let is_rebound = match dependent.kind {
@@ -529,7 +528,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    fn alter_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
+    fn alter_column(&mut self, cursor: &mut StatementCursor<'_>, key: &FullName) -> SqlResult<()> {
         cursor.eat("column");
         let name = cursor.read_name()?;
         if self.apply_stored_form(cursor, key, &name)? || self.alter_identity(cursor, key, &name)? {
@@ -650,7 +649,7 @@ impl DefinitionReader {
     }
 }
 
-fn report_duplicate_column(name: &str, table: &ObjectKey) -> SqlError {
+fn report_duplicate_column(name: &str, table: &FullName) -> SqlError {
     let table = describe_key(table);
     SqlError::new(
         sqlstate::DUPLICATE_COLUMN,
@@ -669,7 +668,7 @@ pub(super) fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool
     if !cursor.eat("collate") {
         return Ok(false);
     }
-    let name = cursor.read_key()?.1;
+    let name = cursor.read_key()?.name;
     if is_linguistic(&name) {
         return Ok(true);
     }
@@ -729,7 +728,7 @@ pub(super) fn read_default_expression(cursor: &mut StatementCursor<'_>) -> SqlRe
 }
 
 /// The sequence of an expression that is just a call of `nextval`.
-fn find_sequence(expression: &str) -> Option<ObjectKey> {
+fn find_sequence(expression: &str) -> Option<FullName> {
     let tokens = tokenize(expression);
     let mut call = StatementCursor::new(expression, &tokens);
     if call.read_name().ok()? != "nextval" || !call.eat("(") {

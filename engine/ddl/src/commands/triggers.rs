@@ -3,22 +3,21 @@
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::apply_edits;
-use aerodb_sql::{SqlError, SqlResult, SqlStatement, TriggerState};
+use aerodb_sql::{FullName, SqlError, SqlResult, SqlStatement, TriggerState};
 
 use super::reader::DefinitionReader;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind, report_missing_relation};
 use crate::rendering::quote_name;
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::triggers::{RULE_PREFIX, TriggerParts, switch_trigger};
 
 /// Precedes `USER` where a migration has substituted it for `ALL`. Older nodes ignore it.
 pub(crate) const REPLACED_ALL_COMMENT: &str = "/* instead of all */";
 
-fn report_missing_trigger(name: &str, table: &ObjectKey) -> SqlError {
+fn report_missing_trigger(name: &str, table: &FullName) -> SqlError {
     SqlError::new(
         sqlstate::UNDEFINED_OBJECT,
-        format!("trigger \"{name}\" for table \"{}\" does not exist", table.1),
+        format!("trigger \"{name}\" for table \"{}\" does not exist", table.name),
     )
 }
 
@@ -85,15 +84,15 @@ impl DefinitionReader {
     }
 
     /// Whether the triggers of `key` are in `service_triggers`, because it has no table record.
-    fn has_shared_triggers(&self, key: &ObjectKey) -> bool {
-        has_service_triggers(&key.0, &key.1)
+    fn has_shared_triggers(&self, key: &FullName) -> bool {
+        has_service_triggers(&key.schema, &key.name)
             || (self.model.views.contains_key(key) && !self.model.tables.contains_key(key))
     }
 
     /// Replaces each trigger of a table by what `edit` returns, or drops it for `None`.
     fn edit_triggers(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         mut edit: impl FnMut(&StoredTrigger, &TriggerParts) -> SqlResult<Option<StoredTrigger>>,
     ) -> SqlResult<()> {
         // Copy new triggers into the model first, and have the catalog recompiled after the edit.
@@ -122,7 +121,7 @@ impl DefinitionReader {
     pub(super) fn switch_triggers(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
         state: TriggerState,
     ) -> SqlResult<()> {
         if state == TriggerState::Disabled && cursor.is_at("all") {
@@ -143,7 +142,7 @@ impl DefinitionReader {
 
     /// In PostgreSQL, `DISABLE TRIGGER ALL` also suspends foreign keys. Here they stay in force, so
     /// a script that reloads the table would delete or change the referencing rows.
-    fn check_no_key_actions(&self, target: &ObjectKey) -> SqlResult<()> {
+    fn check_no_key_actions(&self, target: &FullName) -> SqlResult<()> {
         for key in self.model.tables.values().flat_map(|table| &table.foreign_keys) {
             if key.table == *target
                 && (is_writing_action(&key.on_delete) || is_writing_action(&key.on_update))
@@ -158,7 +157,7 @@ impl DefinitionReader {
     /// except those that implement a `CREATE RULE`.
     pub(super) fn switch_named_triggers(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         name: Option<String>,
         state: TriggerState,
     ) -> SqlResult<()> {
@@ -209,7 +208,8 @@ impl DefinitionReader {
         }
         self.edit_triggers(&key, |trigger, parts| {
             if parts.name == to {
-                let message = format!("trigger \"{to}\" for relation \"{}\" already exists", key.1);
+                let message =
+                    format!("trigger \"{to}\" for relation \"{}\" already exists", key.name);
                 return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, message));
             }
             is_found |= parts.name == from;
@@ -225,7 +225,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    pub(super) fn remove_view_triggers(&mut self, view: &ObjectKey) -> SqlResult<()> {
+    pub(super) fn remove_view_triggers(&mut self, view: &FullName) -> SqlResult<()> {
         for trigger in std::mem::take(&mut self.model.service_triggers) {
             if TriggerParts::read(&trigger.source)?.table != *view {
                 self.model.service_triggers.push(trigger);

@@ -2,13 +2,12 @@
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::{DefinitionReader, read_owner};
 use super::types::report_duplicate_label;
 use crate::model::{DefinitionModel, ElementType, ModelColumn};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// The internal action of `ALTER TYPE` that removes a renamed label once no row has it.
@@ -16,7 +15,7 @@ pub(crate) const RETIRE_LABEL: &str = "aerodb retire value";
 
 /// An `ALTER TYPE ... RENAME VALUE` statement.
 pub(crate) struct LabelRename {
-    pub(crate) enum_type: ObjectKey,
+    pub(crate) enum_type: FullName,
     pub(crate) from: String,
     pub(crate) to: String,
 }
@@ -38,11 +37,11 @@ impl LabelRename {
 /// Reads `RENAME TO` or `SET SCHEMA`, if one is next, and returns the new name of `key`.
 pub(crate) fn read_new_key(
     cursor: &mut StatementCursor<'_>,
-    key: &ObjectKey,
-) -> SqlResult<Option<ObjectKey>> {
+    key: &FullName,
+) -> SqlResult<Option<FullName>> {
     Ok(match cursor.eat_any(&["rename to", "set schema"]) {
-        Some("rename to") => Some((key.0.clone(), cursor.read_name()?)),
-        Some(_) => Some((cursor.read_name()?, key.1.clone())),
+        Some("rename to") => Some(FullName::new(key.schema.clone(), cursor.read_name()?)),
+        Some(_) => Some(FullName::new(cursor.read_name()?, key.name.clone())),
         None => None,
     })
 }
@@ -52,7 +51,7 @@ impl DefinitionReader {
     pub(super) fn change_type(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         if let Some(to) = read_new_key(cursor, key)? {
             return self.rename_type(key, &to);
@@ -68,7 +67,7 @@ impl DefinitionReader {
         self.rename_label(key, &from, &cursor.read_string()?)
     }
 
-    fn rename_type(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
+    fn rename_type(&mut self, from: &FullName, to: &FullName) -> SqlResult<()> {
         self.require_free_type_name(to)?;
         let rename = ObjectRename {
             from: CatalogObject::Type(from.clone()),
@@ -87,7 +86,7 @@ impl DefinitionReader {
         })
     }
 
-    fn retire_label(&mut self, key: &ObjectKey, label: &str) -> SqlResult<()> {
+    fn retire_label(&mut self, key: &FullName, label: &str) -> SqlResult<()> {
         let at = self.find_renamable_label(key, label)?;
         self.remove_label_order(key, at);
         if let Some(labels) = self.model.enums.get_mut(key) {
@@ -100,7 +99,7 @@ impl DefinitionReader {
     }
 
     /// Returns the position of the label `from`.
-    fn find_renamable_label(&self, key: &ObjectKey, from: &str) -> SqlResult<usize> {
+    fn find_renamable_label(&self, key: &FullName, from: &str) -> SqlResult<usize> {
         let labels = self.model.enums.get(key).map_or(&[][..], Vec::as_slice);
         let Some(at) = labels.iter().position(|label| label == from) else {
             let message = format!("\"{from}\" is not an existing enum label");
@@ -113,7 +112,7 @@ impl DefinitionReader {
         Ok(at)
     }
 
-    fn rename_label(&mut self, key: &ObjectKey, from: &str, to: &str) -> SqlResult<()> {
+    fn rename_label(&mut self, key: &FullName, from: &str, to: &str) -> SqlResult<()> {
         let at = self.find_renamable_label(key, from)?;
         if self.model.enums.get(key).is_some_and(|labels| labels.iter().any(|label| label == to)) {
             return Err(report_duplicate_label(to));
@@ -133,7 +132,7 @@ impl DefinitionReader {
 
 impl DefinitionModel {
     /// Updates the columns, domains and fields that have a renamed type or row type.
-    pub(super) fn follow_type(&mut self, from: &ObjectKey, to: &ObjectKey) {
+    pub(super) fn follow_type(&mut self, from: &FullName, to: &FullName) {
         let columns = self.tables.values_mut().flat_map(|table| &mut table.columns);
         let types = columns
             .map(|column| &mut column.column_type)
@@ -145,7 +144,7 @@ impl DefinitionModel {
     }
 
     /// Marks the columns of the enum `key` for a rewrite, because rows store the label itself.
-    fn mark_rewritten_columns(&mut self, key: &ObjectKey) {
+    fn mark_rewritten_columns(&mut self, key: &FullName) {
         let is_typed =
             |column: &&ModelColumn| self.resolve_type(&column.column_type).named() == Some(key);
         let typed: Vec<Vec<_>> = self

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType, is_absent_type};
+use aerodb_sql::{
+    FullName, SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType, is_absent_type,
+};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
@@ -11,7 +13,6 @@ use super::reader::DefinitionReader;
 use super::tables::{COLUMN_OPTIONS, read_default_expression};
 use crate::model::{ColumnType, ElementType, ModelDomain, describe_key};
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::translation::sql::type_text;
 
 /// The maximum number of labels in an enum.
@@ -62,9 +63,9 @@ impl DefinitionReader {
         let printed = parser.and_then(|mut it| it.parse_data_type()).map(|it| type_text(&it));
         let element = match printed {
             // The types of extensions are recognized in any schema.
-            Ok(_) if key.1 == "tsvector" => ElementType::BuiltIn(key.1),
-            Ok(_) if key.1 == "citext" => ElementType::BuiltIn(key.1),
-            Ok(_) if key.1 == "vector" => {
+            Ok(_) if key.name == "tsvector" => ElementType::BuiltIn(key.name),
+            Ok(_) if key.name == "citext" => ElementType::BuiltIn(key.name),
+            Ok(_) if key.name == "vector" => {
                 let dimensions = name.eat("(").then(|| name.read_integer()).transpose()?;
                 let dimensions = dimensions.map(|count| format!("({count})")).unwrap_or_default();
                 ElementType::BuiltIn(format!("vector{dimensions}"))
@@ -104,13 +105,13 @@ impl DefinitionReader {
                     start.locate(refuse("a table's row type here", "Use a composite type."))
                 );
             }
-            _ if key.1 == "char" => {
+            _ if key.name == "char" => {
                 let alternative = "Use char(1) without quotes, or text.";
                 return Err(start.locate(refuse("storing the type \"char\"", alternative)));
             }
-            _ if is_absent_type(&key.1) || key.1 == "oidvector" => {
+            _ if is_absent_type(&key.name) || key.name == "oidvector" => {
                 return Err(
-                    start.locate(refuse(&format!("the type {}", key.1), "Use text or jsonb."))
+                    start.locate(refuse(&format!("the type {}", key.name), "Use text or jsonb."))
                 );
             }
             _ => return Err(start.locate(report_missing_type(&key))),
@@ -118,17 +119,17 @@ impl DefinitionReader {
         Ok(ColumnType { element, is_array })
     }
 
-    fn read_new_type_name(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<ObjectKey> {
+    fn read_new_type_name(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<FullName> {
         let key = cursor.read_key()?;
         self.require_free_type_name(&key).map(|()| key)
     }
 
-    pub(super) fn require_free_type_name(&self, key: &ObjectKey) -> SqlResult<()> {
-        self.require_own_schema(&key.0)?;
+    pub(super) fn require_free_type_name(&self, key: &FullName) -> SqlResult<()> {
+        self.require_own_schema(&key.schema)?;
         if self.model.has_type(key) || self.has_table(key) {
             return Err(SqlError::new(
                 sqlstate::DUPLICATE_OBJECT,
-                format!("type \"{}\" already exists", key.1),
+                format!("type \"{}\" already exists", key.name),
             ));
         }
         Ok(())
@@ -241,7 +242,7 @@ fn is_built_in(printed: &str) -> bool {
     parsed.is_ok_and(|it| !matches!(it, SqlType::Void | SqlType::Record | SqlType::Unknown))
 }
 
-pub(super) fn report_missing_type(key: &ObjectKey) -> SqlError {
+pub(super) fn report_missing_type(key: &FullName) -> SqlError {
     SqlError::new(
         sqlstate::UNDEFINED_OBJECT,
         format!("type \"{}\" does not exist", describe_key(key)),

@@ -3,7 +3,7 @@
 use aerodb_proto::SqlViewSource;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::annotations::OptionChange;
 use super::reader::{DefinitionReader, read_owner};
@@ -16,7 +16,6 @@ use crate::model::{
 };
 use crate::rendering::{quote_key, quote_name};
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::options::parse_switch;
 
 /// The maximum number of views in a cluster.
@@ -54,7 +53,7 @@ fn read_options(
     options.map(drop)
 }
 
-fn report_other_kind(key: &ObjectKey) -> SqlError {
+fn report_other_kind(key: &FullName) -> SqlError {
     SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is not a view", describe_key(key)))
 }
 
@@ -66,10 +65,10 @@ impl DefinitionReader {
         replaces: bool,
     ) -> SqlResult<()> {
         let key = cursor.read_key()?;
-        self.require_own_schema(&key.0)?;
+        self.require_own_schema(&key.schema)?;
         let columns = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
         let columns = columns.transpose()?.unwrap_or_default();
-        let (schema, name) = key.clone();
+        let FullName { schema, name } = key.clone();
         let mut view = SqlViewSource { schema, name, columns, ..SqlViewSource::default() };
         self.remove_annotation(&key, ObjectPart::WHOLE, AnnotationKind::Options);
         if cursor.eat("with") {
@@ -103,18 +102,18 @@ impl DefinitionReader {
             let added = self.list_added_columns(&key, &view)?;
             return self.add_objects(&added, |reader| reader.replace_view(&key, view));
         }
-        let mut grants = self.list_initial_table_grants(&key.0);
+        let mut grants = self.list_initial_table_grants(&key.schema);
         grants.remove_if(|grant| grant.role == SERVICE_ROLE);
         grants.store_in_view(&mut view);
         self.compile()?.add_view(&view).map_err(|mut error| {
             error.position = None;
             error
         })?;
-        if !view.is_invoker && key.0 == "public" {
+        if !view.is_invoker && key.schema == "public" {
             let message = format!(
                 "view {} has no security_invoker, so the roles that can read it bypass the \
                  row-level security of its tables",
-                key.1
+                key.name
             );
             self.notify("warning", message);
         }
@@ -133,7 +132,7 @@ impl DefinitionReader {
         let options = cursor.eat("with").then(|| cursor.take_group()).transpose()?;
         let options = options.map(|it| format!("with ({it})")).unwrap_or_default();
         cursor.expect("as")?;
-        let name = quote_name(&key.1);
+        let name = quote_name(&key.name);
         let query = cursor.take_until(&[]);
         let statement = format!(
             "create {}view {} {options} as with recursive {name} ({columns}) as ({query}) \
@@ -150,39 +149,39 @@ impl DefinitionReader {
     /// The columns that the view `key` gains when `view` replaces it.
     fn list_added_columns(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         view: &SqlViewSource,
     ) -> SqlResult<Vec<CatalogObject>> {
         let catalog = self.compile()?.catalog();
-        let known = catalog.view(&key.0, &key.1).map_or(0, |it| it.row_type.fields().len());
+        let known = catalog.view(&key.schema, &key.name).map_or(0, |it| it.row_type.fields().len());
         let query = catalog.bind_query_names(&view.query)?;
         let names = view.columns.iter().chain(query.outputs().iter().skip(view.columns.len()));
         Ok(names.skip(known).map(|name| CatalogObject::column(key, name)).collect())
     }
 
     /// As in PostgreSQL, a replacement can only add columns at the end.
-    fn replace_view(&mut self, key: &ObjectKey, view: SqlViewSource) -> SqlResult<()> {
-        let before = self.compile()?.catalog().view(&key.0, &key.1).cloned();
+    fn replace_view(&mut self, key: &FullName, view: SqlViewSource) -> SqlResult<()> {
+        let before = self.compile()?.catalog().view(&key.schema, &key.name).cloned();
         self.model.views.insert(key.clone(), view);
         self.is_stale = true;
         let compiled = self.compile()?;
-        let Some(after) = compiled.catalog().view(&key.0, &key.1) else {
+        let Some(after) = compiled.catalog().view(&key.schema, &key.name) else {
             // The query was valid before, so a missing relation means that it reads itself.
-            let problem = compiled.find_view_problem(&key.0, &key.1);
+            let problem = compiled.find_view_problem(&key.schema, &key.name);
             let mut error = problem
                 .filter(|it| it.code != sqlstate::UNDEFINED_TABLE)
                 .cloned()
                 .unwrap_or_else(|| {
                     SqlError::new(
                         sqlstate::INVALID_OBJECT_DEFINITION,
-                        format!("view \"{}\" would read itself", key.1),
+                        format!("view \"{}\" would read itself", key.name),
                     )
                 });
             error.position = None;
             return Err(error);
         };
         if before.is_some_and(|it| !after.row_type.fields().starts_with(it.row_type.fields())) {
-            let message = format!("cannot drop, rename or retype the columns of view {}", key.1);
+            let message = format!("cannot drop, rename or retype the columns of view {}", key.name);
             return Err(advise(
                 SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message),
                 "Drop the view and create it.",
@@ -202,7 +201,7 @@ impl DefinitionReader {
         self.skip_missing_view(&key, is_optional)
     }
 
-    fn skip_missing_view(&mut self, key: &ObjectKey, is_optional: bool) -> SqlResult<()> {
+    fn skip_missing_view(&mut self, key: &FullName, is_optional: bool) -> SqlResult<()> {
         if self.model.has_relation(key) {
             return Err(report_other_kind(key));
         }
@@ -213,7 +212,7 @@ impl DefinitionReader {
     pub(super) fn change_view(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<()> {
         let mut view = self.model.views.get(key).ok_or_else(|| report_other_kind(key))?.clone();
         let mut rename = None;
@@ -221,7 +220,7 @@ impl DefinitionReader {
             self.annotate_options(*cursor, key, ObjectPart::WHOLE, change)?;
             read_options(cursor, &mut view, change == OptionChange::Set)?;
         } else if let Some(renamed) = read_new_key(cursor, key)? {
-            self.require_own_schema(&renamed.0)?;
+            self.require_own_schema(&renamed.schema)?;
             if self.model.has_relation(&renamed) {
                 return Err(report_duplicate_relation(&renamed));
             }
@@ -229,11 +228,11 @@ impl DefinitionReader {
                 from: CatalogObject::Relation(key.clone()),
                 to: CatalogObject::Relation(renamed.clone()),
             });
-            (view.schema, view.name) = renamed;
+            FullName { schema: view.schema, name: view.name } = renamed;
         } else if cursor.eat_any(&["rename column", "rename"]).is_some() {
             let from = cursor.read_name()?;
             cursor.expect("to")?;
-            let compiled = self.compile()?.catalog().view(&key.0, &key.1);
+            let compiled = self.compile()?.catalog().view(&key.schema, &key.name);
             let fields = compiled.into_iter().flat_map(|it| it.row_type.fields());
             view.columns = fields.map(|(name, _)| name.clone()).collect();
             let to = cursor.read_name()?;
@@ -258,7 +257,7 @@ impl DefinitionReader {
         }
         let store = |reader: &mut Self| {
             reader.model.views.remove(key);
-            reader.model.views.insert((view.schema.clone(), view.name.clone()), view);
+            reader.model.views.insert(FullName::new(view.schema.clone(), view.name.clone()), view);
             reader.is_stale = true;
             Ok(())
         };
@@ -270,7 +269,7 @@ impl DefinitionReader {
 
     pub(super) fn drop_views(
         &mut self,
-        keys: &[ObjectKey],
+        keys: &[FullName],
         is_optional: bool,
         cascades: bool,
     ) -> SqlResult<()> {
@@ -286,8 +285,10 @@ impl DefinitionReader {
     }
 
     /// The views in the schemas of `ALL TABLES IN SCHEMA`.
-    pub(super) fn list_views(&self, schemas: &[ObjectKey]) -> Vec<ObjectKey> {
-        let is_listed = |key: &&ObjectKey| schemas.iter().any(|(_, schema)| *schema == key.0);
+    pub(super) fn list_views(&self, schemas: &[FullName]) -> Vec<FullName> {
+        let is_listed = |key: &&FullName| {
+            schemas.iter().any(|FullName { name: schema, .. }| *schema == key.schema)
+        };
         self.model.views.keys().filter(is_listed).cloned().collect()
     }
 
@@ -295,7 +296,7 @@ impl DefinitionReader {
     /// `grants` are pairs of a role and an operation.
     pub(super) fn change_view_privileges(
         &mut self,
-        objects: &mut Vec<ObjectKey>,
+        objects: &mut Vec<FullName>,
         grants: &[(String, &'static str)],
         is_granted: bool,
         names_columns: bool,

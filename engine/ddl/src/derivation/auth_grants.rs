@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_proto::SqlAuthGrant;
+use aerodb_sql::FullName;
 
 use crate::model::grants::GrantObject;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{DefinitionModel, ModelTable};
-use crate::syntax::names::ObjectKey;
 use crate::translation::sql::is_literal_true;
 
 /// The role is `NOINHERIT`, so memberships do not count.
@@ -18,7 +18,7 @@ const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
 /// Lists each operation on each table that the role may perform, with the rows that it covers.
 pub(super) fn describe_auth_grants(
     model: &DefinitionModel,
-    tables: &[(&ObjectKey, &ModelTable)],
+    tables: &[(&FullName, &ModelTable)],
 ) -> Vec<SqlAuthGrant> {
     let mut grants = Vec::new();
     let grantees = BTreeSet::from(GRANTEES);
@@ -27,7 +27,7 @@ pub(super) fn describe_auth_grants(
     for &(key, table) in tables {
         if !model.postgres_rules
             || !table.grants.list_roles().any(|role| GRANTEES.contains(&role))
-            || !schemas.contains(key.0.as_str())
+            || !schemas.contains(key.schema.as_str())
         {
             continue;
         }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{Collection, SqlTableSchema};
+use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
 
 use super::differences::{TableDifferences, has_same_code};
 use super::names::hash_bytes;
 use super::records::{describe_definitions, describe_native, extend_table, list_sequences};
 use crate::model::{CopyOnWrite, DefinitionModel, ModelTable};
-use crate::syntax::names::ObjectKey;
 
 /// The number of IDs for collections. Views and built-in tables have higher ones.
 const ID_RANGE: u32 = 1 << 24;
@@ -23,7 +23,7 @@ pub(crate) struct ModelCompilation {
     pub(crate) model: DefinitionModel,
     pub(crate) compiled: CopyOnWrite<SqlSchema>,
     /// The description of each table. It stays shared as long as no change affects that table.
-    pub(crate) collections: SharedMap<ObjectKey, Arc<Collection>>,
+    pub(crate) collections: SharedMap<FullName, Arc<Collection>>,
 }
 
 impl ModelCompilation {
@@ -62,7 +62,7 @@ impl ModelCompilation {
     /// The catalog with the tables of `wanted`, unless more than those must be compiled.
     fn replace_tables(
         &self,
-        wanted: &SharedMap<ObjectKey, Arc<Collection>>,
+        wanted: &SharedMap<FullName, Arc<Collection>>,
     ) -> Option<CopyOnWrite<SqlSchema>> {
         let keys = self
             .collections
@@ -76,7 +76,7 @@ impl ModelCompilation {
     }
 
     /// Whether no change between the two compilations has affected the table `key` directly.
-    pub(crate) fn shares_collection(&self, other: &Self, key: &ObjectKey) -> bool {
+    pub(crate) fn shares_collection(&self, other: &Self, key: &FullName) -> bool {
         let both = self.collections.get(key).zip(other.collections.get(key));
         both.is_some_and(|(own, other)| Arc::ptr_eq(own, other))
     }
@@ -85,7 +85,7 @@ impl ModelCompilation {
 fn describe_collections(
     model: &DefinitionModel,
     base: Option<(&ModelCompilation, &TableDifferences<'_>)>,
-) -> SharedMap<ObjectKey, Arc<Collection>> {
+) -> SharedMap<FullName, Arc<Collection>> {
     let Some((earlier, differences)) = base else {
         let tables = model.tables.iter();
         return tables
@@ -108,7 +108,7 @@ fn describe_collections(
 /// The `tables`, followed by the collections that SQL did not create.
 fn list_inputs(
     model: &DefinitionModel,
-    tables: &SharedMap<ObjectKey, Arc<Collection>>,
+    tables: &SharedMap<FullName, Arc<Collection>>,
 ) -> Vec<Arc<Collection>> {
     let mut collections: Vec<_> = tables.values().cloned().collect();
     for (name, has_integer_ids) in &model.native_collections {
@@ -126,7 +126,7 @@ fn list_inputs(
 
 fn describe_collection(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
     known: Option<&SqlTableSchema>,
 ) -> Arc<Collection> {

@@ -9,19 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::SqlFunctionSource;
+use aerodb_sql::FullName;
 
 use super::ModelCompilation;
 use super::foreign_keys::describe_foreign_key;
 use super::names::{FILES_TABLE, NameHash};
 use crate::model::{DefinitionModel, ModelTable};
-use crate::syntax::names::ObjectKey;
 
 /// The tables that a change affects directly.
 pub(super) struct TableDifferences<'m> {
     /// The tables that must be derived again.
-    pub(super) stale: BTreeSet<&'m ObjectKey>,
+    pub(super) stale: BTreeSet<&'m FullName>,
     /// The subset of `stale` whose change can also affect the policies of other tables.
-    pub(super) changed: BTreeSet<&'m ObjectKey>,
+    pub(super) changed: BTreeSet<&'m FullName>,
     /// See [`is_local_change`].
     pub(super) is_local: bool,
 }
@@ -147,7 +147,7 @@ pub(super) fn list_changed_code(
         list_different_keys(&old.domains, &new.domains),
         list_different_keys(&old.composite_types, &new.composite_types),
     ];
-    let mut names: BTreeSet<_> = keys.iter().flatten().map(|key| NameHash::of(&key.1)).collect();
+    let mut names: BTreeSet<_> = keys.iter().flatten().map(|key| NameHash::of(&key.name)).collect();
     let has_same_triggers =
         BTreeSet::from_iter(&old.service_triggers) == BTreeSet::from_iter(&new.service_triggers);
     if old.file_policies != new.file_policies || !has_same_triggers {
@@ -180,7 +180,7 @@ pub(super) fn list_triggers<'m>(
 /// The columns of a table's primary key, and whether it is stored as an integer ID.
 fn describe_primary_key<'m>(
     model: &'m DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
 ) -> Option<(&'m [String], bool)> {
     let table = model.tables.get(key)?;
     Some((&table.primary_key, model.find_integer_id(table).is_some()))

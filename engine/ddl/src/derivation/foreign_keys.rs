@@ -9,7 +9,7 @@
 
 use aerodb_proto::{SqlForeignKey, SqlKeyAction};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use crate::model::table_parts::{ForeignKey, IntegerForm};
 use crate::model::{
@@ -17,7 +17,6 @@ use crate::model::{
 };
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::{advise, refuse};
-use crate::syntax::names::ObjectKey;
 
 /// The tables of services that a key can reference, besides `auth.users`: the schema, the name, the
 /// collection and the type of `id`.
@@ -104,7 +103,7 @@ pub(super) fn describe_foreign_key(
 }
 
 /// The collections with a key to `target` that the interpreter must enforce.
-pub(super) fn list_referrers(model: &DefinitionModel, target: &ObjectKey) -> Vec<String> {
+pub(super) fn list_referrers(model: &DefinitionModel, target: &FullName) -> Vec<String> {
     let is_recorded = |table: &ModelTable| {
         let mut keys = table.foreign_keys.iter().filter(|key| key.table == *target);
         keys.any(|key| describe_foreign_key(model, table, key).is_some())
@@ -133,14 +132,14 @@ pub(crate) fn render_violation(key: &SqlForeignKey, alias: &str, target: &str) -
 /// Checks that the keys of the table `name` match their targets.
 pub(crate) fn check_key_targets(
     model: &DefinitionModel,
-    name: &ObjectKey,
+    name: &FullName,
     table: &ModelTable,
 ) -> SqlResult<()> {
     for key in &table.foreign_keys {
         check_key_target(model, table, key).map_err(|mut error| {
             error.message = format!(
                 "foreign key {} on {}.{} cannot be enforced: {}",
-                key.name, name.0, name.1, error.message
+                key.name, name.schema, name.name, error.message
             );
             error
         })?;

@@ -32,6 +32,7 @@ use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::Collection;
+use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
 
 pub(crate) use compilation::ModelCompilation;
@@ -40,7 +41,6 @@ pub(crate) use native_table::TableTranslation;
 
 use crate::model::plan::{NoteKind, PlanNote};
 use crate::model::{DefinitionModel, format_origin};
-use crate::syntax::names::ObjectKey;
 use crate::translation::policies::{DatabaseFacts, FilterUse, describe_user_role, list_user_roles};
 use crate::translation::references::{REFERRERS_MAX, list_distinct_keys, report_too_many};
 use differences::{TableDifferences, list_triggers};
@@ -53,7 +53,7 @@ const POLICY_STEPS_MAX: usize = 1_000_000;
 /// A model with everything that is derived from it.
 pub(crate) struct CatalogDerivation {
     pub(crate) compilation: Arc<ModelCompilation>,
-    pub(crate) tables: SharedMap<ObjectKey, Arc<DerivedTable>>,
+    pub(crate) tables: SharedMap<FullName, Arc<DerivedTable>>,
     /// The policies of `storage.objects`.
     pub(crate) files: Arc<TableTranslation>,
     /// The notes that concern no single table.
@@ -140,13 +140,13 @@ impl CatalogDerivation {
     }
 
     /// The table that `collection` stores.
-    pub(crate) fn find_table(&self, collection: &str) -> Option<(&ObjectKey, &TableTranslation)> {
+    pub(crate) fn find_table(&self, collection: &str) -> Option<(&FullName, &TableTranslation)> {
         let (key, table) = self.tables.iter().find(|(_, it)| it.collection.name == collection)?;
         Some((key, &table.translation))
     }
 
     /// Whether one derivation has reused the other's result for the table `key`.
-    pub(crate) fn shares_table(&self, other: &Self, key: &ObjectKey) -> bool {
+    pub(crate) fn shares_table(&self, other: &Self, key: &FullName) -> bool {
         let both = self.tables.get(key).zip(other.tables.get(key));
         both.is_some_and(|(own, other)| Arc::ptr_eq(own, other))
     }
@@ -155,7 +155,7 @@ impl CatalogDerivation {
     pub(crate) fn list_unshared<'d>(
         &'d self,
         other: &'d Self,
-    ) -> impl Iterator<Item = (&'d ObjectKey, &'d Arc<DerivedTable>)> {
+    ) -> impl Iterator<Item = (&'d FullName, &'d Arc<DerivedTable>)> {
         let different = self.tables.list_differences(&other.tables, Arc::ptr_eq);
         different.into_iter().filter_map(|key| self.tables.get_key_value(key))
     }
@@ -165,7 +165,7 @@ impl CatalogDerivation {
         &mut self,
         earlier: &'m Self,
         differences: &TableDifferences<'m>,
-    ) -> BTreeSet<&'m ObjectKey> {
+    ) -> BTreeSet<&'m FullName> {
         let ModelCompilation { model, compiled, .. } = &*self.compilation;
         self.tables.clone_from(&earlier.tables);
         self.graph.clone_from(&earlier.graph);
@@ -175,7 +175,7 @@ impl CatalogDerivation {
         }
         for key in &differences.changed {
             self.graph.update_table(model, key);
-            changed.insert(NameHash::of(&key.1));
+            changed.insert(NameHash::of(&key.name));
         }
         if earlier.file_inputs.is_disjoint(&changed) {
             self.file_inputs.clone_from(&earlier.file_inputs);
@@ -194,8 +194,8 @@ impl CatalogDerivation {
     /// table for foreign keys that exceed the limit.
     fn derive_affected(
         &mut self,
-        affected: &BTreeSet<&ObjectKey>,
-        mut excess_references: BTreeMap<ObjectKey, Vec<PlanNote>>,
+        affected: &BTreeSet<&FullName>,
+        mut excess_references: BTreeMap<FullName, Vec<PlanNote>>,
     ) {
         let ModelCompilation { model, compiled, collections } = &*self.compilation;
         let graph = &self.graph;
@@ -218,7 +218,7 @@ impl CatalogDerivation {
             let Some(layout) = facts.find_table(key) else { continue };
             let mut translation = translate_table(&facts, &layout);
             translation.notes.extend(excess_references.remove(key).unwrap_or_default());
-            let inputs = graph.list_inputs(&key.1, list_triggers(model, &collection.name));
+            let inputs = graph.list_inputs(&key.name, list_triggers(model, &collection.name));
             self.tables
                 .insert(key.clone(), Arc::new(DerivedTable { collection, translation, inputs }));
             // Each table gets a fresh budget. An exhausted one stays at 0, and is reported below.
@@ -251,12 +251,12 @@ fn names_same_roles(before: &DefinitionModel, after: &DefinitionModel) -> bool {
 
 /// Returns a note for each foreign key whose target already has `REFERRERS_MAX` references. The
 /// notes are grouped by referencing table.
-fn list_excess_references(model: &DefinitionModel) -> BTreeMap<ObjectKey, Vec<PlanNote>> {
+fn list_excess_references(model: &DefinitionModel) -> BTreeMap<FullName, Vec<PlanNote>> {
     let mut excess_references = BTreeMap::<_, Vec<_>>::new();
     if model.tables.values().map(|table| table.foreign_keys.len()).sum::<usize>() <= REFERRERS_MAX {
         return excess_references;
     }
-    let mut counts = BTreeMap::<&ObjectKey, usize>::new();
+    let mut counts = BTreeMap::<&FullName, usize>::new();
     for (key, table) in &model.tables {
         let distinct = list_distinct_keys(model, table).into_iter();
         for foreign_key in distinct.filter(|it| foreign_keys::has_reference(model, table, it)) {

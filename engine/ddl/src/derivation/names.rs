@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
+use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
 
 use crate::model::DefinitionModel;
 use crate::model::table_parts::PolicyStatement;
-use crate::syntax::names::ObjectKey;
 
 /// The name of `storage.objects` without its schema.
 pub(super) const FILES_TABLE: &str = "objects";
@@ -48,7 +48,7 @@ fn split_words(source: &str) -> impl Iterator<Item = &[u8]> {
 #[derive(Clone, Default)]
 struct NamedSql {
     /// The conditions of each table's policies and indexes.
-    conditions: BTreeMap<ObjectKey, Vec<String>>,
+    conditions: BTreeMap<FullName, Vec<String>>,
     /// The sources of everything else.
     code: Vec<String>,
     has_volatile_function: bool,
@@ -85,8 +85,8 @@ impl NameGraph {
     }
 
     /// Takes the conditions of the table `key` from `model`, which may have dropped it.
-    pub(super) fn update_table(&mut self, model: &DefinitionModel, key: &ObjectKey) {
-        let name = NameHash::of(&key.1);
+    pub(super) fn update_table(&mut self, model: &DefinitionModel, key: &FullName) {
+        let name = NameHash::of(&key.name);
         let sql = self.edit(name);
         sql.conditions.remove(key);
         if let Some(table) = model.tables.get(key) {
@@ -133,7 +133,7 @@ impl NameGraph {
         }
         for (key, domain) in &model.domains {
             for check in &domain.checks {
-                add(&key.1, &check.expression, false);
+                add(&key.name, &check.expression, false);
             }
         }
     }

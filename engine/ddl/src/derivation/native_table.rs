@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use aerodb_engine::sql::{BUCKETS_COLLECTION, OBJECTS_COLLECTION};
 use aerodb_proto::{NativeTable, SqlClosedAccess};
+use aerodb_sql::FullName;
 use aerodb_sql::base::sqlstate;
 use serde_json::{Map, json};
 
@@ -20,7 +21,6 @@ use crate::model::grants::GrantObject;
 use crate::model::plan::PlanNote;
 use crate::model::table_parts::{ForeignKey, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelTable, TableDeclaration, is_key};
-use crate::syntax::names::ObjectKey;
 use crate::translation::indexes::{IndexRequest, translate_indexes};
 use crate::translation::layout::TableLayout;
 use crate::translation::policies::{
@@ -61,7 +61,7 @@ pub(super) fn translate_files(facts: &DatabaseFacts<'_>) -> TableTranslation {
     let mut translation = TableTranslation::default();
     OBJECTS_COLLECTION.clone_into(&mut translation.native.name);
     if !facts.model.file_policies.is_empty()
-        && let Some(files) = facts.find_table(&("storage".to_owned(), "objects".to_owned()))
+        && let Some(files) = facts.find_table(&FullName::new("storage", "objects"))
     {
         add_policies(facts, &files, &mut translation);
     } else {
@@ -116,7 +116,7 @@ fn add_policies(
 }
 
 /// The layout of a table, of a native collection or of `storage.objects`.
-pub(super) fn find_layout(model: &DefinitionModel, key: &ObjectKey) -> Option<Arc<TableLayout>> {
+pub(super) fn find_layout(model: &DefinitionModel, key: &FullName) -> Option<Arc<TableLayout>> {
     let table = model.tables.get(key).cloned().or_else(|| declare_implicit(model, key))?;
     let mut layout = TableLayout::new(model, key, table.clone());
     for foreign_key in list_distinct_keys(model, &table) {
@@ -130,7 +130,7 @@ pub(super) fn find_layout(model: &DefinitionModel, key: &ObjectKey) -> Option<Ar
 
 /// A stand-in declaration for `storage.objects` or for a collection that SQL did not create, so
 /// that policies can refer to it.
-fn declare_implicit(model: &DefinitionModel, key: &ObjectKey) -> Option<ModelTable> {
+fn declare_implicit(model: &DefinitionModel, key: &FullName) -> Option<ModelTable> {
     let mut table = TableDeclaration { has_row_security: true, ..TableDeclaration::default() };
     if is_key(key, "storage", "objects") {
         table.policies.clone_from(&model.file_policies);

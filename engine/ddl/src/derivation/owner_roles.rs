@@ -101,7 +101,9 @@ impl DefinitionModel {
         let schemas: BTreeSet<_> =
             usage.map(|(schema, _)| schema).chain([EXTENSIONS_SCHEMA]).collect();
         let mut grants = Vec::new();
-        for (key, table) in self.tables.iter().filter(|(key, _)| schemas.contains(key.0.as_str())) {
+        for (key, table) in
+            self.tables.iter().filter(|(key, _)| schemas.contains(key.schema.as_str()))
+        {
             for operation in ROW_OPERATIONS {
                 let Some(columns) = find_granted_columns(table, operation, &grantees) else {
                     continue;

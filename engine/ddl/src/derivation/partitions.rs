@@ -3,7 +3,9 @@
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{DeclaredType, RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key};
+use aerodb_sql::{
+    DeclaredType, FullName, RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key,
+};
 
 use super::foreign_keys::is_unique;
 use super::validate::{evaluate_constant, run_probe};
@@ -11,7 +13,6 @@ use crate::model::ModelTable;
 use crate::model::partitions::PartitionBound;
 use crate::rendering::quote_key;
 use crate::syntax::cursor::refuse;
-use crate::syntax::names::ObjectKey;
 
 pub(crate) const USE_PARENT: &str = "Use the partitioned table instead.";
 const EPOCH_MICROS: i64 = 0;
@@ -52,8 +53,8 @@ enum BoundValue {
 
 type KeyRange = std::ops::Range<Vec<BoundValue>>;
 
-pub(crate) fn report_overlap(partition: &ObjectKey) -> SqlError {
-    let message = format!("partition \"{}\" would overlap another partition", partition.1);
+pub(crate) fn report_overlap(partition: &FullName) -> SqlError {
+    let message = format!("partition \"{}\" would overlap another partition", partition.name);
     SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message)
 }
 
@@ -123,7 +124,7 @@ fn list_ranges(
 /// Fails if the bound of a new partition is invalid or empty, or overlaps another one.
 pub(super) fn check_new_bounds(
     compiled: &SqlSchema,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
 ) -> SqlResult<()> {
     let Some(partitioning) = table.partitioning.as_ref().filter(|it| !it.added.is_empty()) else {
@@ -140,7 +141,7 @@ pub(super) fn check_new_bounds(
             result => result?,
         };
         if is_new && partition_ranges.iter().any(|range| range.start >= range.end) {
-            let message = format!("empty range bound specified for partition \"{}\"", name.1);
+            let message = format!("empty range bound specified for partition \"{}\"", name.name);
             return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
         }
         ranges.extend(partition_ranges.into_iter().map(|range| (range, name)));

@@ -10,6 +10,7 @@ use aerodb_proto::{
     SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral, SqlDefinitions, SqlDomain,
     SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
+use aerodb_sql::FullName;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
 
 use super::differences::list_triggers;
@@ -21,7 +22,6 @@ use crate::model::table_parts::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelTable, ValueSource};
 use crate::rendering::settings::list_timeouts;
 use crate::rendering::{quote_always, render_next_value, render_type};
-use crate::syntax::names::ObjectKey;
 use crate::translation::references::has_integer_ids;
 
 /// The maximum number of characters of a field's name in the name of its reference.
@@ -39,13 +39,13 @@ pub(crate) fn describe_native(model: &DefinitionModel, name: &str) -> Option<Sql
 
 /// The sequences that are not ID counters.
 pub(crate) fn list_sequences(model: &DefinitionModel) -> Vec<SqlSequence> {
-    let mut use_counts = BTreeMap::<&ObjectKey, usize>::new();
+    let mut use_counts = BTreeMap::<&FullName, usize>::new();
     for key in list_sequence_uses(model) {
         *use_counts.entry(key).or_default() += 1;
     }
-    let is_counter = |key: &ObjectKey| can_count_ids(model, key) && use_counts.get(key) == Some(&1);
+    let is_counter = |key: &FullName| can_count_ids(model, key) && use_counts.get(key) == Some(&1);
     let sequences = model.sequences.iter().filter(|(key, _)| !is_counter(key));
-    let sequences = sequences.map(|((schema, name), sequence)| SqlSequence {
+    let sequences = sequences.map(|(FullName { schema, name }, sequence)| SqlSequence {
         schema: schema.clone(),
         name: name.clone(),
         start: sequence.start,
@@ -61,7 +61,7 @@ pub(crate) fn describe_definitions(
     model: &DefinitionModel,
     sequences: Vec<SqlSequence>,
 ) -> SqlDefinitions {
-    let enums = model.enums.iter().map(|((schema, name), labels)| SqlEnum {
+    let enums = model.enums.iter().map(|(FullName { schema, name }, labels)| SqlEnum {
         schema: schema.clone(),
         name: name.clone(),
         labels: labels.clone(),
@@ -115,7 +115,7 @@ pub(crate) fn describe_definitions(
 }
 
 fn describe_domains(model: &DefinitionModel) -> Vec<SqlDomain> {
-    let domains = model.domains.iter().map(|((schema, name), domain)| {
+    let domains = model.domains.iter().map(|(FullName { schema, name }, domain)| {
         let checks = domain.checks.iter().map(|check| SqlCheck {
             name: check.name.clone(),
             expression: substitute_value(&check.expression, "value"),
@@ -132,31 +132,36 @@ fn describe_domains(model: &DefinitionModel) -> Vec<SqlDomain> {
 }
 
 fn describe_composite_types(model: &DefinitionModel) -> Vec<SqlCompositeType> {
-    let types = model.order_composite_types().into_iter().map(|((schema, name), fields)| {
-        let fields = fields.iter().map(|(name, field_type)| SqlColumn {
-            name: name.clone(),
-            sql_type: render_type(field_type),
-            ..SqlColumn::default()
+    let types =
+        model.order_composite_types().into_iter().map(|(FullName { schema, name }, fields)| {
+            let fields = fields.iter().map(|(name, field_type)| SqlColumn {
+                name: name.clone(),
+                sql_type: render_type(field_type),
+                ..SqlColumn::default()
+            });
+            SqlCompositeType {
+                schema: schema.clone(),
+                name: name.clone(),
+                fields: fields.collect(),
+            }
         });
-        SqlCompositeType { schema: schema.clone(), name: name.clone(), fields: fields.collect() }
-    });
     types.collect()
 }
 
 /// Whether the collection's counter of document IDs replaces the sequence. This is the case for an
 /// ordinary `id serial PRIMARY KEY` whose sequence no other column uses.
-pub(crate) fn is_id_counter(model: &DefinitionModel, key: &ObjectKey) -> bool {
+pub(crate) fn is_id_counter(model: &DefinitionModel, key: &FullName) -> bool {
     can_count_ids(model, key) && list_sequence_uses(model).filter(|used| *used == key).count() == 1
 }
 
 /// The sequence of each column that has one.
-fn list_sequence_uses(model: &DefinitionModel) -> impl Iterator<Item = &ObjectKey> {
+fn list_sequence_uses(model: &DefinitionModel) -> impl Iterator<Item = &FullName> {
     let columns = model.tables.values().flat_map(|table| &table.columns);
     columns.filter_map(|column| column.source.sequence())
 }
 
 /// Whether the sequence has default options and fills the integer primary key that owns it.
-fn can_count_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
+fn can_count_ids(model: &DefinitionModel, key: &FullName) -> bool {
     let Some(sequence) = model.sequences.get(key) else { return false };
     let id = sequence.owner.as_ref().and_then(|(table, column)| {
         model.find_integer_id(model.tables.get(table)?).filter(|id| id.name == *column)
@@ -168,7 +173,7 @@ fn can_count_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
 /// The record of a table, without its `source`.
 pub(crate) fn describe_table(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
 ) -> SqlTableSchema {
     extend_table(model, key, table, None)
@@ -178,7 +183,7 @@ pub(crate) fn describe_table(
 /// that would otherwise need a search of all tables.
 pub(super) fn extend_table(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
     known: Option<&SqlTableSchema>,
 ) -> SqlTableSchema {
@@ -186,8 +191,8 @@ pub(super) fn extend_table(
     let added = &table.columns[columns.len()..];
     columns.extend(added.iter().map(|column| describe_column(model, table, column)));
     // The name is omitted if it follows from the collection's name.
-    let is_implied = key.0 == "public" && model.name_collection(key) == key.1;
-    let (schema, name) = if is_implied { Default::default() } else { key.clone() };
+    let is_implied = key.schema == "public" && model.name_collection(key) == key.name;
+    let FullName { schema, name } = if is_implied { Default::default() } else { key.clone() };
     let checks = table.checks.iter();
     let mut checks: Vec<_> = checks
         .map(|it| SqlCheck { name: it.name.clone(), expression: it.expression.clone() })
@@ -235,11 +240,11 @@ pub(super) fn extend_table(
 /// differ. Errors of the document store have the former, and must show the latter.
 fn list_constraint_names(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
 ) -> Vec<(String, String)> {
     let key_index = (table.primary_key.len() > 1)
-        .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
+        .then(|| (free_name(&format!("{}_pkey", key.name), |_| false), &table.primary_key_name));
     let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
     let mut targets = BTreeMap::new();
     let mut stems = BTreeMap::<_, usize>::new();
@@ -273,8 +278,8 @@ fn list_domain_columns(model: &DefinitionModel, table: &ModelTable) -> Vec<SqlDo
         let is_generated = matches!(column.source, ValueSource::Generated(_));
         (!is_generated).then(|| SqlDomainColumn {
             column: column.name.clone(),
-            domain_schema: key.0.clone(),
-            domain_name: key.1.clone(),
+            domain_schema: key.schema.clone(),
+            domain_name: key.name.clone(),
             is_array: column.column_type.is_array,
         })
     };
@@ -315,7 +320,7 @@ fn list_deferrable(table: &ModelTable) -> BTreeMap<String, SqlDeferral> {
 /// The operations that `service_role` has no privilege for. In `public`, it needs no grant.
 fn list_service_denials(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
 ) -> Vec<String> {
     let mut denials = ROW_OPERATIONS.to_vec();
@@ -323,8 +328,8 @@ fn list_service_denials(
         let is_held = |role: &str| table.grants.has(GrantObject::Relation, role, operation);
         let is_revoked = table.grants.is_revoked(GrantObject::Relation, SERVICE_ROLE, operation);
         let is_granted =
-            (key.0 == "public" && !is_revoked) || is_held("service_role") || is_held("public");
-        !is_granted || !model.can_service_use(&key.0)
+            (key.schema == "public" && !is_revoked) || is_held("service_role") || is_held("public");
+        !is_granted || !model.can_service_use(&key.schema)
     });
     denials.into_iter().map(str::to_owned).collect()
 }
@@ -357,7 +362,7 @@ pub(crate) fn describe_column(
     let base = model.resolve_type(&column.column_type);
     let is_id = is_id(table, &column.name);
     // An empty expression tells the interpreter to use the collection's counter of IDs.
-    let next_value = |sequence: &ObjectKey| {
+    let next_value = |sequence: &FullName| {
         let is_native = is_id && is_id_counter(model, sequence);
         if is_native { String::new() } else { render_next_value(sequence) }
     };

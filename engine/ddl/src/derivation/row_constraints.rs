@@ -7,9 +7,9 @@
 //! Examples are `EXCLUDE USING gist (room WITH =, during WITH &&)` and `UNIQUE` on an array column.
 
 use aerodb_proto::{Index, IndexField, NativeTable, SqlFunctionSource};
-use aerodb_sql::SqlState;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
+use aerodb_sql::{FullName, SqlState};
 
 use super::native_table::TableTranslation;
 use crate::model::names::{free_name, name_field};
@@ -17,7 +17,6 @@ use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{DefinitionModel, ModelIndex, ModelTable};
 use crate::rendering::{FUNCTION_SCHEMA, quote_always, quote_key, quote_string, render_type};
-use crate::syntax::names::ObjectKey;
 use crate::translation::indexes::{INDEXES_MAX, add_index};
 
 /// The alias of the rows that are searched.
@@ -111,14 +110,14 @@ fn add_lookup_index(
 
 /// A constraint that a trigger enforces.
 pub(crate) struct RowConstraint<'m> {
-    pub(crate) key: &'m ObjectKey,
+    pub(crate) key: &'m FullName,
     pub(crate) table: &'m ModelTable,
     pub(crate) index: &'m ModelIndex,
 }
 
 /// The constraints of a table that [`adapt_constraints`] has left to triggers.
 pub(crate) fn list_triggered<'m>(
-    key: &'m ObjectKey,
+    key: &'m FullName,
     table: &'m ModelTable,
     translation: &TableTranslation,
 ) -> Vec<RowConstraint<'m>> {
@@ -189,7 +188,7 @@ impl RowConstraint<'_> {
 
     /// The condition for the rows that violate the constraint, which names them by their table.
     pub(crate) fn render_violation(&self) -> String {
-        let row = quote_always(&self.key.1);
+        let row = quote_always(&self.key.name);
         let search = self.render_search(&row, ConstraintTiming::Immediate);
         format!("{} and {search}", self.render_predicate(&row))
     }
@@ -208,7 +207,7 @@ impl RowConstraint<'_> {
     pub(crate) fn render_trigger(&self, timing: ConstraintTiming) -> (SqlFunctionSource, String) {
         let name = &self.index.name;
         let function =
-            format!("{FUNCTION_SCHEMA}.{}", quote_always(&format!("{name}_{}", self.key.0)));
+            format!("{FUNCTION_SCHEMA}.{}", quote_always(&format!("{name}_{}", self.key.schema)));
         let (code, message) = self.describe_violation();
         let body = format!(
             "begin
@@ -249,7 +248,7 @@ end",
 /// table's earlier state. Each has a SQLSTATE, a message and a condition for the violating rows.
 /// Plain unique keys are omitted, because building their native index verifies them.
 pub(crate) fn list_conflicts(
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
     composites: &[String],
     known: Option<&ModelTable>,

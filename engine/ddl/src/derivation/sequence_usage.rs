@@ -4,12 +4,11 @@
 use std::collections::BTreeSet;
 
 use aerodb_proto::SqlSequenceUsage;
-use aerodb_sql::BACKEND_ROLE;
+use aerodb_sql::{BACKEND_ROLE, FullName};
 
 use super::records::is_id_counter;
 use crate::model::grants::GrantObject;
 use crate::model::{DefinitionModel, ValueSource};
-use crate::syntax::names::ObjectKey;
 
 /// `nextval` needs any one of these privileges.
 const NEXT_VALUE: &[&str] = &["update", "usage"];
@@ -52,7 +51,7 @@ impl DefinitionModel {
                 let is_denied_to_service = privileges.iter().all(|it| revoked.contains(it))
                     && grantees.iter().all(|it| it != "public");
                 records.push(SqlSequenceUsage {
-                    sequence: format!("{}.{}", key.0, key.1),
+                    sequence: format!("{}.{}", key.schema, key.name),
                     function: function.to_owned(),
                     grantees,
                     is_denied_to_service,
@@ -65,7 +64,7 @@ impl DefinitionModel {
     /// Returns false if the table has a `serial` key whose sequence none of `grantees` can advance.
     /// The collection's counter fills such a key without calling `nextval`, so the caller must deny
     /// the insert itself.
-    pub(super) fn can_use_id_counter(&self, table: &ObjectKey, grantees: &BTreeSet<&str>) -> bool {
+    pub(super) fn can_use_id_counter(&self, table: &FullName, grantees: &BTreeSet<&str>) -> bool {
         let id = self.tables.get(table).and_then(|table| self.find_integer_id(table));
         let Some(ValueSource::Sequence(key)) = id.map(|id| &id.source) else { return true };
         let Some(sequence) = self.sequences.get(key) else { return true };

@@ -5,8 +5,8 @@
 
 use aerodb_engine::sql::{BUCKET_POLICY_FUNCTION, CHANNEL_POLICY_FUNCTION, SqlSchema};
 use aerodb_proto::SqlFunctionSource;
-use aerodb_sql::SqlStatement;
 use aerodb_sql::catalog::names::remove_column_schemas;
+use aerodb_sql::{FullName, SqlStatement};
 
 use super::validate::run_probe;
 use crate::model::grants::GrantObject;
@@ -78,7 +78,7 @@ pub(crate) fn render_channel_function(
     model: &DefinitionModel,
     compiled: &SqlSchema,
 ) -> Option<(SqlFunctionSource, Option<String>)> {
-    let policies = model.service_policies.get(&("realtime".to_owned(), "messages".to_owned()));
+    let policies = model.service_policies.get(&FullName::new("realtime", "messages"));
     let policies = policies.filter(|all| model.postgres_rules && !all.is_empty())?;
     let [receives, sends] = CHANNEL_OPERATIONS.map(|operation| {
         let mut conditions = Vec::new();
@@ -116,7 +116,7 @@ pub(crate) fn render_bucket_function(
     model: &DefinitionModel,
     compiled: &SqlSchema,
 ) -> Option<Result<SqlFunctionSource, String>> {
-    let policies = model.service_policies.get(&("storage".to_owned(), "buckets".to_owned()));
+    let policies = model.service_policies.get(&FullName::new("storage", "buckets"));
     let policies = policies.filter(|all| model.postgres_rules && !all.is_empty())?;
     let condition = combine_policies(policies, "select");
     let (schema, name) = BUCKET_POLICY_FUNCTION;

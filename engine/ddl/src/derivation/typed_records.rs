@@ -5,12 +5,11 @@
 
 use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
 use aerodb_sql::plan::logical::TypeRules;
-use aerodb_sql::{SqlCatalog, SqlResult};
+use aerodb_sql::{FullName, SqlCatalog, SqlResult};
 
 use super::codec::{encode_identity, encode_shared, encode_table};
 use crate::model::{CatalogIdentities, DefinitionModel, ObjectName};
 use crate::rendering::render_comment_target;
-use crate::syntax::names::ObjectKey;
 
 /// Adds declarations and identities to catalog records, and assigns OIDs to new objects.
 pub(crate) struct RecordEncoder<'m> {
@@ -26,7 +25,7 @@ impl<'m> RecordEncoder<'m> {
     pub(crate) fn new<'k>(
         model: &'m DefinitionModel,
         catalog: &'m SqlCatalog,
-        tables: impl Iterator<Item = &'k ObjectKey>,
+        tables: impl Iterator<Item = &'k FullName>,
     ) -> Self {
         let shared = model.list_shared_objects(catalog);
         let mut objects = shared.clone();
@@ -36,7 +35,7 @@ impl<'m> RecordEncoder<'m> {
 
     pub(crate) fn complete_table(
         &self,
-        key: &ObjectKey,
+        key: &FullName,
         record: &mut SqlTableSchema,
     ) -> SqlResult<()> {
         let table = self.model.tables.get(key);

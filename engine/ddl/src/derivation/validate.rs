@@ -13,9 +13,9 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
 use aerodb_sql::catalog::system::{SystemCatalog, SystemContext};
 use aerodb_sql::{
-    CatalogHost, CodeFacts, CodeFeature, CompiledJsonSchema, QueryResult, RoleHost, ScanHost,
-    ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, TriggerState, WithoutCursors,
+    CatalogHost, CodeFacts, CodeFeature, CompiledJsonSchema, FullName, QueryResult, RoleHost,
+    ScanHost, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits,
+    SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, TriggerState, WithoutCursors,
     WithoutDefinitions, WithoutLocks, WithoutSequences, WithoutServices, WithoutSession,
     WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
 };
@@ -28,7 +28,6 @@ use crate::model::{
 };
 use crate::rendering::{quote_key, render_type};
 use crate::syntax::cursor::refuse;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::trigger_events::TriggerEvents;
 use crate::translation::references::has_integer_ids;
@@ -127,7 +126,7 @@ pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a temporary function"
     } else if model.tables.values().any(|table| table.partitioning.is_some()) {
         "a partitioned table"
-    } else if model.views.keys().any(|key| key.0 == aerodb_sql::MATERIALIZED_SCHEMA) {
+    } else if model.views.keys().any(|key| key.schema == aerodb_sql::MATERIALIZED_SCHEMA) {
         "a materialized view"
     } else if model
         .service_triggers
@@ -164,7 +163,11 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a table whose collection name is taken (aerodb.collection)"
     } else if policies.any(|policy| policy.name.contains(char::is_control)) {
         "a line break or tab in the name of a policy"
-    } else if model.tables.keys().chain(model.sequences.keys()).any(|it| it.0 == EXTENSIONS_SCHEMA)
+    } else if model
+        .tables
+        .keys()
+        .chain(model.sequences.keys())
+        .any(|it| it.schema == EXTENSIONS_SCHEMA)
     {
         "a table or sequence in the schema extensions"
     } else {
@@ -184,7 +187,8 @@ fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<
             return Err(report_missing_relation(&key.table));
         }
         if key.referred.is_empty() && target.is_some_and(|it| it.primary_key.is_empty()) {
-            let message = format!("there is no primary key for referenced table {}", key.table.1);
+            let message =
+                format!("there is no primary key for referenced table {}", key.table.name);
             return Err(SqlError::new(sqlstate::INVALID_FOREIGN_KEY, message));
         }
         // `check_key_targets` checks the keys that do not reference an ID.
@@ -215,7 +219,7 @@ fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<
 /// only at the first write.
 pub(crate) fn bind_expressions(
     compiled: &SqlSchema,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
     record: &SqlTableSchema,
 ) -> SqlResult<()> {
@@ -260,8 +264,8 @@ pub(crate) fn bind_expressions(
 
 /// Refuses an expression that uses the table's name as a value, as in `CHECK (is_valid(books))`. A
 /// probe accepts it, but during a write only the single columns are available.
-fn refuse_whole_rows(key: &ObjectKey, table: &ModelTable) -> SqlResult<()> {
-    if table.find_column(&key.1).is_some() {
+fn refuse_whole_rows(key: &FullName, table: &ModelTable) -> SqlResult<()> {
+    if table.find_column(&key.name).is_some() {
         return Ok(());
     }
     let mut sources: Vec<_> = table.checks.iter().map(|check| &check.expression).collect();
@@ -275,7 +279,7 @@ fn refuse_whole_rows(key: &ObjectKey, table: &ModelTable) -> SqlResult<()> {
         sources.extend(expressions.map(|part| &part.source).chain(&index.condition));
     }
     for source in sources {
-        if list_row_references(source)?.iter().any(|reference| reference.name == key.1) {
+        if list_row_references(source)?.iter().any(|reference| reference.name == key.name) {
             return Err(refuse(&format!("the whole row in {source}"), "Name its columns."));
         }
     }

@@ -9,7 +9,7 @@ mod views;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{PlanFacts, SqlFunction, SqlResult};
+use aerodb_sql::{FullName, PlanFacts, SqlFunction, SqlResult};
 
 pub use usage::NativePredicate;
 pub use views::ViewExposure;
@@ -23,7 +23,6 @@ use crate::model::{DefinitionModel, describe_key};
 use crate::planning::load::load_stored;
 use crate::planning::{StoredCatalog, run_guarded};
 use crate::rendering::{quote_key, quote_name};
-use crate::syntax::names::ObjectKey;
 use usage::{FollowedCalls, SchemaUsage, bind_relation};
 
 /// The roles of anonymous callers and of all users.
@@ -47,9 +46,9 @@ pub struct SchemaAdvisor<'s> {
     schema: &'s SqlSchema,
     model: DefinitionModel,
     /// For each materialized view, the view that holds its query.
-    materialized_queries: BTreeMap<ObjectKey, ObjectKey>,
+    materialized_queries: BTreeMap<FullName, FullName>,
     /// The tables, views and functions that a query of each view or materialized view uses.
-    view_facts: BTreeMap<ObjectKey, PlanFacts>,
+    view_facts: BTreeMap<FullName, PlanFacts>,
     usage: SchemaUsage<'s>,
 }
 
@@ -61,11 +60,11 @@ impl<'s> SchemaAdvisor<'s> {
         predicates: Vec<NativePredicate>,
     ) -> SqlResult<Self> {
         let mut model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
-        let find_query = |key: &ObjectKey| Some((key.clone(), model.find_query_view(key)?));
+        let find_query = |key: &FullName| Some((key.clone(), model.find_query_view(key)?));
         let materialized_queries = model.tables.keys().filter_map(find_query).collect();
         join_materialized_views(&mut model);
         let usage = SchemaUsage::bind(&model, schema.catalog(), predicates);
-        let bind_view = |key: &ObjectKey| (key.clone(), bind_relation(schema.catalog(), key));
+        let bind_view = |key: &FullName| (key.clone(), bind_relation(schema.catalog(), key));
         let view_facts = model.views.keys().map(bind_view).collect();
         Ok(Self { stored, schema, model, materialized_queries, view_facts, usage })
     }
@@ -80,8 +79,8 @@ impl<'s> SchemaAdvisor<'s> {
     }
 
     /// The grantees of `SELECT` on all columns of a table or view.
-    fn list_readers(&self, key: &ObjectKey) -> BTreeSet<String> {
-        if let Some(view) = self.schema.catalog().view(&key.0, &key.1) {
+    fn list_readers(&self, key: &FullName) -> BTreeSet<String> {
+        if let Some(view) = self.schema.catalog().view(&key.schema, &key.name) {
             return view.definition.grantees.clone();
         }
         let grants = self
@@ -96,14 +95,14 @@ impl<'s> SchemaAdvisor<'s> {
             .collect()
     }
 
-    fn can_select(&self, key: &ObjectKey, role: &str) -> bool {
+    fn can_select(&self, key: &FullName, role: &str) -> bool {
         let readers = self.list_readers(key);
         readers.contains(role) || readers.contains("public")
     }
 
     /// Whether `role` can read a table or view through the API.
-    fn can_request(&self, key: &ObjectKey, role: &str) -> bool {
-        self.list_readers(key).iter().any(|grantee| self.can_reach(role, &key.0, grantee))
+    fn can_request(&self, key: &FullName, role: &str) -> bool {
+        self.list_readers(key).iter().any(|grantee| self.can_reach(role, &key.schema, grantee))
     }
 
     /// Revokes `privilege` from `roles`. The other roles keep what they had through `PUBLIC`.
@@ -135,7 +134,7 @@ impl<'s> SchemaAdvisor<'s> {
         let mut findings = Vec::new();
         for (key, table) in &self.model.tables {
             let is_reachable = table.grants.list_roles().any(|grantee| {
-                CLIENT_ROLES.iter().any(|role| self.can_reach(role, &key.0, grantee))
+                CLIENT_ROLES.iter().any(|role| self.can_reach(role, &key.schema, grantee))
             });
             // A materialized view cannot have row-level security.
             if is_reachable && !table.has_row_security && !self.model.views.contains_key(key) {
@@ -198,7 +197,7 @@ impl<'s> SchemaAdvisor<'s> {
             add(&condition.facts, condition.describe());
             // A write that the policy allows also needs the functions that the table calls.
             if condition.is_for_writes
-                && let Some(table) = catalog.table(&condition.table.0, &condition.table.1)
+                && let Some(table) = catalog.table(&condition.table.schema, &condition.table.name)
             {
                 add(&catalog.inspect_writes(table), condition.describe());
             }
@@ -230,7 +229,7 @@ impl<'s> SchemaAdvisor<'s> {
                         *other == collection && name.starts_with(&native_name)
                     });
                 if is_unused.contains_key(&native_key) && forms.all(|(_, is_unused)| *is_unused) {
-                    let object = quote_key(&(key.0.clone(), index.name.clone()));
+                    let object = quote_key(&FullName::new(key.schema.clone(), index.name.clone()));
                     let sql = Some(format!("drop index {object};"));
                     fixes.push(SchemaFinding {
                         object,

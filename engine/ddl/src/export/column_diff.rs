@@ -1,5 +1,7 @@
 //! The statements that change the columns and the primary key of a table and keep its rows.
 
+use aerodb_sql::FullName;
+
 use super::objects::render_primary_key;
 use crate::model::{DefinitionModel, ElementType, ModelColumn, ModelTable, ValueSource};
 use crate::planning::column_edits::reads_column;
@@ -8,7 +10,6 @@ use crate::rendering::{
     quote_key, quote_name, render_collated_type, render_column, render_next_value, render_steps,
     render_type,
 };
-use crate::syntax::names::ObjectKey;
 
 /// A cast to one of these types truncates a value that is too long, while an assignment fails.
 const TRUNCATING_TYPES: [&str; 4] = ["bit", "bit varying", "character", "character varying"];
@@ -30,7 +31,7 @@ pub(super) struct ColumnDiff {
 /// `model` has the table `new`.
 pub(super) fn diff_columns(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     old: &ModelTable,
     new: &ModelTable,
 ) -> ColumnDiff {

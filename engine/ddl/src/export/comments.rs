@@ -3,20 +3,19 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{SqlCatalog, SqlResult};
+use aerodb_sql::{FullName, SqlCatalog, SqlResult};
 
 use super::platform::render_attempt;
 use crate::model::names::is_app_schema;
 use crate::model::{DefinitionModel, ObjectName, ObjectPart, PartKind};
 use crate::rendering::{render_comment, render_comment_target};
-use crate::syntax::names::ObjectKey;
 
 /// The comment that PostgreSQL itself gives to the schema `public`.
 const PUBLIC_COMMENT: &str = "standard public schema";
 
 /// The objects that a diff drops and recreates, each with the name of the affected part, or `None`
 /// for the whole object.
-pub(super) type ReplacedParts = BTreeSet<(ObjectKey, Option<String>)>;
+pub(super) type ReplacedParts = BTreeSet<(FullName, Option<String>)>;
 
 fn list_commented(model: &DefinitionModel) -> impl Iterator<Item = (&ObjectName, &ObjectPart)> {
     let objects = model.identities.iter();
@@ -86,7 +85,7 @@ pub(crate) fn render_app_comments(
 
 /// Whether `key` is a partition and a column of any table changes its type, which can remove the
 /// comments of the partition's indexes and constraints.
-fn may_lose_comments(old: &DefinitionModel, new: &DefinitionModel, key: &ObjectKey) -> bool {
+fn may_lose_comments(old: &DefinitionModel, new: &DefinitionModel, key: &FullName) -> bool {
     let is_partition = new.tables.values().any(|table| table.has_partition(key));
     is_partition
         && new.tables.iter().any(|(name, table)| {

@@ -4,20 +4,19 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::{SqlIndexDeclaration, SqlPolicyDeclaration, SqlTableDeclaration};
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::load_model;
 use crate::derivation::codec::{decode_index, encode_policy, encode_table};
 use crate::model::names::free_name;
 use crate::planning::StoredCatalog;
 use crate::rendering::{quote_key, render_index};
-use crate::syntax::names::ObjectKey;
 
 /// A SQL table and its structured definition.
 #[derive(Debug)]
 pub struct DeclaredTable {
     /// Its schema and name.
-    pub key: ObjectKey,
+    pub key: FullName,
     /// Its columns, constraints, indexes, policies and grants.
     pub declaration: SqlTableDeclaration,
     /// Whether it holds the rows of a materialized view.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::column_diff::{ColumnDiff, diff_columns};
 use super::comments::{ReplacedParts, diff_comments};
@@ -18,7 +18,6 @@ use crate::model::table_parts::ForeignKey;
 use crate::model::{DefinitionModel, describe_key};
 use crate::planning::{StoredCatalog, apply_plan, plan_statements};
 use crate::rendering::{quote_key, quote_name, quote_string, render_custom_defaults};
-use crate::syntax::names::ObjectKey;
 
 /// A migration, and what its author has to check.
 #[derive(Debug, Default)]
@@ -31,7 +30,7 @@ pub struct SchemaDiff {
 
 /// An object's kind, its schema and name, and its *detail*. For a part of a table, the name is the
 /// table's, and the detail is the part's own name. For a function, the detail is its signature.
-type ObjectIdentity<'o> = (ObjectKind, &'o ObjectKey, &'o str);
+type ObjectIdentity<'o> = (ObjectKind, &'o FullName, &'o str);
 
 /// What happens to an object that both catalogs have.
 enum ObjectChange {
@@ -46,7 +45,7 @@ struct CatalogPair<'m> {
     old: &'m DefinitionModel,
     new: &'m DefinitionModel,
     /// The column changes of each table that both catalogs have.
-    tables: BTreeMap<&'m ObjectKey, ColumnDiff>,
+    tables: BTreeMap<&'m FullName, ColumnDiff>,
     replaced: ReplacedParts,
     warnings: Vec<String>,
 }
@@ -103,9 +102,10 @@ fn list_enum_renames(old: &DefinitionModel, new: &DefinitionModel) -> Vec<String
         new.enums.iter().filter(|(key, _)| !old.has_type(key) && !old.has_relation(key)).collect();
     let mut statements = Vec::new();
     for (key, labels) in old.enums.iter().filter(|(key, _)| !new.has_type(key)) {
-        let position = added.iter().position(|(to, same)| to.0 == key.0 && *same == labels);
+        let position =
+            added.iter().position(|(to, same)| to.schema == key.schema && *same == labels);
         if let Some(position) = position {
-            let ((_, name), _) = added.remove(position);
+            let (FullName { name, .. }, _) = added.remove(position);
             statements.push(format!(
                 "alter type {} rename to {}",
                 quote_key(key),
@@ -179,7 +179,7 @@ impl CatalogPair<'_> {
     }
 
     /// Warns of each table and column that the script drops.
-    fn warn_about_lost_data(&mut self, dropped_tables: &BTreeSet<&ObjectKey>) {
+    fn warn_about_lost_data(&mut self, dropped_tables: &BTreeSet<&FullName>) {
         let columns = self.tables.iter().flat_map(|(key, table)| {
             table.dropped.iter().map(move |name| format!("column {name} of {}", describe_key(key)))
         });
@@ -248,17 +248,17 @@ impl CatalogPair<'_> {
                 is_alike.then(|| new.create.clone())
             }
             ObjectKind::Role => {
-                let is_inheriting = self.new.roles.get(&key.1).inherits;
+                let is_inheriting = self.new.roles.get(&key.name).inherits;
                 let option = if is_inheriting { "inherit" } else { "noinherit" };
                 let bypass = match (
-                    self.old.roles.get(&key.1).bypasses_policies,
-                    self.new.roles.get(&key.1).bypasses_policies,
+                    self.old.roles.get(&key.name).bypasses_policies,
+                    self.new.roles.get(&key.name).bypasses_policies,
                 ) {
                     (false, true) => " bypassrls",
                     (true, false) => " nobypassrls",
                     _ => "",
                 };
-                Some(vec![format!("alter role {} {option}{bypass}", quote_name(&key.1))])
+                Some(vec![format!("alter role {} {option}{bypass}", quote_name(&key.name))])
             }
             ObjectKind::Sequence => self.new.sequences.get(key).map(|it| {
                 let name = quote_key(key);
@@ -290,7 +290,7 @@ impl CatalogPair<'_> {
 
     /// Returns `ALTER TYPE ... ADD VALUE` statements, or `None` unless the type is an enum that has
     /// only gained labels.
-    fn render_added_labels(&self, key: &ObjectKey) -> Option<Vec<String>> {
+    fn render_added_labels(&self, key: &FullName) -> Option<Vec<String>> {
         let old = self.old.enums.get(key)?;
         let new = self.new.enums.get(key)?;
         let keeps_old_labels = new.iter().filter(|label| old.contains(label)).eq(old);

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::catalog::names::CatalogObject;
-use aerodb_sql::{CodeFacts, SqlCatalog, SqlResult};
+use aerodb_sql::{CodeFacts, FullName, SqlCatalog, SqlResult};
 
 use super::comments::dump_comments;
 use super::needs::bind_definitions;
@@ -20,7 +20,6 @@ use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, ValueSource, describe_key};
 use crate::planning::StoredCatalog;
 use crate::rendering::{quote_key, quote_name, quote_string};
-use crate::syntax::names::ObjectKey;
 
 /// The definitions of a dump.
 #[derive(Debug, Default)]
@@ -94,9 +93,13 @@ pub fn plan_dump(
     let mut has_guards = false;
     let mut used_schemas = BTreeSet::new();
     for mut object in select_objects(&model, compiled.catalog(), &mut plan.omissions)? {
-        used_schemas.extend(object.needs.relations.iter().map(|key| key.0.clone()));
+        used_schemas.extend(object.needs.relations.iter().map(|key| key.schema.clone()));
         has_guards |= object.needs.failure.is_some()
-            || object.needs.other_calls.iter().any(|(schema, _)| schema == "aerodb_guards");
+            || object
+                .needs
+                .other_calls
+                .iter()
+                .any(|FullName { schema, .. }| schema == "aerodb_guards");
         super::queues::add_row_locks(&mut object);
         if object.detail == PUBLICATION && !std::mem::replace(&mut has_publication, true) {
             after.push(format!(
@@ -112,7 +115,7 @@ pub fn plan_dump(
         if is_optional(&model, &object) {
             let attempt = render_attempt(&object.describe(), &join_statements(&object.create));
             statements.push(attempt);
-        } else if object.key.0 == "realtime"
+        } else if object.key.schema == "realtime"
             || (object.kind == ObjectKind::Policy
                 && model.service_policies.contains_key(&object.key))
         {
@@ -156,7 +159,7 @@ fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
         let owner = sequence.owner.as_ref().filter(|_| is_id_counter(model, key));
         plan.sequences.push(DumpedSequence {
             expression: quote_string(&quote_key(key)),
-            stored_name: format!("{}.{}", key.0, key.1),
+            stored_name: format!("{}.{}", key.schema, key.name),
             counter: owner.map(|(table, _)| model.name_collection(table)),
             increment: sequence.increment,
             range: model.find_sequence_range(key),
@@ -274,7 +277,7 @@ fn admit_nothing(policy: PolicyStatement) -> PolicyStatement {
 
 /// Without these statements, clients would have more access in PostgreSQL than they have here.
 fn close_restricted(model: &DefinitionModel, restrictions: &[NativeRestriction]) -> Vec<String> {
-    let files: ObjectKey = ("storage".to_owned(), "objects".to_owned());
+    let files: FullName = FullName::new("storage", "objects");
     let mut statements = Vec::new();
     for (NativeRestriction { collection, name, operation }, number) in restrictions.iter().zip(1..)
     {
@@ -302,7 +305,7 @@ fn is_optional(model: &DefinitionModel, object: &SchemaObject) -> bool {
         ObjectKind::ForeignKey => (table.into_iter().flat_map(|table| &table.foreign_keys))
             .any(|key| key.name == object.detail && model.is_native(&key.table)),
         ObjectKind::Trigger => {
-            object.needs.other_calls.iter().any(|it| it.0 == "supabase_functions")
+            object.needs.other_calls.iter().any(|it| it.schema == "supabase_functions")
         }
         ObjectKind::Replication => object.detail == PUBLICATION,
         _ => false,

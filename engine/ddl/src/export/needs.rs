@@ -5,26 +5,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::catalog::names::{BoundNames, CatalogObject};
-use aerodb_sql::{SqlCatalog, SqlResult};
+use aerodb_sql::{FullName, SqlCatalog, SqlResult};
 
 use super::objects::{ObjectKind, SchemaObject};
 use super::routines::describe_function;
 use crate::commands::dependencies::{Definition, DefinitionKind};
 use crate::model::{DefinitionModel, ModelIndex, ModelTable};
 use crate::planning::run_guarded;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::triggers::TriggerParts;
 
 /// The dependencies of one object in a dump or a diff.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ObjectNeeds {
     /// Tables, views, sequences and types, which share one namespace.
-    pub(super) relations: BTreeSet<ObjectKey>,
-    pub(super) columns: BTreeSet<(ObjectKey, String)>,
+    pub(super) relations: BTreeSet<FullName>,
+    pub(super) columns: BTreeSet<(FullName, String)>,
     /// Overloads of user-defined functions.
     pub(super) functions: BTreeSet<CatalogObject>,
     /// Built-in and unknown functions.
-    pub(super) other_calls: BTreeSet<ObjectKey>,
+    pub(super) other_calls: BTreeSet<FullName>,
     /// The error, if some of the object's SQL is invalid. The other fields may then be incomplete.
     pub(super) failure: Option<String>,
     /// How other objects refer to this one, if it is a function.
@@ -45,7 +44,7 @@ impl ObjectNeeds {
         }
     }
 
-    fn add_column(&mut self, table: &ObjectKey, name: &str) {
+    fn add_column(&mut self, table: &FullName, name: &str) {
         self.relations.insert(table.clone());
         self.columns.insert((table.clone(), name.to_owned()));
     }
@@ -124,7 +123,7 @@ pub(super) fn add_needs(
 fn identify_owner(
     model: &DefinitionModel,
     definition: &Definition,
-) -> SqlResult<(ObjectKind, ObjectKey, String)> {
+) -> SqlResult<(ObjectKind, FullName, String)> {
     let parent = definition.parent.clone();
     let name = definition.name.clone();
     Ok(match definition.kind {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_proto::SqlViewSource;
-use aerodb_sql::{SqlCatalog, SqlResult};
+use aerodb_sql::{FullName, SqlCatalog, SqlResult};
 
 use super::needs::{ObjectNeeds, add_needs};
 use crate::model::publications::PUBLICATION;
@@ -16,7 +16,6 @@ use crate::rendering::{
     list_names, quote_key, quote_name, quote_string, render_check, render_column,
     render_constraints, render_index, render_policy, render_steps, render_table_head, render_type,
 };
-use crate::syntax::names::ObjectKey;
 
 /// In the order of creation, unless dependencies require another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +45,7 @@ pub(super) enum ObjectKind {
 pub(super) struct SchemaObject {
     pub(super) kind: ObjectKind,
     /// Its name, or that of the object which it belongs to.
-    pub(super) key: ObjectKey,
+    pub(super) key: FullName,
     /// Tells apart the objects of one kind and key. It is a name, or a function's signature.
     pub(super) detail: String,
     pub(super) create: Vec<String>,
@@ -56,7 +55,7 @@ pub(super) struct SchemaObject {
 
 impl SchemaObject {
     pub(super) fn new(
-        (kind, key, detail): (ObjectKind, &ObjectKey, &str),
+        (kind, key, detail): (ObjectKind, &FullName, &str),
         create: String,
         drop: String,
     ) -> Self {
@@ -71,7 +70,7 @@ impl SchemaObject {
         }
     }
 
-    pub(super) fn identity(&self) -> (ObjectKind, &ObjectKey, &str) {
+    pub(super) fn identity(&self) -> (ObjectKind, &FullName, &str) {
         (self.kind, &self.key, &self.detail)
     }
 
@@ -96,8 +95,8 @@ impl SchemaObject {
 }
 
 /// The key of a role or a schema, which [`describe_key`] shows as the bare name.
-pub(super) fn name_global(name: &str) -> ObjectKey {
-    ("public".to_owned(), name.to_owned())
+pub(super) fn name_global(name: &str) -> FullName {
+    FullName::new("public", name)
 }
 
 /// All objects, each after those that it needs.
@@ -125,14 +124,14 @@ pub(super) fn list_objects(
 
 pub(super) fn list_policies(
     model: &DefinitionModel,
-) -> impl Iterator<Item = (ObjectKey, &PolicyStatement)> {
-    let files = (("storage".to_owned(), "objects".to_owned()), &model.file_policies);
+) -> impl Iterator<Item = (FullName, &PolicyStatement)> {
+    let files = (FullName::new("storage", "objects"), &model.file_policies);
     let tables = model.tables.iter().map(|(key, table)| (key, &table.policies));
     let all = tables.chain(&model.service_policies).map(|(key, all)| (key.clone(), all));
     all.chain([files]).flat_map(|(key, all)| all.iter().map(move |policy| (key.clone(), policy)))
 }
 
-pub(super) fn describe_policy(key: &ObjectKey, policy: &PolicyStatement) -> SchemaObject {
+pub(super) fn describe_policy(key: &FullName, policy: &PolicyStatement) -> SchemaObject {
     let (table, name) = (quote_key(key), quote_name(&policy.name));
     SchemaObject::new(
         (ObjectKind::Policy, key, &policy.name),
@@ -175,7 +174,7 @@ fn add_roles_and_schemas(model: &DefinitionModel, objects: &mut Vec<SchemaObject
 }
 
 fn add_types(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
-    let mut add = |word: &str, key: &ObjectKey, definition: String| {
+    let mut add = |word: &str, key: &FullName, definition: String| {
         let name = quote_key(key);
         objects.push(SchemaObject::new(
             (ObjectKind::Type, key, ""),
@@ -203,7 +202,7 @@ fn add_types(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
 
 /// Unlike project files, which define it together with its column, a script must state the type of
 /// a sequence.
-fn render_sequence_options(model: &DefinitionModel, key: &ObjectKey) -> String {
+fn render_sequence_options(model: &DefinitionModel, key: &FullName) -> String {
     let Some(sequence) = model.sequences.get(key) else { return String::new() };
     let type_name = model.find_sequence_type(key);
     let type_range = model.find_sequence_type_range(key);
@@ -258,7 +257,7 @@ pub(super) fn render_primary_key(table: &ModelTable) -> Option<String> {
 
 fn add_table(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
     objects: &mut Vec<SchemaObject>,
 ) {
@@ -293,7 +292,7 @@ fn add_table(
     }
 }
 
-fn add_constraints(key: &ObjectKey, table: &ModelTable, objects: &mut Vec<SchemaObject>) {
+fn add_constraints(key: &FullName, table: &ModelTable, objects: &mut Vec<SchemaObject>) {
     let name = quote_key(key);
     // In the order of `render_constraints`.
     let indexes = table.indexes.iter().filter(|index| index.is_constraint);
@@ -313,7 +312,10 @@ fn add_constraints(key: &ObjectKey, table: &ModelTable, objects: &mut Vec<Schema
         objects.push(SchemaObject::new(
             (ObjectKind::Index, key, &index.name),
             render_index(&remove_form_marks(index), &name),
-            format!("drop index {}", quote_key(&(key.0.clone(), index.name.clone()))),
+            format!(
+                "drop index {}",
+                quote_key(&FullName::new(key.schema.clone(), index.name.clone()))
+            ),
         ));
     }
 }
@@ -329,7 +331,7 @@ pub(super) fn remove_form_marks(index: &ModelIndex) -> ModelIndex {
     index
 }
 
-fn describe_view(model: &DefinitionModel, key: &ObjectKey, view: &SqlViewSource) -> SchemaObject {
+fn describe_view(model: &DefinitionModel, key: &FullName, view: &SqlViewSource) -> SchemaObject {
     let (name, is_materialized) = (quote_key(key), model.tables.contains_key(key));
     let kind = if is_materialized { "materialized view" } else { "view" };
     let mut head = format!("create {kind} {name}");

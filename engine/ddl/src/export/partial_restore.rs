@@ -7,11 +7,11 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::FullName;
 use aerodb_sql::split_script;
 
 use crate::planning::lenient::{ObjectKind, StatementSubject};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, flatten_tokens, tokenize};
 
 /// Returns every identifier in a statement, including in function bodies. The result is empty for
@@ -40,7 +40,7 @@ pub fn select_definitions<'s>(
     // Each selected definition joins `statements`, so that its own dependencies are selected too.
     while let Some(statement) = statements.pop() {
         let names = list_spelled_names(statement);
-        for (position, ((schema, name), candidate)) in candidates.iter().enumerate() {
+        for (position, (FullName { schema, name }, candidate)) in candidates.iter().enumerate() {
             // The key of a schema has an empty name.
             let identifier = if name.is_empty() { schema } else { name };
             if names.contains(identifier) && selected.insert(position) {
@@ -51,13 +51,13 @@ pub fn select_definitions<'s>(
     selected.into_iter().map(|position| candidates[position].1).collect()
 }
 
-fn list_subjects(script: &str) -> Vec<(ObjectKey, &str)> {
+fn list_subjects(script: &str) -> Vec<(FullName, &str)> {
     let statements = split_script(script).unwrap_or_default().into_iter();
     statements.filter_map(|statement| Some((find_subject(statement)?, statement))).collect()
 }
 
 /// The function, type, sequence or view that a statement is about. A schema has an empty name.
-fn find_subject(statement: &str) -> Option<ObjectKey> {
+fn find_subject(statement: &str) -> Option<FullName> {
     let tokens = tokenize(statement);
     let mut cursor = StatementCursor::new(statement, &tokens);
     if cursor.eat("comment on constraint") {
@@ -75,7 +75,7 @@ fn find_subject(statement: &str) -> Option<ObjectKey> {
         StatementSubject::read(statement)
     };
     // The privileges on `public` concern the whole cluster.
-    let is_own_schema = subject.kind == ObjectKind::Schema && subject.key.0 != "public";
+    let is_own_schema = subject.kind == ObjectKind::Schema && subject.key.schema != "public";
     (subject.kind.is_whole() || is_own_schema).then_some(subject.key)
 }
 

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_sql::FullName;
+
 use super::needs::ObjectNeeds;
 use super::objects::{ObjectKind, SchemaObject, list_policies, name_global};
 use crate::derivation::service_policies::list_channel_denials;
@@ -11,7 +13,6 @@ use crate::model::roles::{BUILT_IN_MARK, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{API_ROLES, DefinitionModel};
 use crate::rendering::{list_names, quote_key, quote_name, render_default_revocations};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::trigger_events::TriggerEvents;
 use crate::syntax::triggers::TriggerParts;
 
@@ -36,7 +37,7 @@ fn render_grants(target: &str, grants: &AccessList) -> Vec<String> {
 
 /// `target` is what follows `ON`, such as `table public.notes`.
 pub(super) fn describe_privileges(
-    key: &ObjectKey,
+    key: &FullName,
     target: &str,
     grants: AccessList,
 ) -> SchemaObject {
@@ -61,7 +62,7 @@ pub(super) fn describe_privileges(
 /// `keyword` is `table` or `sequence`.
 fn describe_relation_privileges(
     keyword: &str,
-    key: &ObjectKey,
+    key: &FullName,
     implied: &[Privilege],
     held: &GrantSet,
 ) -> SchemaObject {
@@ -95,7 +96,7 @@ fn grant_to_service(privileges: &[&'static str]) -> AccessList {
 }
 
 /// Whether an `INSTEAD OF` trigger replaces `operation` on a view.
-fn is_replaced(model: &DefinitionModel, view: &ObjectKey, operation: &str) -> bool {
+fn is_replaced(model: &DefinitionModel, view: &FullName, operation: &str) -> bool {
     model.service_triggers.iter().map(|trigger| &trigger.source).any(|source| {
         TriggerParts::read(source).is_ok_and(|trigger| trigger.table == *view)
             && TriggerEvents::read(source).is_ok_and(|it| it.has_event(operation))
@@ -116,7 +117,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         objects.push(describe_privileges(&name_global(schema), &target, grants));
     }
     for (key, table) in &model.tables {
-        let implied: &[Privilege] = if key.0 == "public" { &ROW_OPERATIONS } else { &[] };
+        let implied: &[Privilege] = if key.schema == "public" { &ROW_OPERATIONS } else { &[] };
         let mut object = describe_relation_privileges("table", key, implied, &table.grants);
         object.create.extend(table.grants.render_columns(key));
         let on_columns = table.grants.iter().filter(|it| it.object != GrantObject::Relation);
@@ -136,7 +137,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         let grants = &sequence.grants;
         objects.push(describe_relation_privileges("sequence", key, &SEQUENCE_PRIVILEGES, grants));
     }
-    let messages = ("realtime".to_owned(), "messages".to_owned());
+    let messages = FullName::new("realtime", "messages");
     for (role, operation) in list_channel_denials(model) {
         objects.push(SchemaObject::new(
             (ObjectKind::Privileges, &messages, &format!("{operation} {role}")),
@@ -149,7 +150,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
 
 /// Adds the privileges on `storage.objects` and its schema that differ from the initial ones.
 fn add_storage_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
-    let files = ("storage".to_owned(), "objects".to_owned());
+    let files = FullName::new("storage", "objects");
     for (role, operation) in model.list_file_revocations() {
         let is_on_schema = operation == "usage";
         let target = if is_on_schema { "schema storage" } else { "storage.objects" };

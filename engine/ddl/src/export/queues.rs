@@ -27,7 +27,7 @@ const LOCKING_FORMS: [(&str, &str); 3] = [
 ];
 
 pub(super) fn add_row_locks(object: &mut SchemaObject) {
-    if object.kind == ObjectKind::Function && object.key.0 == QUEUE_EXTENSION {
+    if object.kind == ObjectKind::Function && object.key.schema == QUEUE_EXTENSION {
         for (plain, locking) in LOCKING_FORMS {
             object.create[0] = object.create[0].replace(plain, locking);
         }

@@ -1,6 +1,6 @@
 //! Functions, procedures, triggers and rules as objects.
 
-use aerodb_sql::{SqlResult, TriggerState};
+use aerodb_sql::{FullName, SqlResult, TriggerState};
 
 use super::objects::{ObjectKind, SchemaObject};
 use super::privileges::describe_privileges;
@@ -48,7 +48,7 @@ pub(super) fn add_routines(
     for trigger in &model.event_triggers {
         objects.push(SchemaObject {
             kind: ObjectKind::EventTrigger,
-            key: (trigger.function_schema.clone(), trigger.function_name.clone()),
+            key: FullName::new(trigger.function_schema.clone(), trigger.function_name.clone()),
             detail: trigger.name.clone(),
             create: render_event_trigger(trigger),
             drop: vec![format!("drop event trigger {}", quote_name(&trigger.name))],

@@ -5,6 +5,7 @@
 
 use std::ops::ControlFlow;
 
+use aerodb_sql::FullName;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, visit_expressions};
 
 use super::rewrite::{ColumnMove, read_move};
@@ -38,7 +39,7 @@ pub(super) fn split_actions(text: &str) -> Vec<String> {
 fn try_split(text: &str) -> Option<Vec<String>> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
-    let (_, table) = read_table_head(&mut cursor)?;
+    let FullName { name: table, .. } = read_table_head(&mut cursor)?;
     // The primary key can be missing only within one statement.
     if adds_primary_key(cursor) {
         return None;

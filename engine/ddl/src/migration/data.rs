@@ -10,7 +10,7 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use aerodb_sql::{CodeFacts, CodeFeature, SqlResult, TriggerMode, TriggerState};
+use aerodb_sql::{CodeFacts, CodeFeature, FullName, SqlResult, TriggerMode, TriggerState};
 
 use super::reloads::ReloadFinder;
 use super::{MigrationPlanner, RowSelection, StepAction};
@@ -22,7 +22,6 @@ use crate::model::DefinitionModel;
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// The size up to which consecutive statements share a transaction.
@@ -141,7 +140,7 @@ impl MigrationPlanner<'_, '_> {
         let catalog = compiled.catalog();
         let has_statement_trigger = target
             .as_ref()
-            .and_then(|key| catalog.table(&key.0, &key.1))
+            .and_then(|key| catalog.table(&key.schema, &key.name))
             .is_some_and(|table| catalog.triggers(table).iter().any(|it| !it.is_per_row()));
         let target = target.as_ref().map(|key| model.name_collection(key));
         let inputs = &mut *self.inputs;
@@ -158,13 +157,13 @@ impl MigrationPlanner<'_, '_> {
             functions.flat_map(|it| &it.facts().writes).map(|it| &it.name).collect();
         for key in model.tables.keys() {
             let collection = model.name_collection(key);
-            let is_direct = facts.writes.iter().any(|it| it.can_mean(&key.0, &key.1));
+            let is_direct = facts.writes.iter().any(|it| it.can_mean(&key.schema, &key.name));
             let is_target = target.as_ref() == Some(&collection);
             if is_target && verb == Some("insert into") && !facts.has(CodeFeature::InsertedQuery) {
                 // After `INSERT ... VALUES`, the table certainly has rows.
                 inputs.uncertain.remove(&collection);
                 inputs.populated.insert(collection);
-            } else if is_direct || written_by_functions.contains(&key.1) {
+            } else if is_direct || written_by_functions.contains(&key.name) {
                 let was_empty = inputs.populated.insert(collection.clone());
                 let may_delete = is_direct && !matches!(verb, Some("insert into" | "update"));
                 // An empty table may have gained rows, or a populated one may have lost them.
@@ -238,13 +237,13 @@ fn split_insert(
 }
 
 /// Whether a table has an `ALWAYS` or `REPLICA` trigger.
-fn fires_in_replica_mode(model: &DefinitionModel, key: &ObjectKey) -> bool {
+fn fires_in_replica_mode(model: &DefinitionModel, key: &FullName) -> bool {
     let collection = model.name_collection(key);
     let mut triggers = model.triggers.get(&collection).into_iter().flatten();
     triggers.any(|trigger| trigger.state != TriggerState::Origin)
 }
 
-fn reads_table(facts: &CodeFacts, (schema, name): &ObjectKey) -> bool {
+fn reads_table(facts: &CodeFacts, FullName { schema, name }: &FullName) -> bool {
     facts
         .reads
         .iter()
@@ -279,7 +278,7 @@ fn read_batched_write(
     let has_alias =
         !cursor.is_done() && !["set", "using", "where"].iter().any(|it| cursor.is_at(it));
     cursor.eat("as");
-    let alias = if has_alias { cursor.read_name().ok()? } else { key.1.clone() };
+    let alias = if has_alias { cursor.read_name().ok()? } else { key.name.clone() };
     if !cursor.is_at("where") {
         cursor.take_until(&["where"]);
     }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_string;
 use aerodb_sql::value::wire::copy::CopyFormat;
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState};
+use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::foreign_keys::has_reference;
@@ -18,7 +18,6 @@ use crate::derivation::records::describe_table;
 use crate::model::{DefinitionModel, describe_key};
 use crate::rendering::{quote_always, quote_key, render_foreign_key};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{RowTarget, copy_target};
 use crate::syntax::tokens::tokenize;
@@ -225,7 +224,7 @@ impl ReplicaSections {
 pub(super) fn read_altered_table(
     statement: &ScriptStatement<'_>,
     action: &str,
-) -> Option<ObjectKey> {
+) -> Option<FullName> {
     let tokens = (statement.command == "ALTER TABLE").then(|| tokenize(statement.text))?;
     let mut cursor = StatementCursor::new(statement.text, &tokens);
     let table = super::read_table_head(&mut cursor)?;
@@ -233,7 +232,7 @@ pub(super) fn read_altered_table(
 }
 
 /// Whether `statement` only adds a list of rows to `table`.
-fn is_load_of(statement: &ScriptStatement<'_>, table: &ObjectKey) -> bool {
+fn is_load_of(statement: &ScriptStatement<'_>, table: &FullName) -> bool {
     let tokens = tokenize(statement.text);
     let mut cursor = StatementCursor::new(statement.text, &tokens);
     if !cursor.eat("insert into")
@@ -256,7 +255,7 @@ pub(super) fn sets_replica_role(statements: &[ScriptStatement<'_>]) -> bool {
 
 /// The rows of one table in the output of `pg_dump --disable-triggers`.
 pub(super) struct TableLoad {
-    table: ObjectKey,
+    table: FullName,
     /// The position of its `ENABLE TRIGGER ALL`.
     pub(super) end: SourcePosition,
 }
@@ -328,7 +327,7 @@ fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
 }
 
 /// The table of a `DELETE` without a condition.
-fn read_emptied_table(statement: &ScriptStatement<'_>) -> Option<ObjectKey> {
+fn read_emptied_table(statement: &ScriptStatement<'_>) -> Option<FullName> {
     let tokens = statement.command.starts_with("DELETE").then(|| tokenize(statement.text))?;
     let mut cursor = StatementCursor::new(statement.text, &tokens);
     cursor.expect("delete from").ok()?;
@@ -354,9 +353,9 @@ pub(super) fn order_deletions(model: &DefinitionModel, statements: &mut [ScriptS
     }
     let mut emptied: Vec<_> = statements.iter().map(read_emptied_table).collect();
     for start in 0..statements.len() {
-        let pending: Vec<&ObjectKey> =
+        let pending: Vec<&FullName> =
             emptied[start..].iter().take(DELETIONS_MAX).map_while(Option::as_ref).collect();
-        let mut referenced: BTreeSet<&ObjectKey> = BTreeSet::new();
+        let mut referenced: BTreeSet<&FullName> = BTreeSet::new();
         for &key in &pending {
             let Some(table) = model.tables.get(key) else { continue };
             let targets = table.foreign_keys.iter().map(|foreign| &foreign.table);
@@ -437,11 +436,11 @@ impl SkippedStatement {
         }
         let key = cursor.read_key().ok()?;
         let is_listed = |(schema, names): &(&str, &str)| {
-            key.0 == *schema && names.split(' ').any(|name| key.1 == name)
+            key.schema == *schema && names.split(' ').any(|name| key.name == name)
         };
         let reason = if TRANSIENT_TABLES.iter().any(is_listed) {
             "Supabase's sessions and logs have no meaning here"
-        } else if is_replica && (&*key.0, &*key.1) == ("storage", "objects") {
+        } else if is_replica && (&*key.schema, &*key.name) == ("storage", "objects") {
             "a dump does not contain the files; upload them"
         } else {
             return None;

@@ -5,7 +5,7 @@
 //! The rows are inserted into that one, and the former table is dropped.
 
 use aerodb_proto::SqlColumnSource;
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::rewrite::{ColumnMove, TableState};
 use super::{MigrationPlanner, PlacedStatement, RowSelection, StepAction, eat_table_head};
@@ -86,7 +86,7 @@ impl KeyChange<'_> {
 
     fn select_former_rows(&self) -> RowSelection {
         let (old, _) = self.old;
-        let table = quote_key(&(old.key.0.clone(), FORMER_TABLE.to_owned()));
+        let table = quote_key(&FullName::new(old.key.schema.clone(), FORMER_TABLE));
         RowSelection { table, ..old.select("true".to_owned()) }
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{CodeFacts, QualifiedName, SqlResult, SqlStatement};
+use aerodb_sql::{CodeFacts, FullName, QualifiedName, SqlResult, SqlStatement};
 
 use super::{MigrationPlanner, StepAction};
 use crate::commands::reader::IGNORED_LOCK_WARNING;
@@ -15,12 +15,11 @@ use crate::model::describe_key;
 use crate::planning::stored_state::StoredState;
 use crate::rendering::quote_key;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// A parsed `LOCK`.
 struct LockStatement {
-    relations: Vec<ObjectKey>,
+    relations: Vec<FullName>,
     /// The mode and `NOWAIT`, as written.
     options: String,
     /// Whether the mode conflicts with `ROW EXCLUSIVE`.
@@ -41,20 +40,20 @@ impl LockStatement {
 }
 
 /// The tables that store the rows of a table, partition or view.
-fn list_base_tables(derivation: &CatalogDerivation, key: &ObjectKey) -> BTreeSet<ObjectKey> {
+fn list_base_tables(derivation: &CatalogDerivation, key: &FullName) -> BTreeSet<FullName> {
     let mut tables = derivation.model.tables.iter();
     if let Some((parent, _)) = tables.find(|(_, table)| table.has_partition(key)) {
         return BTreeSet::from([parent.clone()]);
     }
     let catalog = derivation.compiled.catalog();
     let mut facts = CodeFacts::default();
-    facts.reads.insert(QualifiedName { schema: Some(key.0.clone()), name: key.1.clone() });
+    facts.reads.insert(QualifiedName { schema: Some(key.schema.clone()), name: key.name.clone() });
     catalog.add_reachable_code(&mut facts);
     facts
         .reads
         .iter()
-        .map(|read| (read.schema.as_deref().unwrap_or("public").to_owned(), read.name.clone()))
-        .filter(|(schema, name)| catalog.table(schema, name).is_some())
+        .map(|read| FullName::new(read.schema.as_deref().unwrap_or("public"), read.name.clone()))
+        .filter(|FullName { schema, name }| catalog.table(schema, name).is_some())
         .collect()
 }
 
@@ -88,7 +87,7 @@ impl MigrationPlanner<'_, '_> {
     }
 
     /// Adds the step for a `LOCK`. Returns its relations for which there is no table to lock.
-    fn plan_lock(&mut self, statement: &ScriptStatement<'_>) -> SqlResult<Vec<ObjectKey>> {
+    fn plan_lock(&mut self, statement: &ScriptStatement<'_>) -> SqlResult<Vec<FullName>> {
         self.planned.locks_tables = true;
         let LockStatement { relations, options, blocks_writers } =
             match LockStatement::parse(statement.text) {

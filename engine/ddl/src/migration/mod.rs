@@ -31,7 +31,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use aerodb_proto::{SqlNotice, SqlTruncation};
-use aerodb_sql::{SourcePosition, SqlResult, TriggerMode};
+use aerodb_sql::{FullName, SourcePosition, SqlResult, TriggerMode};
 use serde::{Deserialize, Serialize};
 
 pub use check::{
@@ -51,7 +51,6 @@ use crate::planning::{
     DefinitionError, DefinitionPlan, StoredCatalog, plan_statements, run_guarded,
 };
 use crate::syntax::cursor::{START, StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use dumps::{ExpandedCopies, ReplicaSections, SkippedStatement};
 use pending::PendingDefinitions;
@@ -590,7 +589,7 @@ fn eat_table_head(cursor: &mut StatementCursor<'_>) -> bool {
     read_table_head(cursor).is_some()
 }
 
-fn read_table_head(cursor: &mut StatementCursor<'_>) -> Option<ObjectKey> {
+fn read_table_head(cursor: &mut StatementCursor<'_>) -> Option<FullName> {
     if !cursor.eat("alter table") {
         return None;
     }

@@ -6,20 +6,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_sql::FullName;
+
 use crate::commands::script::ScriptStatement;
 use crate::model::DefinitionModel;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// Which of a group's statements write to each table. All numbers are indexes into the group.
 #[derive(Default)]
 pub(super) struct ReloadFinder {
     /// The table of each `DELETE`.
-    deletions: BTreeMap<usize, ObjectKey>,
-    last_inserts: BTreeMap<ObjectKey, usize>,
+    deletions: BTreeMap<usize, FullName>,
+    last_inserts: BTreeMap<FullName, usize>,
     /// The last `UPDATE` or `DELETE` of each table.
-    last_changes: BTreeMap<ObjectKey, usize>,
+    last_changes: BTreeMap<FullName, usize>,
 }
 
 impl ReloadFinder {

@@ -12,7 +12,7 @@ use aerodb_engine::sql::CONVERTED_COLUMN;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, SqlState};
+use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult, SqlState};
 
 use super::enum_labels::list_label_actions;
 use super::key_changes::KeyChange;
@@ -30,7 +30,6 @@ use crate::planning::rewrites::{changes_id_counter, list_new_keys, recollates_co
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// A change that moves the values of a column.
@@ -41,7 +40,7 @@ pub(super) enum ColumnMove {
 
 /// A table before or after a statement.
 pub(super) struct TableState {
-    pub(super) key: ObjectKey,
+    pub(super) key: FullName,
     pub(super) table: ModelTable,
     pub(super) record: SqlTableSchema,
     /// The columns that have a composite type.
@@ -72,7 +71,7 @@ impl TableState {
     pub(super) fn select(&self, filter: String) -> RowSelection {
         let key = self.record.primary_key.first().map(|name| quote_always(name));
         let table = quote_key(&self.key);
-        let alias = quote_always(&self.key.1);
+        let alias = quote_always(&self.key.name);
         RowSelection { table, alias, key, is_key_text: has_text_key(&self.record), filter }
     }
 
@@ -94,7 +93,7 @@ impl TableState {
 
     /// A step that fails with the given error if a row matches `filter`.
     pub(super) fn verify(&self, filter: String, sqlstate: SqlState, message: String) -> StepAction {
-        let message = format!("table \"{}\": {message}", self.key.1);
+        let message = format!("table \"{}\": {message}", self.key.name);
         StepAction::Verify { rows: self.select(filter), sqlstate: sqlstate.to_string(), message }
     }
 
@@ -130,7 +129,7 @@ impl TableState {
             if other.name == column.name { format!("{converted} as {name}") } else { name }
         });
         let items = items.collect::<Vec<_>>().join(", ");
-        let alias = quote_always(&self.key.1);
+        let alias = quote_always(&self.key.name);
         let select_rows =
             |condition: &str| format!("(select {condition} from (select {items}) {alias})");
         let mut actions = Vec::new();
@@ -185,7 +184,7 @@ impl TableState {
                 }
                 let items: Vec<_> = key.referenced.iter().map(render_item).collect();
                 let target = format!("(select {} from {})", items.join(", "), quote_key(&self.key));
-                let filter = render_violation(key, &referrer.key.1, &target);
+                let filter = render_violation(key, &referrer.key.name, &target);
                 let message = format!("foreign key \"{}\" is violated by some row", key.name);
                 actions.push(referrer.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message));
             }
@@ -214,7 +213,7 @@ impl TableState {
             let declared = self.table.foreign_keys.iter().find(|it| it.name == key.name);
             let Some(declared) = declared else { continue };
             let message = format!("foreign key \"{}\" is violated by some row", key.name);
-            let filter = render_violation(key, &self.key.1, &quote_key(&declared.table));
+            let filter = render_violation(key, &self.key.name, &quote_key(&declared.table));
             actions.push(self.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message));
         }
         let conflicts =

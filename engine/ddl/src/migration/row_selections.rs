@@ -65,7 +65,7 @@ impl GeneratedColumn {
             let computed = format!("({})::{}", column.expression, column.sql_type);
             let stale_rows = RowSelection {
                 table: quote_key(&table),
-                alias: quote_always(&table.1),
+                alias: quote_always(&table.name),
                 key: record.primary_key.first().map(|name| quote_always(name)),
                 is_key_text: has_text_key(record),
                 filter: format!("{stored}{cast} is distinct from {computed}{cast}"),

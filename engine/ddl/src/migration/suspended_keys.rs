@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use aerodb_sql::{CodeFacts, CodeFeature, SourcePosition, SqlResult};
+use aerodb_sql::{CodeFacts, CodeFeature, FullName, SourcePosition, SqlResult};
 
 use super::MigrationPlanner;
 use super::dumps::read_altered_table;
@@ -17,11 +17,10 @@ use crate::model::DefinitionModel;
 use crate::model::table_parts::ForeignKey;
 use crate::planning::stored_state::StoredState;
 use crate::rendering::quote_key;
-use crate::syntax::names::ObjectKey;
 
 /// The part of a script between `DISABLE TRIGGER ALL` and `ENABLE TRIGGER ALL` on one table.
 pub(super) struct KeySuspension {
-    table: ObjectKey,
+    table: FullName,
     span: Range<SourcePosition>,
     /// The index of the `DISABLE` statement in the script.
     pub(super) statement_index: usize,
@@ -30,7 +29,7 @@ pub(super) struct KeySuspension {
 }
 
 pub(super) fn list_suspensions(statements: &[ScriptStatement<'_>]) -> Vec<KeySuspension> {
-    let mut disabled: BTreeMap<ObjectKey, usize> = BTreeMap::new();
+    let mut disabled: BTreeMap<FullName, usize> = BTreeMap::new();
     let mut suspensions = Vec::new();
     for (index, statement) in statements.iter().enumerate() {
         if let Some(table) = read_altered_table(statement, "disable trigger all") {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use aerodb_proto::SqlTruncation;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SourcePosition, SqlError, SqlResult};
+use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult};
 
 use super::rewrite::has_text_key;
 use super::{MigrationPlanner, RowSelection, StepAction};
@@ -21,7 +21,6 @@ use crate::model::{
 };
 use crate::rendering::{quote_always, quote_key, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::restarts::SequenceRestart;
 use crate::syntax::tokens::tokenize;
 use crate::syntax::trigger_events::TriggerEvents;
@@ -29,7 +28,7 @@ use crate::syntax::trigger_events::TriggerEvents;
 const ALTERNATIVE: &str = "Use DELETE.";
 
 /// The other tables that have a foreign key to the table `key`.
-fn list_referencing<'m>(model: &'m DefinitionModel, key: &ObjectKey) -> Vec<&'m ObjectKey> {
+fn list_referencing<'m>(model: &'m DefinitionModel, key: &FullName) -> Vec<&'m FullName> {
     let others = model.tables.iter().filter(|(other, _)| *other != key);
     let found = others.filter(|(_, table)| table.foreign_keys.iter().any(|it| it.table == *key));
     found.map(|(other, _)| other).collect()
@@ -38,10 +37,10 @@ fn list_referencing<'m>(model: &'m DefinitionModel, key: &ObjectKey) -> Vec<&'m 
 /// `tables`, and the tables that reference them directly or indirectly.
 fn list_with_referencing<'m>(
     model: &'m DefinitionModel,
-    tables: &'m [ObjectKey],
-) -> BTreeSet<&'m ObjectKey> {
+    tables: &'m [FullName],
+) -> BTreeSet<&'m FullName> {
     let mut found = BTreeSet::new();
-    let mut pending: Vec<&ObjectKey> = tables.iter().collect();
+    let mut pending: Vec<&FullName> = tables.iter().collect();
     while let Some(key) = pending.pop() {
         if found.insert(key) {
             pending.extend(list_referencing(model, key));
@@ -51,7 +50,7 @@ fn list_with_referencing<'m>(
 }
 
 /// Whether one of `tables` has a foreign key that forbids deleting referenced rows of `key`.
-fn is_deletion_blocked(model: &DefinitionModel, key: &ObjectKey, tables: &[ObjectKey]) -> bool {
+fn is_deletion_blocked(model: &DefinitionModel, key: &FullName, tables: &[FullName]) -> bool {
     let others = tables.iter().filter(|other| *other != key);
     let mut foreign_keys =
         others.filter_map(|other| model.tables.get(other)).flat_map(|it| &it.foreign_keys);
@@ -61,7 +60,7 @@ fn is_deletion_blocked(model: &DefinitionModel, key: &ObjectKey, tables: &[Objec
 
 /// Empties `tables` in one statement. This works even if they reference each other, because
 /// foreign keys are checked when the statement ends. A `Load` step fires no triggers.
-fn delete_together(tables: &[ObjectKey]) -> StepAction {
+fn delete_together(tables: &[FullName]) -> StepAction {
     let deletions = tables.iter().enumerate();
     let deletions: Vec<_> = deletions
         .map(|(at, key)| format!("aerodb_deleted_{at} as (delete from {})", quote_key(key)))
@@ -70,11 +69,11 @@ fn delete_together(tables: &[ObjectKey]) -> StepAction {
 }
 
 /// Empties one table in batches.
-fn delete_all_rows(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> StepAction {
+fn delete_all_rows(model: &DefinitionModel, key: &FullName, table: &ModelTable) -> StepAction {
     // Rows that can reference each other must be deleted in a single batch.
     let references_itself = table.foreign_keys.iter().any(|it| it.table == *key);
     let batch_column = if references_itself { None } else { table.primary_key.first() };
-    let (_, name) = key;
+    let FullName { name, .. } = key;
     let rows = RowSelection {
         table: quote_key(key),
         alias: quote_always(name),
@@ -89,7 +88,7 @@ fn delete_all_rows(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable)
 /// A parsed `TRUNCATE` statement.
 struct TruncateStatement {
     /// Each table once, including those that `CASCADE` adds.
-    tables: Vec<ObjectKey>,
+    tables: Vec<FullName>,
     restarts_identity: bool,
 }
 
@@ -127,7 +126,7 @@ fn read_truncation(model: &DefinitionModel, text: &str) -> SqlResult<TruncateSta
 fn read_truncated_table(
     model: &DefinitionModel,
     cursor: &mut StatementCursor<'_>,
-) -> SqlResult<ObjectKey> {
+) -> SqlResult<FullName> {
     let is_only = cursor.is_at("only");
     let key = cursor.read_table()?;
     if is_only && model.tables.get(&key).is_some_and(|table| table.partitioning.is_some()) {
@@ -141,7 +140,7 @@ fn read_truncated_table(
 fn find_restarted<'m>(
     model: &'m DefinitionModel,
     restart: &'m SequenceRestart,
-) -> SqlResult<&'m ObjectKey> {
+) -> SqlResult<&'m FullName> {
     let key = &restart.relation;
     let Some(name) = &restart.column else { return Ok(key) };
     let table = model.tables.get(key).ok_or_else(|| report_missing_relation(key))?;
@@ -155,7 +154,7 @@ fn find_restarted<'m>(
 }
 
 /// Fails if `value` is known to be outside the bounds of the sequence `key`.
-fn check_restart(model: &DefinitionModel, key: &ObjectKey, value: i64) -> SqlResult<()> {
+fn check_restart(model: &DefinitionModel, key: &FullName, value: i64) -> SqlResult<()> {
     let (minimum, maximum) = model.find_sequence_range(key).into_inner();
     let is_declared = model.has_declared_range(key);
     let message = if value < minimum && (is_declared || is_id_counter(model, key)) {
@@ -191,7 +190,7 @@ impl MigrationPlanner<'_, '_> {
         Ok(())
     }
 
-    fn push_restart(&mut self, sequence: &ObjectKey, value: i64, position: SourcePosition) {
+    fn push_restart(&mut self, sequence: &FullName, value: i64, position: SourcePosition) {
         let name = quote_string(&quote_key(sequence));
         let statement = format!("select setval({name}, {value}, false)");
         self.push_internal(position, StepAction::Run(vec![statement]));
@@ -227,7 +226,7 @@ impl MigrationPlanner<'_, '_> {
     }
 
     /// Lets a transaction truncate `tables`, instead of running the deletion in the last step.
-    fn attach_truncation(&mut self, model: &DefinitionModel, tables: &[ObjectKey]) {
+    fn attach_truncation(&mut self, model: &DefinitionModel, tables: &[FullName]) {
         if !self.catalog.is_below_level_11
             && let Some(step) = self.planned.steps.last_mut()
         {
@@ -247,11 +246,11 @@ impl MigrationPlanner<'_, '_> {
     fn take_next_table(
         &mut self,
         model: &DefinitionModel,
-        pending: &mut Vec<ObjectKey>,
+        pending: &mut Vec<FullName>,
         position: SourcePosition,
-    ) -> ObjectKey {
+    ) -> FullName {
         let is_unreferenced =
-            |key: &ObjectKey| list_referencing(model, key).iter().all(|it| !pending.contains(it));
+            |key: &FullName| list_referencing(model, key).iter().all(|it| !pending.contains(it));
         if let Some(index) = pending.iter().position(is_unreferenced) {
             return pending.remove(index);
         }
@@ -271,7 +270,7 @@ impl MigrationPlanner<'_, '_> {
     fn require_truncatable<'m>(
         &self,
         model: &'m DefinitionModel,
-        key: &ObjectKey,
+        key: &FullName,
     ) -> SqlResult<&'m ModelTable> {
         let collection = model.name_collection(key);
         for trigger in model.triggers.get(&collection).into_iter().flatten() {
@@ -283,7 +282,7 @@ impl MigrationPlanner<'_, '_> {
         if let Some(table) = model.tables.get(key) {
             return Ok(table);
         }
-        let (schema, _) = key;
+        let FullName { schema, .. } = key;
         let exists = model.views.contains_key(key)
             || self.catalog.collections.iter().any(|found| found.name == collection);
         if schema == "public" && !exists {
@@ -308,7 +307,7 @@ impl MigrationPlanner<'_, '_> {
     fn restart_sequences(
         &mut self,
         model: &DefinitionModel,
-        table: &ObjectKey,
+        table: &FullName,
         position: SourcePosition,
     ) -> SqlResult<()> {
         for (key, sequence) in &model.sequences {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::FullName;
+
 use super::{ColumnType, DefinitionModel};
-use crate::syntax::names::ObjectKey;
 
 pub(crate) type CompositeField = (String, ColumnType);
 
@@ -17,9 +18,9 @@ impl DefinitionModel {
 
     /// Sorts the composite types so that each follows those that it contains. A type that contains
     /// itself, directly or not, is omitted.
-    pub(crate) fn order_composite_types(&self) -> Vec<(&ObjectKey, &Vec<CompositeField>)> {
+    pub(crate) fn order_composite_types(&self) -> Vec<(&FullName, &Vec<CompositeField>)> {
         let mut ordered = Vec::new();
-        let mut listed = BTreeSet::<&ObjectKey>::new();
+        let mut listed = BTreeSet::<&FullName>::new();
         loop {
             let count = ordered.len();
             for (key, fields) in &self.composite_types {

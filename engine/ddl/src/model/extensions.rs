@@ -1,5 +1,7 @@
 //! The extensions that are built in or installed.
 
+use aerodb_sql::FullName;
+
 use super::DefinitionModel;
 
 /// The extensions whose functions and types AeroDB implements itself.
@@ -31,6 +33,6 @@ pub(crate) const DEFAULT_EXTENSIONS: [&str; 5] =
 impl DefinitionModel {
     /// Whether `pgmq` is installed. It consists of ordinary SQL objects, such as this type.
     pub(crate) fn has_queues(&self) -> bool {
-        self.has_type(&(QUEUE_EXTENSION.to_owned(), "message_record".to_owned()))
+        self.has_type(&FullName::new(QUEUE_EXTENSION, "message_record"))
     }
 }

@@ -11,12 +11,11 @@ use std::sync::Arc;
 
 use aerodb_sql::base::SharedMap;
 use aerodb_sql::catalog::names::{CatalogObject, InputType};
-use aerodb_sql::{SqlCatalog, SqlFunction};
+use aerodb_sql::{FullName, SqlCatalog, SqlFunction};
 
 pub(crate) use aerodb_proto::{SqlAnnotationKind as AnnotationKind, SqlPartKind as PartKind};
 
 use super::names::is_app_schema;
-use crate::syntax::names::ObjectKey;
 
 /// PostgreSQL's first OID for user-defined objects.
 const ID_MIN: u32 = 16_384;
@@ -40,11 +39,11 @@ pub(crate) enum ObjectName {
     /// The qualified name and the input types, as SQL.
     BuiltInFunction(String),
     /// A table, partition, view or sequence.
-    Relation(ObjectKey),
+    Relation(FullName),
     /// An enum, a domain or a composite type.
-    Type(ObjectKey),
+    Type(FullName),
     Function {
-        key: ObjectKey,
+        key: FullName,
         inputs: Vec<InputType>,
     },
 }
@@ -70,7 +69,7 @@ impl ObjectName {
         catalog: &'c SqlCatalog,
     ) -> Option<&'c Arc<SqlFunction>> {
         let Self::Function { key, .. } = self else { return None };
-        let mut overloads = catalog.list_overloads(&key.0, &key.1).iter();
+        let mut overloads = catalog.list_overloads(&key.schema, &key.name).iter();
         overloads.find(|overload| Self::from(catalog.identify_function(overload)) == *self)
     }
 }
@@ -189,8 +188,8 @@ impl CatalogIdentities {
         let mut rest = self.ids.iter();
         while let Some((object, _)) = rest.next() {
             match object {
-                ObjectName::Relation(key) if is_app_schema(&key.0) => {
-                    let next_schema = (format!("{}\0", key.0), String::new());
+                ObjectName::Relation(key) if is_app_schema(&key.schema) => {
+                    let next_schema = FullName::new(format!("{}\0", key.schema), String::new());
                     rest = self.ids.iter_from(&ObjectName::Relation(next_schema));
                 }
                 _ => objects.push(object),
@@ -355,15 +354,15 @@ fn hash_name(object: &ObjectName, part: &ObjectPart) -> u32 {
         ObjectName::Publication(name) => vec!["publication", name],
         ObjectName::EventTrigger(name) => vec!["event trigger", name],
         ObjectName::BuiltInFunction(name) => vec!["built-in function", name],
-        ObjectName::Relation(key) => vec!["relation", &key.0, &key.1],
-        ObjectName::Type(key) => vec!["type", &key.0, &key.1],
-        ObjectName::Function { key, .. } => vec!["function", &key.0, &key.1],
+        ObjectName::Relation(key) => vec!["relation", &key.schema, &key.name],
+        ObjectName::Type(key) => vec!["type", &key.schema, &key.name],
+        ObjectName::Function { key, .. } => vec!["function", &key.schema, &key.name],
     };
     if let ObjectName::Function { inputs, .. } = object {
         for InputType { element, is_array } in inputs {
             words.extend([
-                element.0.as_str(),
-                element.1.as_str(),
+                element.schema.as_str(),
+                element.name.as_str(),
                 if *is_array { "[]" } else { "" },
             ]);
         }

@@ -1,14 +1,13 @@
 //! The indexes that PostgreSQL has but the model does not list: that of a primary key, and the
 //! copies of a table's indexes in its partitions.
 
-use aerodb_sql::IndexKind;
 use aerodb_sql::catalog::names::quote_key;
+use aerodb_sql::{FullName, IndexKind};
 
 use super::{
     AnnotationKind, DefinitionModel, IndexKey, ModelIndex, ModelTable, ObjectName, ObjectPart,
     PartKind, choose_name,
 };
-use crate::syntax::names::ObjectKey;
 
 /// Builds the definition of a B-tree index on `columns`.
 pub(crate) fn describe_index(name: &str, columns: &[String], kind: IndexKind) -> ModelIndex {
@@ -47,19 +46,19 @@ impl ModelTable {
         indexes
     }
 
-    pub(crate) fn list_partitions(&self) -> impl Iterator<Item = &ObjectKey> {
+    pub(crate) fn list_partitions(&self) -> impl Iterator<Item = &FullName> {
         self.partitioning.iter().flat_map(|it| it.bounds.keys())
     }
 }
 
 impl DefinitionModel {
     /// Whether `partition` is a partition that has the index `name`.
-    pub(crate) fn has_inherited_index(&self, partition: &ObjectKey, name: &str) -> bool {
+    pub(crate) fn has_inherited_index(&self, partition: &FullName, name: &str) -> bool {
         self.list_inherited_indexes(partition).iter().any(|index| index.name == name)
     }
 
     /// Returns the renamed copy that `partition` has of each index of its table.
-    pub(crate) fn list_inherited_indexes(&self, partition: &ObjectKey) -> Vec<ModelIndex> {
+    pub(crate) fn list_inherited_indexes(&self, partition: &FullName) -> Vec<ModelIndex> {
         let parent = self.tables.iter().find(|(_, table)| table.has_partition(partition));
         let Some((key, table)) = parent else { return Vec::new() };
         let object = ObjectName::Relation(key.clone());
@@ -82,7 +81,7 @@ impl DefinitionModel {
             let (pairs, _) = attached.unwrap_or_default().as_chunks::<2>();
             index.name = match pairs.iter().find(|[holder, _]| *holder == partition_name) {
                 Some([_, name]) => name.clone(),
-                None => name_inherited(&partition.1, &index, &indexes),
+                None => name_inherited(&partition.name, &index, &indexes),
             };
             indexes.push(index);
         }

@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use aerodb_sql::FullName;
 use aerodb_sql::catalog::names::quote_always;
 
 use super::table_parts::PolicyStatement;
@@ -12,7 +13,6 @@ use super::{
     PartKind,
 };
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// The stored form of an inert part.
@@ -25,7 +25,7 @@ pub(crate) struct InertPart {
 
 /// The object of `CREATE STATISTICS`.
 pub(crate) struct ExtendedStatistics {
-    pub(crate) key: ObjectKey,
+    pub(crate) key: FullName,
     /// The letters of `stxkind`.
     pub(crate) kinds: Vec<String>,
     pub(crate) targets: Vec<IndexKey>,
@@ -49,7 +49,7 @@ fn decode_clause(source: &str) -> Option<String> {
 }
 
 /// Statistics need not be in the schema of their table, so the name of the part has the schema.
-pub(crate) fn identify_statistics((schema, name): &ObjectKey) -> ObjectPart {
+pub(crate) fn identify_statistics(FullName { schema, name }: &FullName) -> ObjectPart {
     ObjectPart::new(
         PartKind::Statistics,
         &format!("{}.{}", quote_always(schema), quote_always(name)),
@@ -117,7 +117,7 @@ impl InertPart {
 
     pub(crate) fn from_statistics(statistics: &ExtendedStatistics) -> Self {
         let ExtendedStatistics { key, kinds, targets } = statistics;
-        let mut properties = vec![key.0.clone(), key.1.clone()];
+        let mut properties = vec![key.schema.clone(), key.name.clone()];
         properties.extend_from_slice(kinds);
         let expressions = targets.iter().map(encode_key).collect();
         Self { part: identify_statistics(key), properties, expressions }
@@ -126,7 +126,7 @@ impl InertPart {
     fn to_statistics(&self) -> Option<ExtendedStatistics> {
         let [schema, name, kinds @ ..] = &self.properties[..] else { return None };
         Some(ExtendedStatistics {
-            key: (schema.clone(), name.clone()),
+            key: FullName::new(schema.clone(), name.clone()),
             kinds: kinds.to_vec(),
             targets: self.expressions.iter().map(|source| decode_key(source)).collect(),
         })
@@ -139,14 +139,14 @@ impl InertPart {
 }
 
 impl DefinitionModel {
-    pub(crate) fn store_inert_part(&mut self, relation: &ObjectKey, inert: InertPart) {
+    pub(crate) fn store_inert_part(&mut self, relation: &FullName, inert: InertPart) {
         let identity = self.identities.edit(&ObjectName::Relation(relation.clone()));
         let annotations = &mut identity.parts.entry(inert.part).or_default().annotations;
         annotations.insert(AnnotationKind::Properties, inert.properties);
         annotations.insert(AnnotationKind::Expressions, inert.expressions);
     }
 
-    pub(crate) fn list_inert_parts(&self, relation: &ObjectKey) -> Vec<InertPart> {
+    pub(crate) fn list_inert_parts(&self, relation: &FullName) -> Vec<InertPart> {
         let identity = self.identities.get(&ObjectName::Relation(relation.clone()));
         let parts = identity.into_iter().flat_map(|it| &it.parts).filter_map(|(part, known)| {
             let properties = known.annotations.get(&AnnotationKind::Properties)?.clone();
@@ -158,7 +158,7 @@ impl DefinitionModel {
 
     fn decode_inert_parts<T>(
         &self,
-        relation: &ObjectKey,
+        relation: &FullName,
         kind: PartKind,
         decode: fn(&InertPart) -> Option<T>,
     ) -> Vec<T> {
@@ -169,19 +169,16 @@ impl DefinitionModel {
             .collect()
     }
 
-    pub(crate) fn list_inert_indexes(&self, partition: &ObjectKey) -> Vec<ModelIndex> {
+    pub(crate) fn list_inert_indexes(&self, partition: &FullName) -> Vec<ModelIndex> {
         self.decode_inert_parts(partition, PartKind::Index, InertPart::to_index)
     }
 
-    pub(crate) fn list_statistics(&self, relation: &ObjectKey) -> Vec<ExtendedStatistics> {
+    pub(crate) fn list_statistics(&self, relation: &FullName) -> Vec<ExtendedStatistics> {
         self.decode_inert_parts(relation, PartKind::Statistics, InertPart::to_statistics)
     }
 
     /// The policies of a table, or the inert ones of a partition.
-    pub(crate) fn list_reported_policies(
-        &self,
-        relation: &ObjectKey,
-    ) -> Cow<'_, [PolicyStatement]> {
+    pub(crate) fn list_reported_policies(&self, relation: &FullName) -> Cow<'_, [PolicyStatement]> {
         match self.list_policies_on(relation) {
             [] => Cow::Owned(self.decode_inert_parts(
                 relation,
@@ -193,7 +190,7 @@ impl DefinitionModel {
     }
 
     /// The relations that have the inert `part`.
-    pub(crate) fn list_holders(&self, part: &ObjectPart) -> Vec<ObjectKey> {
+    pub(crate) fn list_holders(&self, part: &ObjectPart) -> Vec<FullName> {
         let holders = self.identities.iter().filter_map(|(object, identity)| {
             let ObjectName::Relation(key) = object else { return None };
             let annotations = &identity.parts.get(part)?.annotations;
@@ -203,17 +200,17 @@ impl DefinitionModel {
     }
 
     /// The partition that has the inert index `key`, and that part of it.
-    pub(crate) fn find_inert_index(&self, key: &ObjectKey) -> Option<(ObjectKey, ObjectPart)> {
+    pub(crate) fn find_inert_index(&self, key: &FullName) -> Option<(FullName, ObjectPart)> {
         if self.tables.values().all(|table| table.partitioning.is_none()) {
             return None;
         }
-        let part = ObjectPart::new(PartKind::Index, &key.1);
-        let partition = self.list_holders(&part).into_iter().find(|it| it.0 == key.0)?;
+        let part = ObjectPart::new(PartKind::Index, &key.name);
+        let partition = self.list_holders(&part).into_iter().find(|it| it.schema == key.schema)?;
         Some((partition, part))
     }
 
     /// The objects of a table and its partitions.
-    fn list_with_partitions(&self, table: &ObjectKey) -> Vec<ObjectName> {
+    fn list_with_partitions(&self, table: &FullName) -> Vec<ObjectName> {
         let partitions = self.tables.get(table).into_iter().flat_map(ModelTable::list_partitions);
         partitions.chain([table]).cloned().map(ObjectName::Relation).collect()
     }
@@ -221,7 +218,7 @@ impl DefinitionModel {
     /// The SQL of `part` in `table` and in each of its partitions, for rewriting.
     pub(crate) fn edit_inert_sources(
         &mut self,
-        table: &ObjectKey,
+        table: &FullName,
         part: &ObjectPart,
     ) -> Vec<&mut String> {
         let holders = self.list_with_partitions(table);
@@ -237,7 +234,7 @@ impl DefinitionModel {
     }
 
     /// Removes `part` from `table` and its partitions, wherever it has the expression `source`.
-    pub(crate) fn remove_inert_uses(&mut self, table: &ObjectKey, part: &ObjectPart, source: &str) {
+    pub(crate) fn remove_inert_uses(&mut self, table: &FullName, part: &ObjectPart, source: &str) {
         for object in self.list_with_partitions(table) {
             let sources =
                 self.identities.find_annotation(&object, part, AnnotationKind::Expressions);

@@ -3,7 +3,7 @@
 //!
 //! Terms that are used throughout this crate:
 //!
-//! - A *key* ([`ObjectKey`]) is the schema and name of an object.
+//! - A *key* ([`FullName`]) is the schema and name of an object.
 //! - Each table is stored in a *collection* of documents. *Native* means belonging to the document
 //!   store rather than to SQL, so a native collection is one that SQL did not create.
 //! - A *service* table is a built-in one, such as `auth.users` or `storage.objects`.
@@ -47,7 +47,7 @@ use aerodb_proto::{
 };
 use aerodb_sql::base::{SharedMap, sqlstate};
 pub(crate) use aerodb_sql::catalog::names::choose_name;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 pub use copy_on_write::CopyOnWrite;
 pub(crate) use identities::{
@@ -55,7 +55,6 @@ pub(crate) use identities::{
     PartKind,
 };
 
-use crate::syntax::names::ObjectKey;
 use grants::GrantSet;
 use names::{free_name, is_app_schema};
 use roles::RoleSet;
@@ -94,20 +93,20 @@ pub(crate) struct DefinitionModel {
     pub(crate) parameter_defaults: Vec<aerodb_proto::SqlParameterDefault>,
     /// The `statement_timeout` of roles. That of an API role is stored only with `postgres_rules`.
     pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
-    pub(crate) enums: BTreeMap<ObjectKey, Vec<String>>,
-    pub(crate) domains: BTreeMap<ObjectKey, ModelDomain>,
+    pub(crate) enums: BTreeMap<FullName, Vec<String>>,
+    pub(crate) domains: BTreeMap<FullName, ModelDomain>,
     /// The names and types of the fields of each composite type.
-    pub(crate) composite_types: BTreeMap<ObjectKey, Vec<(String, ColumnType)>>,
-    pub(crate) sequences: SharedMap<ObjectKey, ModelSequence>,
-    pub(crate) tables: SharedMap<ObjectKey, ModelTable>,
-    pub(crate) views: SharedMap<ObjectKey, SqlViewSource>,
+    pub(crate) composite_types: BTreeMap<FullName, Vec<(String, ColumnType)>>,
+    pub(crate) sequences: SharedMap<FullName, ModelSequence>,
+    pub(crate) tables: SharedMap<FullName, ModelTable>,
+    pub(crate) views: SharedMap<FullName, SqlViewSource>,
     /// The collections that SQL did not create, and whether their IDs are integers.
     pub(crate) native_collections: BTreeMap<String, bool>,
     /// The policies of `storage.objects`.
     pub(crate) file_policies: Vec<PolicyStatement>,
     /// The policies of other service tables. Only those of `realtime.messages` and
     /// `storage.buckets` have an effect.
-    pub(crate) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
+    pub(crate) service_policies: BTreeMap<FullName, Vec<PolicyStatement>>,
     pub(crate) functions: CopyOnWrite<Vec<SqlFunctionSource>>,
     /// The triggers by collection.
     pub(crate) triggers: SharedMap<String, Vec<StoredTrigger>>,
@@ -130,7 +129,7 @@ pub(crate) enum ElementType {
     /// A built-in type, named as PostgreSQL prints it.
     BuiltIn(String),
     /// An enum, a domain or a composite type.
-    Named(ObjectKey),
+    Named(FullName),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -150,7 +149,7 @@ pub(crate) struct ModelSequence {
     /// `None` if the sequence has no maximum and does not cycle.
     pub(crate) bounds: Option<SqlSequenceBounds>,
     /// The table and the column with which it is dropped.
-    pub(crate) owner: Option<(ObjectKey, String)>,
+    pub(crate) owner: Option<(FullName, String)>,
     pub(crate) grants: GrantSet,
 }
 
@@ -189,7 +188,7 @@ pub struct TableDeclaration {
     /// One of the current statements is a `REINDEX TABLE` of it.
     pub(crate) is_reindexed: bool,
     /// The table's stored name, if the current statements have renamed it.
-    pub(crate) stored_key: Option<ObjectKey>,
+    pub(crate) stored_key: Option<FullName>,
     /// The columns that the current statements add, rename and drop, in order.
     pub(crate) column_edits: Vec<column_edits::ColumnEdit>,
     /// The columns whose stored values the current statements convert.
@@ -220,9 +219,9 @@ pub(crate) enum ValueSource {
     Plain,
     Default(String),
     /// A default that is just `nextval`.
-    Sequence(ObjectKey),
+    Sequence(FullName),
     Identity {
-        sequence: ObjectKey,
+        sequence: FullName,
         is_always: bool,
     },
     Generated(String),
@@ -283,20 +282,20 @@ impl DefinitionModel {
     }
 
     /// Whether a name is in one of Supabase's schemas, and is not a table or sequence of the app.
-    pub(crate) fn is_service_relation(&self, key: &ObjectKey) -> bool {
-        !(is_app_schema(&key.0)
+    pub(crate) fn is_service_relation(&self, key: &FullName) -> bool {
+        !(is_app_schema(&key.schema)
             || self.tables.contains_key(key)
             || self.sequences.contains_key(key))
     }
 
     /// The tables that are new or different since `earlier`.
-    pub(crate) fn list_edited_tables(&self, earlier: &Self) -> Vec<(&ObjectKey, &ModelTable)> {
+    pub(crate) fn list_edited_tables(&self, earlier: &Self) -> Vec<(&FullName, &ModelTable)> {
         let keys = self.tables.list_differences(&earlier.tables, ModelTable::eq);
         keys.into_iter().filter_map(|key| self.tables.get_key_value(key)).collect()
     }
 
     /// The collection of a table.
-    pub(crate) fn name_collection(&self, key: &ObjectKey) -> String {
+    pub(crate) fn name_collection(&self, key: &FullName) -> String {
         self.tables.get(key).map_or_else(|| imply_collection(key), |it| it.name_collection(key))
     }
 
@@ -307,27 +306,30 @@ impl DefinitionModel {
     }
 
     /// A collection name for the new table `key`, if the one that its name implies is taken.
-    pub(crate) fn choose_collection(&self, key: &ObjectKey) -> Option<String> {
+    pub(crate) fn choose_collection(&self, key: &FullName) -> Option<String> {
         let implied = imply_collection(key);
         Some(free_name(&implied, |name| self.has_collection(name))).filter(|it| *it != implied)
     }
 
-    pub(crate) fn is_native(&self, key: &ObjectKey) -> bool {
-        key.0 == "public" && self.native_collections.contains_key(&key.1)
+    pub(crate) fn is_native(&self, key: &FullName) -> bool {
+        key.schema == "public" && self.native_collections.contains_key(&key.name)
     }
 
     /// Whether a table, partition, view, sequence or index has this name.
-    pub(crate) fn has_relation(&self, key: &ObjectKey) -> bool {
+    pub(crate) fn has_relation(&self, key: &FullName) -> bool {
         self.tables.contains_key(key)
             || self.views.contains_key(key)
             || self.sequences.contains_key(key)
             || self.is_native(key)
             || self.tables.values().any(|table| table.has_partition(key))
-            || self.tables.iter().any(|(table, it)| table.0 == key.0 && it.has_index(&key.1))
+            || self
+                .tables
+                .iter()
+                .any(|(table, it)| table.schema == key.schema && it.has_index(&key.name))
             || self.find_inert_index(key).is_some()
     }
 
-    pub(crate) fn has_type(&self, key: &ObjectKey) -> bool {
+    pub(crate) fn has_type(&self, key: &FullName) -> bool {
         self.enums.contains_key(key)
             || self.domains.contains_key(key)
             || self.composite_types.contains_key(key)
@@ -352,7 +354,7 @@ impl DefinitionModel {
 }
 
 impl ColumnType {
-    pub(crate) fn named(&self) -> Option<&ObjectKey> {
+    pub(crate) fn named(&self) -> Option<&FullName> {
         if let ElementType::Named(key) = &self.element { Some(key) } else { None }
     }
 
@@ -396,7 +398,7 @@ impl ModelColumn {
 }
 
 impl ValueSource {
-    pub(crate) fn sequence(&self) -> Option<&ObjectKey> {
+    pub(crate) fn sequence(&self) -> Option<&FullName> {
         match self {
             Self::Sequence(sequence) | Self::Identity { sequence, .. } => Some(sequence),
             _ => None,
@@ -418,7 +420,7 @@ impl ModelIndex {
 
 impl TableDeclaration {
     /// Its collection, given its own name.
-    pub(crate) fn name_collection(&self, key: &ObjectKey) -> String {
+    pub(crate) fn name_collection(&self, key: &FullName) -> String {
         self.collection.clone().unwrap_or_else(|| imply_collection(key))
     }
 
@@ -447,19 +449,19 @@ impl TableDeclaration {
 
 /// The default name of a table's collection: `todos` for `public.todos`, and `app_todos` for
 /// `app.todos`.
-pub(crate) fn imply_collection((schema, name): &ObjectKey) -> String {
+pub(crate) fn imply_collection(FullName { schema, name }: &FullName) -> String {
     let name = if schema == "public" { name.clone() } else { format!("{schema}_{name}") };
     // This only replaces invalid characters. `choose_collection` resolves collisions.
     free_name(&name, |_| false)
 }
 
 /// A name as messages show it.
-pub(crate) fn describe_key((schema, name): &ObjectKey) -> String {
+pub(crate) fn describe_key(FullName { schema, name }: &FullName) -> String {
     if schema == "public" { name.clone() } else { format!("{schema}.{name}") }
 }
 
-pub(crate) fn is_key(key: &ObjectKey, schema: &str, name: &str) -> bool {
-    key.0 == schema && key.1 == name
+pub(crate) fn is_key(key: &FullName, schema: &str, name: &str) -> bool {
+    key.schema == schema && key.name == name
 }
 
 /// Formats a statement's index for the field `place` of a policy or note. The planner parses it
@@ -468,14 +470,14 @@ pub(crate) fn format_origin(origin: StatementOrigin) -> String {
     origin.map(|index| index.to_string()).unwrap_or_default()
 }
 
-pub(crate) fn report_missing_relation(key: &ObjectKey) -> SqlError {
+pub(crate) fn report_missing_relation(key: &FullName) -> SqlError {
     SqlError::new(
         sqlstate::UNDEFINED_TABLE,
         format!("relation \"{}\" does not exist", describe_key(key)),
     )
 }
 
-pub(crate) fn report_duplicate_relation(key: &ObjectKey) -> SqlError {
+pub(crate) fn report_duplicate_relation(key: &FullName) -> SqlError {
     SqlError::new(
         sqlstate::DUPLICATE_TABLE,
         format!("relation \"{}\" already exists", describe_key(key)),

@@ -3,14 +3,13 @@
 //!
 //! Functions and triggers come from the compiled catalog, because the model has only their source.
 
-use aerodb_sql::SqlCatalog;
+use aerodb_sql::{FullName, SqlCatalog};
 
 use super::extensions::DEFAULT_EXTENSIONS;
 use super::identities::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart, PartKind};
 use super::publications::PUBLICATION;
 use super::table_parts::PolicyStatement;
 use super::{DefinitionModel, is_key};
-use crate::syntax::names::ObjectKey;
 
 /// Supabase's tables on which an app can define triggers.
 const TRIGGER_TABLES: [(&str, &str); 4] =
@@ -27,7 +26,7 @@ impl DefinitionModel {
 
     fn list_native_objects(&self) -> Vec<ObjectName> {
         let names = self.native_collections.keys();
-        names.map(|name| ObjectName::Relation(("public".to_owned(), name.clone()))).collect()
+        names.map(|name| ObjectName::Relation(FullName::new("public", name.clone()))).collect()
     }
 
     /// The model's identities, with IDs for all parts of `objects`.
@@ -47,7 +46,7 @@ impl DefinitionModel {
     }
 
     /// A table, with its partitions and the sequences that it owns.
-    pub(crate) fn list_table_objects(&self, key: &ObjectKey) -> Vec<ObjectName> {
+    pub(crate) fn list_table_objects(&self, key: &FullName) -> Vec<ObjectName> {
         let partitioning = self.tables.get(key).and_then(|table| table.partitioning.as_ref());
         let mut keys = vec![key];
         keys.extend(partitioning.into_iter().flat_map(|it| it.bounds.keys()));
@@ -91,7 +90,7 @@ impl DefinitionModel {
         objects.extend(relations.cloned().map(ObjectName::Relation));
         objects
             .extend(catalog.functions().map(|it| ObjectName::from(catalog.identify_function(it))));
-        let services = TRIGGER_TABLES.map(|(schema, name)| (schema.to_owned(), name.to_owned()));
+        let services = TRIGGER_TABLES.map(|(schema, name)| FullName::new(schema, name));
         for key in services.iter().chain(self.service_policies.keys()) {
             let table = ObjectName::Relation(key.clone());
             if self.list_parts(&table, Some(catalog)) != [ObjectPart::WHOLE] {
@@ -138,7 +137,7 @@ impl DefinitionModel {
         parts
     }
 
-    fn list_table_parts(&self, key: &ObjectKey) -> Vec<ObjectPart> {
+    fn list_table_parts(&self, key: &FullName) -> Vec<ObjectPart> {
         let mut parts = Vec::new();
         let Some(table) = self.tables.get(key) else { return self.list_implied_parts(key) };
         parts.extend(table.columns.iter().map(|it| ObjectPart::new(PartKind::Column, &it.name)));
@@ -187,7 +186,7 @@ impl DefinitionModel {
     }
 
     /// Returns the object that owns the columns of `key`: a composite type, or else a relation.
-    pub(crate) fn name_column_parent(&self, key: &ObjectKey) -> ObjectName {
+    pub(crate) fn name_column_parent(&self, key: &FullName) -> ObjectName {
         if self.composite_types.contains_key(key) {
             ObjectName::Type(key.clone())
         } else {
@@ -196,7 +195,7 @@ impl DefinitionModel {
     }
 
     /// Returns the object that holds the annotations of the type `key`, if the app has defined it.
-    pub(crate) fn find_type_object(&self, key: &ObjectKey) -> Option<ObjectName> {
+    pub(crate) fn find_type_object(&self, key: &FullName) -> Option<ObjectName> {
         if self.has_type(key) {
             return Some(ObjectName::Type(key.clone()));
         }
@@ -205,7 +204,7 @@ impl DefinitionModel {
     }
 
     /// The values of `enumsortorder` for the labels of an enum.
-    pub(crate) fn list_label_orders(&self, key: &ObjectKey) -> Vec<f32> {
+    pub(crate) fn list_label_orders(&self, key: &FullName) -> Vec<f32> {
         let count = self.enums.get(key).map_or(0, Vec::len);
         let object = ObjectName::Type(key.clone());
         match self.identities.find_annotation(
@@ -223,14 +222,14 @@ impl DefinitionModel {
     /// Whether a relation has *implied* columns and constraints, which the model does not list. A
     /// partition has those of its parent, Supabase's tables have built-in ones, and a schemaless
     /// table has those of its collection.
-    pub(crate) fn has_implied_parts(&self, key: &ObjectKey) -> bool {
+    pub(crate) fn has_implied_parts(&self, key: &FullName) -> bool {
         self.is_service_relation(key)
             || self.is_native(key)
             || self.tables.values().any(|table| table.has_partition(key))
     }
 
     /// The implied parts of a relation that have comments. The others need no identities.
-    fn list_implied_parts(&self, key: &ObjectKey) -> Vec<ObjectPart> {
+    fn list_implied_parts(&self, key: &FullName) -> Vec<ObjectPart> {
         let identity = self.identities.get(&ObjectName::Relation(key.clone()));
         let commented =
             identity.into_iter().flat_map(|it| it.list_comments()).map(|(part, _)| part);
@@ -245,7 +244,7 @@ impl DefinitionModel {
     }
 
     /// The policies of a table, which can be one of Supabase's.
-    pub(crate) fn list_policies_on(&self, key: &ObjectKey) -> &[PolicyStatement] {
+    pub(crate) fn list_policies_on(&self, key: &FullName) -> &[PolicyStatement] {
         if is_key(key, "storage", "objects") {
             return &self.file_policies;
         }
@@ -254,7 +253,10 @@ impl DefinitionModel {
     }
 }
 
-fn list_compiled_parts(catalog: &SqlCatalog, (schema, name): &ObjectKey) -> Vec<ObjectPart> {
+fn list_compiled_parts(
+    catalog: &SqlCatalog,
+    FullName { schema, name }: &FullName,
+) -> Vec<ObjectPart> {
     let mut parts = Vec::new();
     let triggers = if let Some(view) = catalog.view(schema, name) {
         for (column, _) in view.row_type.fields() {

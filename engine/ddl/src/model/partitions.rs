@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_sql::FullName;
+
 use super::ModelTable;
-use crate::syntax::names::ObjectKey;
 
 /// The name of the generated check that refuses rows which no partition accepts.
 pub(crate) const BOUNDS_CHECK: &str = "partition bounds";
@@ -16,18 +17,18 @@ pub(crate) struct TablePartitioning {
     pub(crate) method: &'static str,
     /// The partition key as SQL.
     pub(crate) key: String,
-    pub(crate) bounds: BTreeMap<ObjectKey, PartitionBound>,
+    pub(crate) bounds: BTreeMap<FullName, PartitionBound>,
     /// The unique keys that the statements being planned declare on single partitions. By the last
     /// statement, the whole table must have them too.
     pub(crate) unique_keys: Vec<Vec<String>>,
     /// Whether the statements being planned drop a partition.
     pub(crate) has_dropped: bool,
     /// The partitions that the statements being planned add, whose bounds must be validated.
-    pub(crate) added: Vec<ObjectKey>,
+    pub(crate) added: Vec<FullName>,
 }
 
 impl ModelTable {
-    pub(crate) fn has_partition(&self, key: &ObjectKey) -> bool {
+    pub(crate) fn has_partition(&self, key: &FullName) -> bool {
         self.partitioning.as_ref().is_some_and(|it| it.bounds.contains_key(key))
     }
 }

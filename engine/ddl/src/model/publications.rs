@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use aerodb_proto::SqlClientRules;
+use aerodb_sql::FullName;
 
 use super::{DefinitionModel, ModelTable};
-use crate::syntax::names::ObjectKey;
 
 pub(crate) const PUBLICATION: &str = "supabase_realtime";
 pub(crate) const PUBLISHED_OPERATIONS: [&str; 3] = ["insert", "update", "delete"];
@@ -27,9 +27,9 @@ impl RealtimePublication {
 }
 
 impl DefinitionModel {
-    pub(crate) fn is_published(&self, key: &ObjectKey) -> bool {
+    pub(crate) fn is_published(&self, key: &FullName) -> bool {
         self.publication.has_all_tables
-            || self.publication.schemas.contains(&key.0)
+            || self.publication.schemas.contains(&key.schema)
             || self.tables.get(key).is_some_and(|table| table.is_published)
     }
 
@@ -37,7 +37,7 @@ impl DefinitionModel {
     /// columns of the old row that an event includes. Empty without `aerodb.postgres_rules`.
     pub(crate) fn describe_client_rules(
         &self,
-        tables: &[(&ObjectKey, &ModelTable)],
+        tables: &[(&FullName, &ModelTable)],
     ) -> Vec<SqlClientRules> {
         let tables = tables.iter().copied().filter(|(key, table)| {
             self.postgres_rules && (table.has_client_history || self.is_published(key))

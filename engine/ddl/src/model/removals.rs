@@ -1,14 +1,13 @@
 //! Removes the records of dropped objects, so that a later object of the same name starts afresh.
 
-use aerodb_sql::SqlCatalog;
+use aerodb_sql::{FullName, SqlCatalog};
 
 use super::identities::{AnnotationKind, ObjectName, ObjectPart, PartKind};
 use super::{DefinitionModel, ModelTable};
-use crate::syntax::names::ObjectKey;
 
 impl DefinitionModel {
     /// Retires the number of a column that is about to be dropped.
-    pub(crate) fn forget_column(&mut self, table: &ObjectKey, column: &str) {
+    pub(crate) fn forget_column(&mut self, table: &FullName, column: &str) {
         let table = ObjectName::Relation(table.clone());
         let parts = self.list_parts(&table, None);
         // Number all columns first, so that the dropped one leaves a gap, as in PostgreSQL.

@@ -3,19 +3,20 @@
 
 use std::ops::RangeInclusive;
 
+use aerodb_sql::FullName;
+
 use super::{
     AnnotationKind, DefinitionModel, ElementType, ModelColumn, ObjectName, ObjectPart, ValueSource,
 };
-use crate::syntax::names::ObjectKey;
 
 impl DefinitionModel {
-    fn find_sequence_clause(&self, key: &ObjectKey, kind: AnnotationKind) -> Option<&[String]> {
+    fn find_sequence_clause(&self, key: &FullName, kind: AnnotationKind) -> Option<&[String]> {
         let object = ObjectName::Relation(key.clone());
         self.identities.find_annotation(&object, &ObjectPart::WHOLE, kind)
     }
 
     /// The `serial` or identity column from which the sequence `key` takes its type.
-    pub(crate) fn find_typing_column(&self, key: &ObjectKey) -> Option<&ModelColumn> {
+    pub(crate) fn find_typing_column(&self, key: &FullName) -> Option<&ModelColumn> {
         let (table, name) = self.sequences.get(key)?.owner.as_ref()?;
         let column = self.tables.get(table)?.find_column(name)?;
         let stated = self.find_sequence_clause(key, AnnotationKind::SequenceType);
@@ -24,14 +25,14 @@ impl DefinitionModel {
             (None, ValueSource::Identity { sequence, .. }) => sequence == key,
             // Only its generated name tells a `serial` from an owned `bigint` sequence.
             (None, source) => {
-                source.sequence() == Some(key) && key.1.contains(&format!("_{name}_seq"))
+                source.sequence() == Some(key) && key.name.contains(&format!("_{name}_seq"))
             }
         };
         (has_column_type && column.column_type.is_integer()).then_some(column)
     }
 
     /// Returns `smallint`, `integer` or `bigint`.
-    pub(crate) fn find_sequence_type(&self, key: &ObjectKey) -> &str {
+    pub(crate) fn find_sequence_type(&self, key: &FullName) -> &str {
         if let Some(column) = self.find_typing_column(key)
             && let ElementType::BuiltIn(name) = &column.column_type.element
         {
@@ -42,7 +43,7 @@ impl DefinitionModel {
     }
 
     /// The values of the sequence's type.
-    pub(crate) fn find_sequence_type_range(&self, key: &ObjectKey) -> RangeInclusive<i64> {
+    pub(crate) fn find_sequence_type_range(&self, key: &FullName) -> RangeInclusive<i64> {
         match self.find_sequence_type(key) {
             "smallint" => i64::from(i16::MIN)..=i64::from(i16::MAX),
             "integer" => i64::from(i32::MIN)..=i64::from(i32::MAX),
@@ -51,7 +52,7 @@ impl DefinitionModel {
     }
 
     /// The values from `MINVALUE` to `MAXVALUE`. They always include the start.
-    pub(crate) fn find_sequence_range(&self, key: &ObjectKey) -> RangeInclusive<i64> {
+    pub(crate) fn find_sequence_range(&self, key: &FullName) -> RangeInclusive<i64> {
         let sequence = self.sequences.get(key);
         if let Some(bounds) = sequence.and_then(|it| it.bounds) {
             return bounds.minimum..=bounds.maximum;
@@ -63,7 +64,7 @@ impl DefinitionModel {
     }
 
     /// Whether [`Self::find_sequence_range`] was declared, and is not merely inferred.
-    pub(crate) fn has_declared_range(&self, key: &ObjectKey) -> bool {
+    pub(crate) fn has_declared_range(&self, key: &FullName) -> bool {
         self.sequences.get(key).is_some_and(|it| it.bounds.is_some())
             || self.find_sequence_clause(key, AnnotationKind::SequenceType).is_some()
     }
@@ -71,7 +72,7 @@ impl DefinitionModel {
     /// Records the inferred types of the sequences that project files add to `stored`.
     pub(crate) fn record_new_sequence_types(&mut self, stored: &Self) {
         let added = self.sequences.keys().filter(|key| !stored.sequences.contains_key(*key));
-        let added: Vec<ObjectKey> = added.cloned().collect();
+        let added: Vec<FullName> = added.cloned().collect();
         for key in added {
             let values = if self.find_typing_column(&key).is_some() {
                 Vec::new()

@@ -1,5 +1,7 @@
 //! The foreign keys and policies of a table, and the operations on its rows.
 
+use aerodb_sql::FullName;
+
 /// The operations on rows that policies and grants distinguish.
 pub const ROW_OPERATIONS: [&str; 4] = ["select", "insert", "update", "delete"];
 
@@ -23,7 +25,7 @@ pub(crate) struct ForeignKey {
     /// Its columns.
     pub(crate) columns: Vec<String>,
     /// The schema and name of the table that they refer to.
-    pub(crate) table: (String, String),
+    pub(crate) table: FullName,
     /// The referenced columns. An empty list means the primary key.
     pub(crate) referred: Vec<String>,
     /// The `ON DELETE` action in lowercase, such as `cascade`, `set null` or `no action`.

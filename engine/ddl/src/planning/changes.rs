@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
 use aerodb_proto::{SqlDefinitions, SqlTableSchema};
-use aerodb_sql::SqlError;
+use aerodb_sql::{FullName, SqlError};
 
 use super::index_forms::choose_forms;
 use super::load::{load_native, read_sources};
@@ -39,7 +39,6 @@ use crate::model::table_parts::ConstraintTiming;
 use crate::model::{API_ROLES, ModelTable, StatementOrigin, describe_key};
 use crate::rendering::{quote_key, render_definitions, render_table};
 use crate::syntax::cursor::{advise, exceed, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::refuse_catalog_uses;
 use crate::translation::references::order_collections;
 
@@ -50,9 +49,9 @@ const SOURCES_BYTES_MAX: usize = 4 << 20;
 struct WantedState {
     derivation: Arc<CatalogDerivation>,
     /// The tables that can differ from the stored ones, by collection.
-    records: BTreeMap<String, (ObjectKey, SqlTableSchema)>,
+    records: BTreeMap<String, (FullName, SqlTableSchema)>,
     /// The tables that are created, changed or dropped.
-    changed: BTreeSet<ObjectKey>,
+    changed: BTreeSet<FullName>,
     /// The shared record, without its entries for tables.
     definitions: SqlDefinitions,
 }
@@ -123,8 +122,8 @@ pub(crate) fn plan_changes(
         }
         let known = comparison.find_stored(change.stored_name());
         let known = if change.before.is_some() && !change.is_recreated { known } else { None };
-        let known = known.map(|(key, it)| (it, old.model.is_exposed(&key.0)));
-        let current = (table, model.is_exposed(&key.0));
+        let known = known.map(|(key, it)| (it, old.model.is_exposed(&key.schema)));
+        let current = (table, model.is_exposed(&key.schema));
         notices.extend(list_table_notices(key, known, current, model.postgres_rules));
         collections.push(change);
     }
@@ -233,7 +232,7 @@ fn add_row_constraints(
     old: &StoredState<'_>,
     derivation: &CatalogDerivation,
     wanted: &mut WantedState,
-) -> Result<BTreeMap<ObjectKey, String>, DefinitionError> {
+) -> Result<BTreeMap<FullName, String>, DefinitionError> {
     let mut unverified = BTreeMap::new();
     for (key, derived) in
         derivation.tables.iter().filter(|(_, it)| !it.translation.row_constraints.is_empty())
@@ -354,8 +353,8 @@ fn describe_wanted(
 
 /// The tables that were dropped or derived again, except those for which a change of another object
 /// has only reproduced the stored translation.
-fn list_changed_tables(old: &StoredState<'_>, new: &CatalogDerivation) -> BTreeSet<ObjectKey> {
-    let is_reproduced = |key: &ObjectKey| {
+fn list_changed_tables(old: &StoredState<'_>, new: &CatalogDerivation) -> BTreeSet<FullName> {
+    let is_reproduced = |key: &FullName| {
         let translation = &new.tables[key].translation;
         let recorded =
             old.find_record(&translation.native.name).and_then(|it| it.translation.as_deref());
@@ -460,7 +459,7 @@ fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), Defi
         |name: &str, source: &str| old.find_record(name).is_some_and(|it| it.source == source);
     sources.retain(|file| !is_stored(file.name, file.content));
     let model = read_sources(load_native(old.stored), &sources)?;
-    let is_equal = |(key, record): &(ObjectKey, SqlTableSchema)| {
+    let is_equal = |(key, record): &(FullName, SqlTableSchema)| {
         is_stored(&model.name_collection(key), &record.source)
             || model
                 .tables
@@ -479,7 +478,7 @@ fn list_notes<'p>(
     derivation: &'p CatalogDerivation,
     other: &'p CatalogDerivation,
 ) -> impl Iterator<Item = (String, &'p PlanNote)> {
-    let tables = derivation.list_unshared(other).flat_map(|((schema, name), table)| {
+    let tables = derivation.list_unshared(other).flat_map(|(FullName { schema, name }, table)| {
         table.translation.notes.iter().map(move |note| (format!("{schema}.{name}"), note))
     });
     let files = derivation.files.notes.iter().map(|note| ("storage.objects".to_owned(), note));
@@ -555,7 +554,7 @@ fn review_notes(
 /// The notices that apply to the `new` version of a table but not to the `old` one, such as that
 /// row-level security is off. Each version is paired with whether its schema is exposed.
 pub(super) fn list_table_notices(
-    key: &ObjectKey,
+    key: &FullName,
     old: Option<(&ModelTable, bool)>,
     new: (&ModelTable, bool),
     has_postgres_rules: bool,
@@ -576,7 +575,7 @@ pub(super) fn list_table_notices(
             );
             notices.push(("warning", message));
         }
-        if key.0 == "public" && table.name_collection(key) != key.1 {
+        if key.schema == "public" && table.name_collection(key) != key.name {
             let collection = table.name_collection(key);
             notices.push(("notice", format!("/api serves table {name} as {collection}")));
         }
@@ -636,7 +635,7 @@ fn list_recreated_sequences(
     reader: &mut DefinitionReader,
 ) -> Vec<String> {
     let mut recreated = Vec::new();
-    for (schema, name) in reader.sequence_origins.keys().cloned().collect::<Vec<_>>() {
+    for FullName { schema, name } in reader.sequence_origins.keys().cloned().collect::<Vec<_>>() {
         let has_it = |definitions: &SqlDefinitions| {
             definitions.sequences.iter().any(|it| it.schema == schema && it.name == name)
         };

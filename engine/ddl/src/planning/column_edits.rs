@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{ChangeColumns, ColumnChange, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
-use aerodb_sql::{SessionZone, SqlValue};
+use aerodb_sql::{FullName, SessionZone, SqlValue};
 
 use super::{CollectionChange, DefinitionPlan};
 use crate::derivation::validate::evaluate_in_zone;
@@ -18,7 +18,6 @@ use crate::model::column_edits::ColumnEdit;
 use crate::model::names::name_field;
 use crate::model::{DefinitionModel, ModelTable};
 use crate::rendering::quote_name;
-use crate::syntax::names::ObjectKey;
 
 /// The maximum size of a default in the catalog. A larger one is written to each row.
 const DEFAULT_BYTES_MAX: usize = 8 << 10;
@@ -48,7 +47,7 @@ pub(crate) fn follow_column<'e>(edits: &'e [ColumnEdit], name: &'e str) -> Optio
 /// comparing it with the new record shows only the other changes.
 pub(super) fn follow_edits(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     mut record: SqlTableSchema,
 ) -> SqlTableSchema {
     let follow = |table: Option<&ModelTable>, name: &mut String| {
@@ -109,7 +108,7 @@ fn replace_column(expression: &str, from: &str, to: &str) -> String {
 
 /// A table whose columns the statements change.
 pub(crate) struct EditedTable<'t> {
-    pub(crate) key: &'t ObjectKey,
+    pub(crate) key: &'t FullName,
     pub(crate) table: &'t ModelTable,
     pub(crate) stored: &'t SqlTableSchema,
     pub(crate) wanted: &'t SqlTableSchema,

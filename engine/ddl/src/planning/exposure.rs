@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::changes::list_table_notices;
 use super::{StoredCatalog, run_guarded};
@@ -25,7 +25,7 @@ impl CatalogExposure {
     pub fn list_table_warnings(&self) -> BTreeSet<String> {
         let model = &self.0;
         let notices = model.tables.iter().flat_map(|(key, table)| {
-            let (schema, _) = key;
+            let FullName { schema, .. } = key;
             let old_version = None;
             let new_version = (table, model.is_exposed(schema));
             list_table_notices(key, old_version, new_version, model.postgres_rules)
@@ -44,7 +44,7 @@ impl CatalogExposure {
         let mut names = Vec::new();
         for (key, table) in &self.0.tables {
             if !table.has_row_security
-                && self.0.is_exposed(&key.0)
+                && self.0.is_exposed(&key.schema)
                 && table.grants.list_roles().any(|role| !is_server_role(role))
                 && collections.contains(&table.name_collection(key))
             {
@@ -79,14 +79,14 @@ impl CatalogExposure {
             }
         };
         for (key, table) in &self.0.tables {
-            if key.0 == "public" && !table.has_row_security {
+            if key.schema == "public" && !table.has_row_security {
                 let grants = table.grants.list(GrantObject::Relation);
                 add(format!("table {}", describe_key(key)), grants.collect());
             }
         }
         for (key, view) in &self.0.views {
             // Without `security_invoker`, a view bypasses the policies of its tables.
-            if key.0 == "public" && !view.is_invoker {
+            if key.schema == "public" && !view.is_invoker {
                 let grants = GrantSet::of_view(view);
                 add(
                     format!("view {}", describe_key(key)),

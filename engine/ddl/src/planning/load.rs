@@ -8,6 +8,7 @@
 
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{SqlObjectKind, SqlTableSchema};
+use aerodb_sql::FullName;
 use aerodb_sql::base::sqlstate;
 
 use super::stored_state::CatalogDifference;
@@ -23,7 +24,6 @@ use crate::model::{DefinitionModel, imply_collection};
 use crate::rendering::settings::AUTO_ENABLE_RLS;
 use crate::rendering::{is_generated, render_collection_clause, render_table_head};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{SqlToken, TokenCursor, tokenize};
 
 /// A statement, and the file that contains it.
@@ -215,10 +215,10 @@ fn find_phase(statement: &ScriptStatement<'_>) -> LoadPhase {
 
 /// Returns the name of the SQL table that `collection` stores. Returns `None` for a collection that
 /// SQL did not create, including a copy whose record still describes the original.
-pub(crate) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Option<ObjectKey> {
+pub(crate) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Option<FullName> {
     let schema = if record.schema.is_empty() { "public" } else { &record.schema };
     let name = if record.name.is_empty() { collection } else { &record.name };
-    let key = (schema.to_owned(), name.to_owned());
+    let key = FullName::new(schema, name);
     let is_implied = || imply_collection(&key) == collection;
 
     // The record belongs to this collection if it names the collection, or if the table's name
@@ -237,7 +237,7 @@ pub(crate) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Optio
 
 impl StoredCollection {
     /// Returns the name of the SQL table that this collection stores, if any.
-    pub(crate) fn find_table_key(&self) -> Option<ObjectKey> {
+    pub(crate) fn find_table_key(&self) -> Option<FullName> {
         find_table_key(&self.name, self.table.as_ref()?)
     }
 }
@@ -349,7 +349,7 @@ fn start_model(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionErro
 fn add_collection<'c>(
     model: &mut DefinitionModel,
     collection: &'c StoredCollection,
-) -> Option<(ObjectKey, &'c SqlTableSchema)> {
+) -> Option<(FullName, &'c SqlTableSchema)> {
     let key = collection.find_table_key();
     if key.is_none() {
         model.native_collections.insert(collection.name.clone(), collection.has_integer_ids);
@@ -385,7 +385,7 @@ fn add_shared_objects(
 fn complete_model(
     mut model: DefinitionModel,
     stored: &StoredCatalog,
-    tables: Vec<(ObjectKey, &SqlTableSchema)>,
+    tables: Vec<(FullName, &SqlTableSchema)>,
 ) -> Result<DefinitionModel, DefinitionError> {
     let definitions = &stored.definitions;
     for (key, record) in tables {
@@ -407,7 +407,8 @@ fn complete_model(
 /// Adds the views, functions and shared triggers, which all feature levels store as source.
 fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
     let views = stored.definitions.views.iter();
-    model.views = views.map(|it| ((it.schema.clone(), it.name.clone()), it.clone())).collect();
+    model.views =
+        views.map(|it| (FullName::new(it.schema.clone(), it.name.clone()), it.clone())).collect();
     let functions = stored.definitions.functions.iter().filter(|it| !is_generated(&it.source));
     model.functions = functions.cloned().collect::<Vec<_>>().into();
     model.service_triggers = StoredTrigger::decode_shared(&stored.definitions);
@@ -417,7 +418,7 @@ fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
 /// Reads the shared definitions and `tables` from their `source`.
 fn import_sources(
     stored: &StoredCatalog,
-    tables: &[&(ObjectKey, &SqlTableSchema)],
+    tables: &[&(FullName, &SqlTableSchema)],
 ) -> Result<DefinitionModel, DefinitionError> {
     let names: Vec<_> = tables.iter().map(|(key, _)| imply_collection(key)).collect();
     let mut files = vec![SqlFile { name: "_sql", content: &stored.definitions.source }];

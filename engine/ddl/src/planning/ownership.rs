@@ -20,7 +20,7 @@ use aerodb_proto::{
     NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeFinding,
     SqlUpgradeOutcome,
 };
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::rebound_calls::list_rebound;
 use super::stored_state::StoredState;
@@ -33,7 +33,6 @@ use crate::model::grants::GrantObject;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, ModelTable};
-use crate::syntax::names::ObjectKey;
 use crate::translation::policies::name_policy;
 
 /// The system collection that holds the policies of `storage.objects`.
@@ -64,7 +63,7 @@ impl RecordedChange<'_> {
     /// `tables` and `definitions`. Returns the translations to replace and to keep.
     pub(super) fn complete_records(
         &self,
-        tables: &mut BTreeMap<String, (ObjectKey, SqlTableSchema)>,
+        tables: &mut BTreeMap<String, (FullName, SqlTableSchema)>,
         definitions: &mut SqlDefinitions,
     ) -> SqlResult<OwnedDefinitions> {
         let Self { old, wanted, origins } = *self;

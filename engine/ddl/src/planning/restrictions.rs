@@ -10,15 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{SqlFunctionSource, SqlViewSource};
-use aerodb_sql::SqlResult;
 use aerodb_sql::base::SharedMap;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::load::load_stored;
 use super::{DefinitionPlan, StoredCatalog, run_guarded};
 use crate::model::ModelTable;
 use crate::model::grants::{GrantObject, GrantSet};
 use crate::rendering::{quote_key, quote_name, render_policy};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
 
 /// The role that scripts and the service key have, which is never restricted.
@@ -41,8 +40,8 @@ struct TableOpening {
 /// Who can access what, before a script or after one of its transactions.
 #[derive(Debug)]
 pub struct AccessSnapshot {
-    tables: BTreeMap<ObjectKey, TableOpening>,
-    views: SharedMap<ObjectKey, SqlViewSource>,
+    tables: BTreeMap<FullName, TableOpening>,
+    views: SharedMap<FullName, SqlViewSource>,
     functions: Vec<SqlFunctionSource>,
     /// The collections that the transaction dropped, renamed or created again.
     replaced: BTreeSet<String>,
@@ -58,7 +57,7 @@ pub struct EarlyRestrictions {
 }
 
 impl TableOpening {
-    fn describe(key: &ObjectKey, table: &ModelTable) -> Self {
+    fn describe(key: &FullName, table: &ModelTable) -> Self {
         let privileges = table.grants.iter().map(|grant| {
             (grant.role.clone(), grant.privilege, grant.object.column_name().map(str::to_owned))
         });
@@ -120,7 +119,7 @@ impl EarlyRestrictions {
         self.reopening.push(format!("grant {privilege} to {role}"));
     }
 
-    fn restrict_table(&mut self, key: &ObjectKey, table: &TableOpening, bounds: &[&TableOpening]) {
+    fn restrict_table(&mut self, key: &FullName, table: &TableOpening, bounds: &[&TableOpening]) {
         let name = quote_key(key);
         let mut excess = table.list_excess(bounds);
         // If row-level security is what the table lacks, enable it before revoking anything.

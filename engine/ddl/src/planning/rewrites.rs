@@ -5,14 +5,13 @@
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
 use aerodb_sql::catalog::names::list_row_references;
-use aerodb_sql::{SessionZone, SqlValue};
+use aerodb_sql::{FullName, SessionZone, SqlValue};
 
 use super::column_edits::{InitialValue, InitialValues, follow_column};
 use crate::derivation::validate::evaluate_in_zone;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::{DefinitionModel, ModelTable, describe_key};
 use crate::rendering::{quote_always, quote_name};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// A table before or after the statements.
@@ -74,7 +73,7 @@ impl<'t> TableVersion<'t> {
 /// Returns `None` if the existing rows can stay as they are, and otherwise the error message for a
 /// table that has rows.
 pub(super) fn describe_rewrite(
-    key: &ObjectKey,
+    key: &FullName,
     old: TableVersion<'_>,
     new: TableVersion<'_>,
     rows: ExistingRows<'_>,
@@ -249,7 +248,7 @@ fn normalize(expression: &str) -> Vec<&str> {
 
 /// Whether a check reads only new columns, and accepts the values that existing rows have there.
 fn holds_for_new_columns(
-    key: &ObjectKey,
+    key: &FullName,
     check: &SqlCheck,
     old: TableVersion<'_>,
     new: TableVersion<'_>,
@@ -265,7 +264,7 @@ fn holds_for_new_columns(
     let values: Vec<_> = added.filter(is_read).map(select).collect();
     // The query fails if the check also reads an old column.
     let expression = &check.expression;
-    let table = quote_name(&key.1);
+    let table = quote_name(&key.name);
     let query =
         format!("select ({expression}) is not false from (select {}) {table}", values.join(", "));
     !values.is_empty()

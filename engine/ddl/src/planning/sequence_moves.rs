@@ -8,22 +8,26 @@ use std::collections::BTreeSet;
 
 use aerodb_proto::sql_sequence_location::Kind;
 use aerodb_proto::{SqlDefinitions, SqlSequenceLocation, SqlSequenceMove};
+use aerodb_sql::FullName;
 
 use super::CollectionChange;
 use super::stored_state::StoredState;
 use crate::commands::reader::DefinitionReader;
 use crate::derivation::is_local_change;
 use crate::model::DefinitionModel;
-use crate::syntax::names::ObjectKey;
 
 /// The sequences that are not ID counters.
-fn list_named(definitions: &SqlDefinitions) -> BTreeSet<ObjectKey> {
-    definitions.sequences.iter().map(|it| (it.schema.clone(), it.name.clone())).collect()
+fn list_named(definitions: &SqlDefinitions) -> BTreeSet<FullName> {
+    definitions
+        .sequences
+        .iter()
+        .map(|it| FullName::new(it.schema.clone(), it.name.clone()))
+        .collect()
 }
 
-fn locate(model: &DefinitionModel, named: &BTreeSet<ObjectKey>, key: &ObjectKey) -> Option<Kind> {
+fn locate(model: &DefinitionModel, named: &BTreeSet<FullName>, key: &FullName) -> Option<Kind> {
     if named.contains(key) {
-        return Some(Kind::Sequence(format!("{}.{}", key.0, key.1)));
+        return Some(Kind::Sequence(format!("{}.{}", key.schema, key.name)));
     }
     let (table, _) = model.sequences.get(key)?.owner.as_ref()?;
     Some(Kind::Counter(model.name_collection(table)))
@@ -75,7 +79,7 @@ pub(super) fn list_sequence_moves(
             warnings.push(format!(
                 "sequence {} now numbers a primary key and skips any remaining values below 1; \
                  to use them, give it a START below 1 and call setval",
-                key.1
+                key.name
             ));
         }
         if is_needed {

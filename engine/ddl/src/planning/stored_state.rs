@@ -11,6 +11,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use aerodb_proto::{Collection, SqlDefinitions, SqlTableSchema};
+use aerodb_sql::FullName;
 
 use super::load::{has_independent_records, load_similar, load_stored};
 use super::{DefinitionError, StoredCatalog, StoredCollection};
@@ -18,7 +19,6 @@ use crate::commands::dependencies::SharedDependencies;
 use crate::commands::reader::DefinitionReader;
 use crate::derivation::{CatalogDerivation, ModelCompilation, list_different_keys};
 use crate::model::{CopyOnWrite, DefinitionModel};
-use crate::syntax::names::ObjectKey;
 
 /// How many catalogs stay cached. The steps of a migration are planned once to check them, and then
 /// again to run them.
@@ -34,7 +34,7 @@ pub(super) struct LoadedCatalog {
     /// A copy with an empty cache. Sharing the cache would create a cycle of `Arc`s.
     pub(super) stored: StoredCatalog,
     pub(super) derivation: Arc<CatalogDerivation>,
-    outdated: BTreeSet<ObjectKey>,
+    outdated: BTreeSet<FullName>,
     /// The total length of the `source` of all collections.
     source_bytes: usize,
     /// The result of [`has_independent_records`].
@@ -222,7 +222,7 @@ impl<'s> StoredState<'s> {
     }
 
     /// The tables whose records the next plan writes again.
-    pub(super) fn outdated(&self) -> &BTreeSet<ObjectKey> {
+    pub(super) fn outdated(&self) -> &BTreeSet<FullName> {
         &self.loaded.outdated
     }
 
@@ -301,7 +301,7 @@ fn list_outdated(
     stored: &StoredCatalog,
     derivation: &CatalogDerivation,
     earlier: Option<&CatalogDifference<'_>>,
-) -> BTreeSet<ObjectKey> {
+) -> BTreeSet<FullName> {
     // With an earlier result, only the tables that were outdated or have changed are candidates.
     let mut keys = BTreeSet::new();
     if let Some(CatalogDifference { earlier, added, .. }) = earlier {

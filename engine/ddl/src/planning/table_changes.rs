@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{NativeTable, SqlTableSchema};
+use aerodb_sql::FullName;
 
 use super::CollectionChange;
 use super::column_edits::{EditedTable, follow_edits};
@@ -14,7 +15,6 @@ use super::rewrites::{ExistingRows, TableVersion, describe_rewrite};
 use super::stored_state::StoredState;
 use crate::commands::table_renames::FORMER_TABLE;
 use crate::model::{DefinitionModel, ModelTable};
-use crate::syntax::names::ObjectKey;
 
 /// For the collection of a wanted table, the stored collection that has its rows.
 pub type CollectionOrigins = BTreeMap<String, String>;
@@ -45,7 +45,7 @@ pub(crate) struct TableComparison<'c> {
     /// The stored translations, by collection.
     pub(crate) recorded: &'c BTreeMap<String, NativeTable>,
     /// Why a table with a new constraint must be empty.
-    pub(crate) unverified: &'c BTreeMap<ObjectKey, String>,
+    pub(crate) unverified: &'c BTreeMap<FullName, String>,
     /// The wanted definitions come from statements, and not from files.
     pub(crate) is_incremental: bool,
 }
@@ -53,7 +53,7 @@ pub(crate) struct TableComparison<'c> {
 /// A wanted table in each of its forms.
 #[derive(Clone, Copy)]
 pub(crate) struct WantedTable<'c> {
-    pub(crate) key: &'c ObjectKey,
+    pub(crate) key: &'c FullName,
     pub(crate) table: &'c ModelTable,
     pub(crate) record: &'c SqlTableSchema,
     pub(crate) plan: &'c NativeTable,
@@ -61,7 +61,7 @@ pub(crate) struct WantedTable<'c> {
 
 impl<'c> TableComparison<'c> {
     /// The stored table whose collection is `name`.
-    pub(super) fn find_stored(self, name: &str) -> Option<(&'c ObjectKey, &'c ModelTable)> {
+    pub(super) fn find_stored(self, name: &str) -> Option<(&'c FullName, &'c ModelTable)> {
         self.old.model.tables.get_key_value(self.old.find_table(name)?.0)
     }
 
@@ -100,7 +100,7 @@ impl<'c> TableComparison<'c> {
         {
             // During a change of the primary key, it is the replacement of the same table, and so
             // keeps the indexes and policies that were added through the admin API.
-            let former = (key.0.clone(), FORMER_TABLE.to_owned());
+            let former = FullName::new(key.schema.clone(), FORMER_TABLE);
             if *successor == self.model.name_collection(&former) {
                 change.before = self.describe_stored(name);
                 change.is_recreated = true;
@@ -127,7 +127,7 @@ impl<'c> TableComparison<'c> {
         };
         // Rows need no validation if a revert restores them, or if they are only about to be
         // copied.
-        if origin.is_none() || (self.is_incremental && key.1 != FORMER_TABLE) {
+        if origin.is_none() || (self.is_incremental && key.name != FORMER_TABLE) {
             self.compare_rows(wanted, (stored, stored_record), &mut change);
         }
         let renames_id = before.id_name != after.id_name;

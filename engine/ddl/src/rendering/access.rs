@@ -1,21 +1,22 @@
 //! Renders roles, and the privileges on columns and sequences.
 
+use aerodb_sql::FullName;
+
 use super::{quote_key, quote_name};
 use crate::model::grants::{FutureKind, GrantObject, GrantSet};
 use crate::model::roles::SERVICE_ROLE;
 use crate::model::{DefinitionModel, ModelSequence};
-use crate::syntax::names::ObjectKey;
 
 impl ModelSequence {
     /// The statements that give the sequence exactly its privileges. They start with `REVOKE ALL`,
     /// because creating the sequence applies the default privileges.
-    pub(crate) fn render_grants(&self, model: &DefinitionModel, key: &ObjectKey) -> Vec<String> {
+    pub(crate) fn render_grants(&self, model: &DefinitionModel, key: &FullName) -> Vec<String> {
         let revoked = self.grants.list_service_revocations();
-        let mut restored = model.list_default_revocations(FutureKind::Sequences, &key.0);
+        let mut restored = model.list_default_revocations(FutureKind::Sequences, &key.schema);
         restored.retain(|privilege| !revoked.contains(privilege));
         if restored.is_empty()
             && self.grants == GrantSet::of_open_sequence()
-            && (!model.postgres_rules || list_sequence_defaults(model, &key.0) == self.grants)
+            && (!model.postgres_rules || list_sequence_defaults(model, &key.schema) == self.grants)
         {
             return Vec::new();
         }
@@ -77,7 +78,7 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
 
 impl GrantSet {
     /// The statements that grant the privileges on the columns of `table`.
-    pub(crate) fn render_columns(&self, table: &ObjectKey) -> Vec<String> {
+    pub(crate) fn render_columns(&self, table: &FullName) -> Vec<String> {
         let table = quote_key(table);
         let statements = self.group_columns().into_iter().map(|((role, operation), columns)| {
             let columns: Vec<_> = columns.iter().map(|column| quote_name(column)).collect();

@@ -1,12 +1,11 @@
 //! Renders `COMMENT ON` statements.
 
 use aerodb_proto::SqlObjectIdentity;
-use aerodb_sql::{SqlCatalog, SqlResult};
+use aerodb_sql::{FullName, SqlCatalog, SqlResult};
 
 use super::{quote_key, quote_name, quote_string};
 use crate::model::{DefinitionModel, ObjectName, ObjectPart, PartKind};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use crate::syntax::triggers::RULE_PREFIX;
 
@@ -53,7 +52,7 @@ pub(crate) fn render_comment_target(
         PartKind::Whole if model.domains.contains_key(key) => format!("domain {parent}"),
         PartKind::Whole => format!("type {parent}"),
         PartKind::Column => format!("column {parent}.{name}"),
-        PartKind::Index => format!("index {}.{name}", quote_name(&key.0)),
+        PartKind::Index => format!("index {}.{name}", quote_name(&key.schema)),
         PartKind::Constraint if is_type => format!("constraint {name} on domain {parent}"),
         PartKind::Constraint => format!("constraint {name} on {parent}"),
         PartKind::Statistics => format!("statistics {}", part.name),
@@ -67,7 +66,7 @@ pub(crate) fn render_comment_target(
 
 /// The keyword for a relation. A materialized view normally counts as a table. Only the model of an
 /// export lists it among both the tables and the views.
-fn name_relation_kind(model: &DefinitionModel, key: &ObjectKey) -> &'static str {
+fn name_relation_kind(model: &DefinitionModel, key: &FullName) -> &'static str {
     if model.sequences.contains_key(key) {
         "sequence"
     } else if !model.views.contains_key(key) {
@@ -83,7 +82,7 @@ fn name_relation_kind(model: &DefinitionModel, key: &ObjectKey) -> &'static str 
 pub(crate) struct RoutineHead {
     /// `function` or `procedure`.
     pub(crate) keyword: &'static str,
-    pub(crate) key: ObjectKey,
+    pub(crate) key: FullName,
     /// Its name and its parameters, without their defaults.
     pub(crate) signature: String,
     /// Where the parameters start in its source.

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{SqlCollation, SqlDefinitions, SqlTableSchema, SqlViewSource};
-use aerodb_sql::TriggerState;
+use aerodb_sql::{FullName, TriggerState};
 use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 
 pub(crate) use aerodb_sql::catalog::names::{quote_always, quote_key, quote_name, quote_string};
@@ -25,7 +25,6 @@ use crate::model::{
     API_ROLES, ColumnType, DefinitionModel, ElementType, FORM_CLASSES, IndexKey, ModelCheck,
     ModelColumn, ModelIndex, ModelTable, ValueSource,
 };
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
 use crate::syntax::triggers::{TriggerParts, render_switch};
 use comments::render_stored_comments;
@@ -46,7 +45,7 @@ pub(crate) fn render_type(column_type: &ColumnType) -> String {
     if column_type.is_array { element + "[]" } else { element }
 }
 
-pub(crate) fn render_next_value(sequence: &ObjectKey) -> String {
+pub(crate) fn render_next_value(sequence: &FullName) -> String {
     format!("nextval({})", quote_string(&quote_key(sequence)))
 }
 
@@ -108,7 +107,8 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
 pub(crate) fn render_event_trigger(trigger: &aerodb_proto::SqlEventTrigger) -> Vec<String> {
     let name = quote_name(&trigger.name);
     let tags: Vec<_> = trigger.tags.iter().map(|tag| quote_string(tag)).collect();
-    let function = quote_key(&(trigger.function_schema.clone(), trigger.function_name.clone()));
+    let function =
+        quote_key(&FullName::new(trigger.function_schema.clone(), trigger.function_name.clone()));
     let mut statements = vec![format!(
         "create event trigger {name} on ddl_command_end when tag in ({})\n  \
          execute function {function}()",
@@ -137,7 +137,7 @@ fn render_service_revocations(name: &str, defaults: &[&str], grants: &GrantSet) 
 }
 
 fn render_view(view: &SqlViewSource, default_revocations: &[&str]) -> String {
-    let name = quote_key(&(view.schema.clone(), view.name.clone()));
+    let name = quote_key(&FullName::new(view.schema.clone(), view.name.clone()));
     let mut head = format!("create view {name}");
     if !view.columns.is_empty() {
         head += &format!(" ({})", list_names(&view.columns));
@@ -157,12 +157,12 @@ fn render_view(view: &SqlViewSource, default_revocations: &[&str]) -> String {
 }
 
 /// The start of the statement that creates a table.
-pub(crate) fn render_table_head(key: &ObjectKey) -> String {
+pub(crate) fn render_table_head(key: &FullName) -> String {
     format!("create table {} (", quote_key(key))
 }
 
 /// A table with its sequences, indexes, privileges and policies.
-pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> String {
+pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &ModelTable) -> String {
     let name = quote_key(key);
     let mut statements = Vec::new();
     let mut ownerships = Vec::new();
@@ -198,16 +198,16 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
     statements.extend(indexes.map(|index| render_index(index, &name)));
     statements.push(format!("revoke all on table {name} from public, anon, authenticated"));
-    let mut defaults = [key.0.as_str(), ""]
+    let mut defaults = [key.schema.as_str(), ""]
         .into_iter()
         .flat_map(|scope| model.grants.list(GrantObject::future(FutureKind::Tables, scope)));
-    if key.0 != "public" && defaults.any(|(role, _)| role == SERVICE_ROLE) {
+    if key.schema != "public" && defaults.any(|(role, _)| role == SERVICE_ROLE) {
         statements.push(format!("revoke all on table {name} from service_role"));
     }
     let grants = group_grants(&table.grants);
     statements
         .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
-    let defaults = model.list_default_revocations(FutureKind::Tables, &key.0);
+    let defaults = model.list_default_revocations(FutureKind::Tables, &key.schema);
     statements.extend(render_service_revocations(&name, &defaults, &table.grants));
     statements.extend(table.grants.render_columns(key));
     if table.has_row_security {
@@ -242,7 +242,7 @@ fn group_grants(grants: &GrantSet) -> impl Iterator<Item = (String, String)> {
 }
 
 /// The options of a sequence, such as its start, increment and bounds.
-pub(crate) fn render_steps(model: &DefinitionModel, key: &ObjectKey) -> String {
+pub(crate) fn render_steps(model: &DefinitionModel, key: &FullName) -> String {
     let Some(sequence) = model.sequences.get(key) else { return String::new() };
     let minimum = *model.find_sequence_range(key).start();
     // The default start is the minimum.
@@ -538,7 +538,7 @@ pub(crate) fn is_generated(source: &str) -> bool {
 }
 
 /// The statement that sets the column option `aerodb.stored_as`.
-pub(crate) fn render_stored_form(table: &ObjectKey, column: &str, form: IntegerForm) -> String {
+pub(crate) fn render_stored_form(table: &FullName, column: &str, form: IntegerForm) -> String {
     let table = quote_key(table);
     let column = quote_name(column);
     let value = match form {

@@ -1,11 +1,10 @@
 //! Renders the partitions of a table as DDL, and their bounds as SQL conditions on a row.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::quote_key;
 use crate::model::partitions::{PartitionBound, TablePartitioning};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
 /// Splits a list at its outer commas.
@@ -63,7 +62,7 @@ impl TablePartitioning {
 
     /// The statements that create the partitions of the table `parent`.
     pub(super) fn render_partitions(&self, parent: &str) -> Vec<String> {
-        let render = |(key, bound): (&ObjectKey, &PartitionBound)| {
+        let render = |(key, bound): (&FullName, &PartitionBound)| {
             format!("create table {} partition of {parent} {}", quote_key(key), bound.render())
         };
         self.bounds.iter().map(render).collect()

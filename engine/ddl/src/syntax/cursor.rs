@@ -2,9 +2,9 @@
 //! ever ignored by accident.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{ErrorKind, SourcePosition, SqlError, SqlResult, SqlStatement};
+use aerodb_sql::{ErrorKind, FullName, SourcePosition, SqlError, SqlResult, SqlStatement};
 
-use super::names::{ObjectKey, truncate_name};
+use super::names::truncate_name;
 use super::tokens::{SqlToken, TokenCursor, TokenKind};
 
 /// An error with an alternative.
@@ -143,13 +143,13 @@ impl<'t> StatementCursor<'t> {
     }
 
     /// Reads a name, which is in `public` unless it has a schema.
-    pub(crate) fn read_key(&mut self) -> SqlResult<ObjectKey> {
+    pub(crate) fn read_key(&mut self) -> SqlResult<FullName> {
         let first = self.read_name()?;
-        Ok(if self.eat(".") { (first, self.read_name()?) } else { ("public".to_owned(), first) })
+        Ok(if self.eat(".") { (first, self.read_name()?) } else { FullName::new("public", first) })
     }
 
     /// Reads the name of a table, and skips `ONLY` or `*`.
-    pub(crate) fn read_table(&mut self) -> SqlResult<ObjectKey> {
+    pub(crate) fn read_table(&mut self) -> SqlResult<FullName> {
         let is_enclosed = self.eat_any(&["only (", "only"]) == Some("only (");
         let key = self.read_key()?;
         if is_enclosed {

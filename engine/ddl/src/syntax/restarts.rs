@@ -1,12 +1,13 @@
 //! Reads the statements that restart a sequence. They change no definition, only a value.
 
+use aerodb_sql::FullName;
+
 use super::cursor::StatementCursor;
-use super::names::ObjectKey;
 
 /// `ALTER SEQUENCE ... RESTART`, or `ALTER TABLE ... ALTER COLUMN ... RESTART`.
 pub(crate) struct SequenceRestart {
     /// The sequence, or the table of `column`.
-    pub(crate) relation: ObjectKey,
+    pub(crate) relation: FullName,
     /// The identity column.
     pub(crate) column: Option<String>,
     /// `IF EXISTS`.

@@ -1,5 +1,6 @@
 //! Whose rows follow: the beginnings of `COPY` and `INSERT`.
 
+use aerodb_sql::FullName;
 use aerodb_sql::base::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
 
 /// A table as a statement names it.
@@ -52,8 +53,10 @@ pub fn insert_start(text: &str) -> InsertStart {
 }
 
 /// A partition and the table that it belongs to, if the statement says so.
-pub fn attached_partition(statement: &str) -> Option<((String, String), (String, String))> {
-    let name = |target: RowTarget| (target.schema.unwrap_or("public".to_owned()), target.table);
+pub fn attached_partition(statement: &str) -> Option<(FullName, FullName)> {
+    let name = |target: RowTarget| {
+        FullName::new(target.schema.unwrap_or("public".to_owned()), target.table)
+    };
     let mut words = NameCursor(statement);
     if words.keyword("create") && words.keyword("table") {
         let _ = words.keyword("if") && words.keyword("not") && words.keyword("exists");
@@ -143,7 +146,7 @@ mod tests {
 
     #[test]
     fn partitions_are_found() {
-        let name = |table: &str| ("public".to_owned(), table.to_owned());
+        let name = |table: &str| FullName::new("public", table);
         for statement in [
             "ALTER TABLE ONLY public.m ATTACH PARTITION public.\"m1\" FOR VALUES IN (1)",
             "CREATE TABLE m1 PARTITION OF m DEFAULT",

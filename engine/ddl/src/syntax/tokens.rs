@@ -1,6 +1,7 @@
 //! Tokens of any input, including SQL that `sqlparser` rejects: PL/pgSQL, fragments of dynamic
 //! SQL and newer syntax. A statement that restricts access must be recognized in all of them.
 
+use aerodb_sql::FullName;
 use aerodb_sql::base::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
 
 /// What a token is.
@@ -110,8 +111,8 @@ pub(crate) struct WrittenName {
 
 impl WrittenName {
     /// The schema and the name; `public` where no schema is written.
-    pub(crate) fn resolve(self) -> (String, String) {
-        (self.schema.unwrap_or_else(|| "public".to_owned()), self.name)
+    pub(crate) fn resolve(self) -> FullName {
+        FullName::new(self.schema.unwrap_or_else(|| "public".to_owned()), self.name)
     }
 }
 

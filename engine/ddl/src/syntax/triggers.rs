@@ -7,10 +7,9 @@ use std::ops::Range;
 
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_sql::catalog::names::apply_edits;
-use aerodb_sql::{SqlResult, TriggerState};
+use aerodb_sql::{FullName, SqlResult, TriggerState};
 
 use super::cursor::StatementCursor;
-use super::names::ObjectKey;
 use super::tokens::tokenize;
 
 /// A rule (`CREATE RULE`) is stored as a trigger whose name starts with this prefix.
@@ -24,7 +23,7 @@ pub(crate) struct TriggerParts {
     pub(crate) name: String,
     /// The byte range of the name in the statement.
     pub(crate) name_bytes: Range<usize>,
-    pub(crate) table: ObjectKey,
+    pub(crate) table: FullName,
     /// The byte range of the `WHEN` clause. Without one, it is an empty range before `EXECUTE`.
     condition_bytes: Range<usize>,
 }
@@ -114,7 +113,7 @@ fn switch_condition(source: &str, parts: &TriggerParts, is_enabled: bool) -> Sql
 /// A trigger as PostgreSQL represents it: the user's statement, and a separate state.
 pub(crate) struct PlainTrigger {
     pub(crate) name: String,
-    pub(crate) table: ObjectKey,
+    pub(crate) table: FullName,
     /// Its statement, without the condition that disables it.
     pub(crate) source: String,
     pub(crate) state: TriggerState,
@@ -134,7 +133,7 @@ pub(crate) fn find_argument(source: &str, function: &str) -> Option<String> {
     let mut cursor = StatementCursor::new(source, &tokens);
     cursor.take_until(&["execute function"]);
     cursor.expect("execute function").ok()?;
-    let (schema, name) = cursor.read_key().ok()?;
+    let FullName { schema, name } = cursor.read_key().ok()?;
     cursor.expect("(").ok()?;
     if format!("{schema}.{name}") == function { cursor.read_string().ok() } else { None }
 }

@@ -1,6 +1,6 @@
 //! Parses `VACUUM FULL`. Other forms of `VACUUM` have no effect.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::cursor::StatementCursor;
 use super::tokens::tokenize;
@@ -12,7 +12,7 @@ const KEYWORD_OPTIONS: [&str; 5] = ["full", "freeze", "verbose", "analyze", "ana
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FullVacuum {
     /// The schema and name of each table. Empty for the whole database.
-    pub tables: Vec<(String, String)>,
+    pub tables: Vec<FullName>,
 }
 
 /// Parses `statement` if it is `VACUUM FULL` or `VACUUM (FULL)`.
@@ -44,7 +44,7 @@ fn read_option(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
     Ok(!matches!(value, Some("false" | "off" | "0")))
 }
 
-fn read_table(cursor: &mut StatementCursor<'_>) -> SqlResult<(String, String)> {
+fn read_table(cursor: &mut StatementCursor<'_>) -> SqlResult<FullName> {
     let table = cursor.read_key()?;
     // A list of columns concerns only `ANALYZE`.
     if cursor.is_at("(") {

@@ -4,11 +4,12 @@
 //! names AS SELECT relname FROM pg_class`.
 
 use aerodb_sql::catalog::names::BoundNames;
-use aerodb_sql::{ExpressionContext, ObjectClass, SqlCatalog, SqlResult, SqlType, StructuredType};
+use aerodb_sql::{
+    ExpressionContext, FullName, ObjectClass, SqlCatalog, SqlResult, SqlType, StructuredType,
+};
 
 use crate::model::{DefinitionModel, ValueSource};
 use crate::syntax::cursor::refuse;
-use crate::syntax::names::ObjectKey;
 
 /// Whether `used` contains an OID alias type that older nodes lack: any except `regclass`.
 fn contains_catalog_type(used: &SqlType) -> bool {
@@ -50,7 +51,7 @@ fn is_used_by_signatures(catalog: &SqlCatalog) -> bool {
 
 fn is_used_by_tables(model: &DefinitionModel, catalog: &SqlCatalog) -> bool {
     // This built-in table is not among the model's tables, but it can have policies.
-    let storage_objects = ("storage".to_owned(), "objects".to_owned());
+    let storage_objects = FullName::new("storage", "objects");
     model.tables.keys().chain([&storage_objects]).any(|key| {
         let context =
             ExpressionContext { table: Some(key.clone()), ..ExpressionContext::default() };
@@ -61,7 +62,7 @@ fn is_used_by_tables(model: &DefinitionModel, catalog: &SqlCatalog) -> bool {
 }
 
 /// Returns the SQL of the policies, checks, defaults and generated columns of the table `key`.
-fn list_expressions<'m>(model: &'m DefinitionModel, key: &ObjectKey) -> Vec<&'m String> {
+fn list_expressions<'m>(model: &'m DefinitionModel, key: &FullName) -> Vec<&'m String> {
     let policies = model.list_policies_on(key).iter();
     let mut sources: Vec<_> = policies.flat_map(|it| it.using.iter().chain(&it.check)).collect();
     let Some(table) = model.tables.get(key) else { return sources };

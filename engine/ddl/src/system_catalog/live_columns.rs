@@ -1,7 +1,7 @@
 //! The columns of system relations that depend on stored data, and are read anew by each scan.
 
 use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess, SystemContext};
-use aerodb_sql::{SqlResult, SqlValue};
+use aerodb_sql::{FullName, SqlResult, SqlValue};
 
 use super::objects::RelationKind;
 use super::row_set::{CatalogRow, RowSubject};
@@ -97,14 +97,14 @@ fn read_last_value(
     row: &CatalogRow,
     context: &mut SystemContext<'_, '_>,
 ) -> SqlResult<SqlValue> {
-    let key = (row.values[0].to_string(), row.values[1].to_string());
-    if key.0 == LISTED_TEMPORARY_SCHEMA
+    let key = FullName::new(row.values[0].to_string(), row.values[1].to_string());
+    if key.schema == LISTED_TEMPORARY_SCHEMA
         && let Some(sequence) = catalog.model.sequences.get(&key)
-        && let Some(((_, table), column)) = &sequence.owner
+        && let Some((FullName { name: table, .. }, column)) = &sequence.owner
     {
         return Ok(context
             .read_temporary_serial(table, column)
             .map_or(SqlValue::Null, SqlValue::Int));
     }
-    context.read_last_value(&format!("{}.{}", key.0, key.1))
+    context.read_last_value(&format!("{}.{}", key.schema, key.name))
 }

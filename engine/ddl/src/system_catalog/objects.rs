@@ -22,7 +22,7 @@ mod types;
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::QualifiedName;
+use aerodb_sql::{FullName, QualifiedName};
 use sha2::{Digest, Sha256};
 
 pub(super) use columns::ColumnEntry;
@@ -44,7 +44,6 @@ pub(super) use types::{TypeEntry, TypeUse};
 use super::declarations::{Oid, find_class_oid};
 use super::snapshot::CatalogSnapshot;
 use crate::model::{ObjectName, ObjectPart, PartKind};
-use crate::syntax::names::ObjectKey;
 
 /// The first OID that comes from a hash. All stored IDs are lower.
 const FIRST_DERIVED_OID: Oid = 1 << 30;
@@ -86,11 +85,11 @@ pub(crate) struct ObjectDirectory<T> {
 }
 
 impl<T> ObjectDirectory<T> {
-    fn new(entries: Vec<T>, identify: fn(&T) -> (Oid, &ObjectKey)) -> Self {
+    fn new(entries: Vec<T>, identify: fn(&T) -> (Oid, &FullName)) -> Self {
         let mut by_oid = BTreeMap::new();
         let mut by_name: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for (position, entry) in entries.iter().enumerate() {
-            let (oid, (schema, name)) = identify(entry);
+            let (oid, FullName { schema, name }) = identify(entry);
             by_oid.insert(oid, position);
             by_name.entry(name.clone()).or_default().push((schema.clone(), position));
         }
@@ -135,10 +134,10 @@ impl<T> ObjectDirectory<T> {
 
 impl CatalogSnapshot {
     /// The OID of an index, constraint, policy or trigger of the relation `key`.
-    pub(super) fn find_part_oid(&self, key: &ObjectKey, kind: PartKind, name: &str) -> Oid {
+    pub(super) fn find_part_oid(&self, key: &FullName, kind: PartKind, name: &str) -> Oid {
         let relation = ObjectName::Relation(key.clone());
         let stored = self.identities.find_id(&relation, &ObjectPart::new(kind, name));
-        stored.unwrap_or_else(|| derive_oid(&[kind.as_str_name(), &key.0, &key.1, name]))
+        stored.unwrap_or_else(|| derive_oid(&[kind.as_str_name(), &key.schema, &key.name, name]))
     }
 
     fn find_stored_oid(&self, object: &ObjectName) -> Oid {

@@ -9,6 +9,7 @@ mod routines;
 mod schema;
 mod triggers;
 
+use aerodb_sql::FullName;
 use aerodb_sql::print::{DefinitionPrinter, RowContext, TextStyle};
 
 pub(super) use references::{REDACTED_MARK, TextKind, TextReference};
@@ -18,7 +19,6 @@ pub(super) use schema::VisibleSchema;
 use super::objects::SearchPath;
 use super::quoting::quote_key;
 use super::snapshot::CatalogSnapshot;
-use crate::syntax::names::ObjectKey;
 
 /// The path with which every user-defined name gets its schema.
 const EMPTY_PATH: SearchPath<'static> = Some(&[]);
@@ -31,12 +31,12 @@ pub(crate) struct CatalogPrinter<'p> {
 }
 
 impl CatalogPrinter<'_> {
-    fn print_condition(&mut self, table: &ObjectKey, source: &str) -> String {
+    fn print_condition(&mut self, table: &FullName, source: &str) -> String {
         self.sql.print_expression(source, "boolean", RowContext::Table(table))
     }
 
     /// The relation of an index, trigger or rule. Only the pretty style can omit its schema.
-    fn print_target(&self, key: &ObjectKey) -> String {
+    fn print_target(&self, key: &FullName) -> String {
         match self.style {
             TextStyle::Plain => quote_key(key),
             TextStyle::Pretty => self.catalog.print_relation(key, self.path),

@@ -1,11 +1,11 @@
 //! Quotes identifiers in catalog output exactly where PostgreSQL does. The functions of the same
 //! names in `rendering`, which write stored definitions, quote more words, such as `storage`.
 
+use aerodb_sql::FullName;
+
 pub(super) use aerodb_sql::catalog::names::quote_printed as quote_name;
 
-use crate::syntax::names::ObjectKey;
-
-pub(super) fn quote_key((schema, name): &ObjectKey) -> String {
+pub(super) fn quote_key(FullName { schema, name }: &FullName) -> String {
     format!("{}.{}", quote_name(schema), quote_name(name))
 }
 

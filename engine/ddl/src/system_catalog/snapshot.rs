@@ -10,7 +10,8 @@ use aerodb_sql::catalog::system::{
 };
 use aerodb_sql::value::wire::{WireColumn, WireType};
 use aerodb_sql::{
-    DeclaredType, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue,
+    DeclaredType, FullName, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlTable, SqlType,
+    SqlValue,
 };
 
 use super::declarations::Oid;
@@ -20,7 +21,6 @@ use super::objects::{
 };
 use super::row_set::RowSet;
 use crate::model::{CatalogIdentities, DefinitionModel};
-use crate::syntax::names::ObjectKey;
 
 /// The work that a query is charged for loading one table, function or type.
 const LOADED_OBJECT_STEPS: usize = 8;
@@ -38,13 +38,13 @@ pub(crate) struct CatalogSnapshot {
     /// The OIDs, comments and annotations of the model's objects.
     pub(super) identities: CatalogIdentities,
     /// The tables that present system collections, such as `auth.users`.
-    pub(super) service_tables: Vec<ObjectKey>,
+    pub(super) service_tables: Vec<FullName>,
     /// Tells a session whether its copy with temporary tables is still current.
     pub(super) version: CatalogVersion,
     /// In such a copy, the owner of each temporary table and sequence.
-    pub(super) temporary_owners: BTreeMap<ObjectKey, String>,
+    pub(super) temporary_owners: BTreeMap<FullName, String>,
     /// The ordinary tables that stand for the temporary tables of a running migration.
-    pub(super) migration_tables: OnceLock<BTreeSet<ObjectKey>>,
+    pub(super) migration_tables: OnceLock<BTreeSet<FullName>>,
     pub(super) schemas: OnceLock<BTreeMap<String, Oid>>,
     pub(super) roles: OnceLock<BTreeMap<String, Oid>>,
     pub(super) relations: OnceLock<ObjectDirectory<RelationEntry>>,
@@ -52,7 +52,7 @@ pub(crate) struct CatalogSnapshot {
     pub(super) routines: OnceLock<ObjectDirectory<RoutineEntry>>,
     pub(super) constraints: OnceLock<BTreeMap<Oid, ConstraintEntry>>,
     /// The tables on either side of a foreign key.
-    pub(super) linked_tables: OnceLock<BTreeSet<ObjectKey>>,
+    pub(super) linked_tables: OnceLock<BTreeSet<FullName>>,
     pub(super) triggers: OnceLock<BTreeMap<Oid, TriggerEntry>>,
     pub(super) comments: OnceLock<BTreeMap<ObjectAddress, String>>,
     pub(super) row_sets: Mutex<BTreeMap<RowSetKey, Arc<RowSet>>>,
@@ -65,10 +65,11 @@ impl CatalogSnapshot {
     pub(crate) fn new(model: DefinitionModel, schema: &SqlSchema) -> Self {
         let services = schema.tables().filter(|mapped| mapped.kind != TableKind::Collection);
         let definitions = services.map(|mapped| &mapped.table.definition);
-        let mut service_tables: Vec<_> =
-            definitions.map(|table| (table.schema.clone(), table.name.clone())).collect();
+        let mut service_tables: Vec<_> = definitions
+            .map(|table| FullName::new(table.schema.clone(), table.name.clone()))
+            .collect();
         // Queries cannot read this table, but it can have policies.
-        service_tables.push(("realtime".to_owned(), "messages".to_owned()));
+        service_tables.push(FullName::new("realtime", "messages"));
         service_tables.sort();
         Self {
             identities: model.list_identities(schema.catalog()),

@@ -51,8 +51,8 @@ impl CatalogSnapshot {
         if entry.element != 0 {
             return Ok(self.find_compiled_type(entry.element)?.to_array());
         }
-        if entry.key.0 == PG_CATALOG {
-            return match entry.key.1.as_str() {
+        if entry.key.schema == PG_CATALOG {
+            return match entry.key.name.as_str() {
                 // An `xid` has the formats of an `oid`, which can be compared with `xmin`.
                 "xid" => Ok(SqlType::OID),
                 "xid8" => Ok(SqlType::Int8),
@@ -71,9 +71,9 @@ impl CatalogSnapshot {
             let element = self.find_type_details(entry.element);
             return DeclaredType { is_domain_array: element.domain.is_some(), ..element };
         }
-        if entry.key.0 == PG_CATALOG {
+        if entry.key.schema == PG_CATALOG {
             let strings = [StringType::Varchar, StringType::Name, StringType::Char];
-            let string_type = strings.into_iter().find(|it| entry.key.1 == it.catalog_name());
+            let string_type = strings.into_iter().find(|it| entry.key.name == it.catalog_name());
             return DeclaredType { string_type, ..DeclaredType::default() };
         }
         self.compiled.parse_declared_type(&quote_key(&entry.key)).unwrap_or_default()

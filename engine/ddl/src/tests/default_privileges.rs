@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::FullName;
+
 use super::exports::diff_change;
 use super::*;
 use crate::model::{AnnotationKind, ObjectName};
@@ -48,9 +50,7 @@ fn a_temporary_table_is_closed_to_custom_roles() {
         crate::commands::table_copies::expand_table(script, &mut BTreeSet::new()).unwrap();
     apply(&mut stored, &expanded);
     let model = run_guarded(|| load_stored(&stored)).unwrap();
-    assert!(
-        model.tables[&("public".to_owned(), "scratch".to_owned())].grants.iter().next().is_none()
-    );
+    assert!(model.tables[&FullName::new("public", "scratch")].grants.iter().next().is_none());
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn project_files_store_privileges_on_types_and_the_database() {
     let plan = plan_files(&empty, &[SqlFile { name: "_sql", content }]).unwrap();
     let pushed = apply_plan(&empty, &plan);
     let model = run_guarded(|| load_stored(&pushed)).unwrap();
-    let grade = ObjectName::Type(("public".to_owned(), "grade".to_owned()));
+    let grade = ObjectName::Type(FullName::new("public", "grade"));
     for (object, kind, expected) in [
         (grade, AnnotationKind::TypePrivileges, "usage anon"),
         (ObjectName::of_database(), AnnotationKind::DatabasePrivileges, "create anon"),
@@ -114,8 +114,6 @@ fn a_moved_table_is_closed_to_the_custom_roles_of_its_target() {
     let script = crate::suspend_custom_defaults(&stored, moved).unwrap();
     apply(&mut stored, &script);
     let after = run_guarded(|| load_stored(&stored)).unwrap();
-    assert!(
-        after.tables[&("public".to_owned(), "moved".to_owned())].grants.iter().next().is_none()
-    );
+    assert!(after.tables[&FullName::new("public", "moved")].grants.iter().next().is_none());
     assert_eq!(after.grants, before.grants);
 }

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use aerodb_sql::FullName;
+
 use super::*;
 use crate::planning::changes::plan_changes;
 use crate::planning::stored_state::{PlannerCache, StoredState};
@@ -142,7 +144,7 @@ fn a_change_derives_only_its_table_and_the_tables_that_depend_on_it() {
     apply(&mut stored, "alter table members add column since date");
     let after = StoredState::load(&stored).unwrap().derivation;
 
-    let key = |name: &str| ("public".to_owned(), name.to_owned());
+    let key = |name: &str| FullName::new("public", name);
     assert!(!after.shares_table(&before, &key("members")));
     assert!(!after.shares_table(&before, &key("notes")), "a function in its policy reads members");
     assert!(after.shares_table(&before, &key("unrelated")));

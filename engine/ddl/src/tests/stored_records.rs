@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::FullName;
+
 use super::*;
 use crate::export::{diff_catalogs, plan_dump};
 use crate::model::{ObjectName, ObjectPart, PartKind};
@@ -75,7 +77,7 @@ fn list_identities(stored: &StoredCatalog) -> BTreeSet<(u32, String)> {
 }
 
 fn find_id(stored: &StoredCatalog, table: &str, part: &ObjectPart) -> u32 {
-    let table = ObjectName::Relation(("public".to_owned(), table.to_owned()));
+    let table = ObjectName::Relation(FullName::new("public", table));
     load_stored(stored).unwrap().identities.find_id(&table, part).unwrap()
 }
 

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::{RowType, SqlType, SqlValue};
+use aerodb_sql::{FullName, RowType, SqlType, SqlValue};
 use serde_json::{Value, json};
 
 use crate::model::columns::{CollectionColumn, ColumnKind};
 use crate::model::{ColumnType, DefinitionModel, ElementType, ModelColumn};
-use crate::syntax::names::ObjectKey;
 
 impl ColumnKind {
     /// The `count` fields of a row literal such as `(1,"a b",)`, or `None` if it is malformed.
@@ -67,13 +66,13 @@ pub(crate) fn describe_type(column_type: &ColumnType) -> String {
             Some(("timestamptz", _)) => "timestamp with time zone".to_owned(),
             _ => name.clone(),
         },
-        ElementType::Named((schema, name)) => format!("{schema}.{name}"),
+        ElementType::Named(FullName { schema, name }) => format!("{schema}.{name}"),
     };
     if column_type.is_array { element + "[]" } else { element }
 }
 
 /// The JSON kind of each composite type. Types are visited after those that they contain.
-pub(crate) fn list_row_kinds(model: &DefinitionModel) -> BTreeMap<&ObjectKey, ColumnKind> {
+pub(crate) fn list_row_kinds(model: &DefinitionModel) -> BTreeMap<&FullName, ColumnKind> {
     let mut rows = BTreeMap::new();
     for (key, fields) in model.order_composite_types() {
         let fields = fields.iter().map(|(name, field_type)| CollectionColumn {
@@ -90,7 +89,7 @@ pub(crate) fn list_row_kinds(model: &DefinitionModel) -> BTreeMap<&ObjectKey, Co
 pub(crate) fn find_kind(
     model: &DefinitionModel,
     column_type: &ColumnType,
-    rows: &BTreeMap<&ObjectKey, ColumnKind>,
+    rows: &BTreeMap<&FullName, ColumnKind>,
 ) -> ColumnKind {
     let base = model.resolve_type(column_type);
     let element = match &base.element {

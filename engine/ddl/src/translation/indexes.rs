@@ -132,7 +132,7 @@ pub(crate) fn translate_indexes(
     // request turns out redundant, unless it is an interval: equal ones can have different IDs.
     if table.row_key == RowKey::Several || table.has_normalized_keys {
         let key =
-            IndexRequest::on_columns(table, format!("{}_pkey", table.key.1), &table.primary_key);
+            IndexRequest::on_columns(table, format!("{}_pkey", table.key.name), &table.primary_key);
         requests.insert(0, IndexRequest { is_unique: true, ..key });
     }
     // Constraints come first, because the other indexes only speed up queries.

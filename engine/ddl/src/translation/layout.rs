@@ -4,6 +4,7 @@
 use std::ops::Deref;
 
 use aerodb_proto::{NativeTable, NewReference};
+use aerodb_sql::FullName;
 
 use super::columns::ColumnField;
 use super::policies::TableAccess;
@@ -12,7 +13,6 @@ use crate::model::names::{is_id_name, name_field};
 use crate::model::plan::PlanNote;
 use crate::model::table_parts::IntegerForm;
 use crate::model::{DefinitionModel, ModelTable, TableDeclaration, format_origin};
-use crate::syntax::names::ObjectKey;
 
 /// What identifies the rows of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum RowKey {
 #[derive(Clone)]
 pub struct TableLayout {
     /// Its schema and name.
-    pub key: ObjectKey,
+    pub key: FullName,
     /// The name of its collection. It is empty for a built-in table such as `storage.objects`.
     pub collection: String,
     /// What its document IDs are made of.
@@ -57,7 +57,7 @@ impl Deref for TableLayout {
 
 impl TableLayout {
     /// The layout without references and grants.
-    pub(crate) fn new(model: &DefinitionModel, key: &ObjectKey, declaration: ModelTable) -> Self {
+    pub(crate) fn new(model: &DefinitionModel, key: &FullName, declaration: ModelTable) -> Self {
         let row_key = match &declaration.primary_key[..] {
             [_] if model.find_integer_id(&declaration).is_some() => RowKey::Integer,
             [name] if declaration.find_column(name).is_some() => RowKey::Text,

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::credential::USERS;
 use aerodb_proto::{NativeTable, NewReference, OnDelete};
+use aerodb_sql::FullName;
 
 use super::layout::TableLayout;
 use crate::model::columns::ColumnKind;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::ForeignKey;
 use crate::model::{DefinitionModel, ModelTable, is_key};
-use crate::syntax::names::ObjectKey;
 
 /// The maximum number of references from one collection.
 const REFERENCES_MAX: usize = 32;
@@ -29,11 +29,11 @@ pub(crate) fn is_sql_key(model: &DefinitionModel, key: &ForeignKey) -> bool {
 }
 
 /// Whether the IDs of a table or native collection are integers.
-pub(crate) fn has_integer_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
+pub(crate) fn has_integer_ids(model: &DefinitionModel, key: &FullName) -> bool {
     match model.tables.get(key) {
         Some(table) => model.find_integer_id(table).is_some(),
         // The map tells, for each collection that SQL did not create, whether it has integer IDs.
-        None => key.0 == "public" && model.native_collections.get(&key.1) == Some(&true),
+        None => key.schema == "public" && model.native_collections.get(&key.name) == Some(&true),
     }
 }
 
@@ -72,7 +72,7 @@ fn find_target(model: &DefinitionModel, key: &ForeignKey) -> Result<String, Box<
              the write",
         );
     }
-    let target = format!("{}.{}", key.table.0, key.table.1);
+    let target = format!("{}.{}", key.table.schema, key.table.name);
     let is_to_users = is_key(&key.table, "auth", "users");
     if !(is_to_users || model.tables.contains_key(&key.table) || model.is_native(&key.table)) {
         return refuse(

@@ -1,7 +1,7 @@
 //! Helpers for the syntax trees of `sqlparser`: they normalize names and types as PostgreSQL does,
 //! and take expressions apart.
 
-use aerodb_sql::MeteredDialect;
+use aerodb_sql::{FullName, MeteredDialect};
 use sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
     FunctionArguments, Ident, ObjectName, Value,
@@ -24,10 +24,10 @@ pub fn parts_of(name: &ObjectName) -> Vec<String> {
 }
 
 /// The schema and the name of a table or type; `public` where no schema is named.
-pub fn table_name(name: &ObjectName) -> (String, String) {
+pub fn table_name(name: &ObjectName) -> FullName {
     let mut parts = parts_of(name);
     let last = parts.pop().unwrap_or_default();
-    (parts.pop().unwrap_or_else(|| "public".to_owned()), last)
+    FullName::new(parts.pop().unwrap_or_else(|| "public".to_owned()), last)
 }
 
 /// A type as PostgreSQL prints it.
@@ -39,7 +39,7 @@ pub fn type_text(data_type: &DataType) -> String {
         DataType::Custom(name, modifiers) => {
             // A type of the app can have the name of a built-in one: `public.line`.
             let is_qualified = name.0.len() > 1;
-            let (schema, name) = table_name(name);
+            let FullName { schema, name } = table_name(name);
             let modifiers = modifiers.iter().map(ToString::to_string).collect::<Vec<_>>();
             let modifiers = if modifiers.is_empty() {
                 String::new()

@@ -3,6 +3,7 @@
 #[macro_use]
 pub(crate) mod error;
 
+mod full_name;
 pub mod lexer;
 pub(crate) mod limits;
 pub(crate) mod memory_pool;
@@ -17,6 +18,7 @@ pub(crate) mod spool;
 pub mod sqlstate;
 
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
+pub use full_name::FullName;
 pub use limits::{ConversionCharge, SpillThreshold, SqlLimits, SqlMeter, limit_conversion};
 pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, set_memory_contended, with_memory_pool};
 pub use panics::{contain_panics, is_panic_contained};

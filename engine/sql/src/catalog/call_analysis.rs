@@ -103,7 +103,7 @@ impl SqlCatalog {
             |name| matches!(crate::catalog::system::find_relation(name, None), Ok(Some(_)));
         relations.iter().chain(calls).any(|name| CONNECTION_OBJECTS.contains(&name.name.as_str()))
             && relations.iter().all(is_system)
-            && calls.iter().all(|call| self.functions.keys().all(|key| key.1 != call.name))
+            && calls.iter().all(|call| self.functions.keys().all(|key| key.name != call.name))
     }
 
     /// The functions of extensions that `name` means in an app's schema that has no function of
@@ -174,7 +174,7 @@ impl SqlCatalog {
                 let overloads = self
                     .functions
                     .iter()
-                    .filter(|(key, _)| key.1 == call.name)
+                    .filter(|(key, _)| key.name == call.name)
                     .flat_map(|(_, all)| all);
                 pending.extend(overloads.flat_map(|function| summarize(&function.syntax)));
             }

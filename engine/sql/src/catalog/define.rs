@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{BACKEND_ROLE, DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{FullName, SqlResult, sqlstate};
 use crate::catalog::TriggerState;
 use crate::run::builtins;
 use crate::syntax::commands::definitions::{
@@ -52,7 +52,8 @@ impl SqlCatalog {
                     .collect::<SqlResult<Vec<_>>>()?;
                 for (key, overloads) in &mut self.functions {
                     let is_selected = |it: &&mut Arc<SqlFunction>| {
-                        schemas.contains(&key.0) || selected.iter().any(|one| Arc::ptr_eq(one, it))
+                        schemas.contains(&key.schema)
+                            || selected.iter().any(|one| Arc::ptr_eq(one, it))
                     };
                     for function in overloads.iter_mut().filter(is_selected) {
                         let grantees = &mut Arc::make_mut(function).grantees;
@@ -86,7 +87,7 @@ impl SqlCatalog {
         let mut catalog = self.with_routine(source)?;
         let created = catalog.functions().find(|function| function.source() == source).cloned();
         if let Some(function) = created {
-            let key = ("pg_catalog".to_owned(), function.name().1.to_owned());
+            let key = FullName::new("pg_catalog", function.name().1);
             catalog.functions.insert(key, vec![function]);
         }
         Ok(catalog)
@@ -130,7 +131,7 @@ impl SqlCatalog {
 
     fn drop_functions(&mut self, selected: &[Arc<SqlFunction>], cascades: bool) -> SqlResult<()> {
         let is_dependent = |trigger: &SqlTrigger| {
-            matches!(&trigger.action, TriggerAction::Function((schema, name))
+            matches!(&trigger.action, TriggerAction::Function(FullName { schema, name })
                 if selected.iter().any(|it| it.inputs.is_empty() && it.name() == (schema, name)))
         };
         if let Some(trigger) =
@@ -231,7 +232,7 @@ impl SqlCatalog {
                 Some("Remove the statement, or give your function another name.".to_owned());
             return Err(error);
         }
-        let overloads = self.functions.get_or_default((schema.to_owned(), name.to_owned()));
+        let overloads = self.functions.get_or_default(FullName::new(schema, name));
         for existing in overloads.iter().filter(|it| it.is_variant_of(&function)) {
             let mut pairs = existing.input_variants.iter().zip(&function.input_variants);
             if pairs.any(|(old, new)| old.search_type != new.search_type) {
@@ -303,8 +304,11 @@ impl SqlCatalog {
         }
         syntax.columns.iter().try_for_each(|column| table.find_field(column).map(drop))?;
         let function = &syntax.function;
-        let key = (function.schema.clone().unwrap_or("public".to_owned()), function.name.clone());
-        let action = match (self.find_trigger_function(&key), key.1.as_str()) {
+        let key = FullName::new(
+            function.schema.clone().unwrap_or("public".to_owned()),
+            function.name.clone(),
+        );
+        let action = match (self.find_trigger_function(&key), key.name.as_str()) {
             (Some(defined), _) if defined.syntax.options.is_trigger => TriggerAction::Function(key),
             (Some(_), _) => bail!(
                 sqlstate::INVALID_OBJECT_DEFINITION,
@@ -331,13 +335,15 @@ impl SqlCatalog {
                 TriggerAction::SetTextVector(super::VectorTrigger::resolve(syntax, &table)?)
             }
             (None, "http_request")
-                if key.0 == "supabase_functions" && syntax.arguments.len() >= 2 =>
+                if key.schema == "supabase_functions" && syntax.arguments.len() >= 2 =>
             {
                 TriggerAction::Webhook
             }
-            (None, "do_nothing") if key.0 == "aerodb_guards" => TriggerAction::DoNothing,
-            (None, "refuse_write") if key.0 == "aerodb_guards" => TriggerAction::RefuseWrite,
-            (None, "materialized_view") if key.0 == "aerodb_guards" => TriggerAction::Materialized,
+            (None, "do_nothing") if key.schema == "aerodb_guards" => TriggerAction::DoNothing,
+            (None, "refuse_write") if key.schema == "aerodb_guards" => TriggerAction::RefuseWrite,
+            (None, "materialized_view") if key.schema == "aerodb_guards" => {
+                TriggerAction::Materialized
+            }
             (None, _) => {
                 bail!(sqlstate::UNDEFINED_FUNCTION, "function {function}() does not exist")
             }

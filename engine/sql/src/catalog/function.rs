@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{SqlCatalog, TypeVariant};
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{FullName, SqlResult, sqlstate};
 use crate::syntax::commands::definitions::FunctionSyntax;
 use crate::syntax::tree::{QueryBody, TypeSyntax};
 use crate::value::{DeclaredType, RowType, SqlType, SqlValue, TextOrder};
@@ -73,7 +73,7 @@ impl SqlFunction {
 
     /// For each input whose type is not built in, the schema and name that it is declared with,
     /// and whether it is an array of that type. Resolved row types and domains have no name.
-    pub fn list_named_types(&self) -> impl Iterator<Item = Option<((String, String), bool)>> {
+    pub fn list_named_types(&self) -> impl Iterator<Item = Option<(FullName, bool)>> {
         self.inputs.iter().map(|&slot| {
             let (mut declared, mut is_array) = (&self.syntax.parameters[slot].declared, false);
             while let TypeSyntax::Array(element) = declared {
@@ -81,7 +81,7 @@ impl SqlFunction {
             }
             let TypeSyntax::Named(name, _) = declared else { return None };
             let schema = name.schema.as_deref().unwrap_or("public");
-            Some(((schema.to_owned(), name.name.clone()), is_array))
+            Some((FullName::new(schema, name.name.clone()), is_array))
         })
     }
 

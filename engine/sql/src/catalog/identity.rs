@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
+use super::{SearchPath, SqlCatalog, SqlFunction, expand_search_path};
+use crate::base::FullName;
 use crate::catalog::names::{CatalogObject, InputType};
 use crate::syntax::tree::QualifiedName;
 use crate::value::SqlType;
 
 impl SqlCatalog {
     /// The name of an enum, of a composite type, or of the relation that has this row type.
-    pub(crate) fn find_type_key(&self, wanted: &SqlType) -> Option<&ObjectKey> {
+    pub(crate) fn find_type_key(&self, wanted: &SqlType) -> Option<&FullName> {
         if !matches!(wanted, SqlType::Row(_) | SqlType::Enum(_)) {
             return None;
         }
-        let is_wanted = |(key, known): &(&ObjectKey, &SqlType)| match (known, wanted) {
+        let is_wanted = |(key, known): &(&FullName, &SqlType)| match (known, wanted) {
             (SqlType::Row(known), SqlType::Row(wanted)) => Arc::ptr_eq(known, wanted),
-            (_, SqlType::Enum(wanted)) => key.0 == wanted.schema && key.1 == wanted.name,
+            (_, SqlType::Enum(wanted)) => key.schema == wanted.schema && key.name == wanted.name,
             _ => false,
         };
         self.types.iter().find(is_wanted).map(|(key, _)| key)
@@ -42,7 +43,7 @@ impl SqlCatalog {
             let element = input.element().unwrap_or(input);
             let element = match self.find_type_key(element) {
                 Some(key) => key.clone(),
-                None => ("pg_catalog".to_owned(), element.to_string()),
+                None => FullName::new("pg_catalog", element.to_string()),
             };
             InputType { element, is_array: input.element().is_some() }
         };
@@ -51,9 +52,6 @@ impl SqlCatalog {
             variant.identify(input).unwrap_or_else(|| describe(input))
         });
         let (schema, name) = function.name();
-        CatalogObject::Function {
-            key: (schema.to_owned(), name.to_owned()),
-            inputs: inputs.collect(),
-        }
+        CatalogObject::Function { key: FullName::new(schema, name), inputs: inputs.collect() }
     }
 }

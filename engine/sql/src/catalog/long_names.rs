@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlTrigger};
+use crate::base::FullName;
 use crate::base::lexer::{LexemeKind, SqlLexeme, take_lexeme};
 use crate::base::quoting::{quote_always, quote_string};
 use crate::syntax::tokens::{TokenCursor, tokenize};
@@ -245,9 +246,9 @@ impl SqlCatalog {
     /// Matches objects by name alone, in every schema, so it never misses one.
     fn list_reachable_names(&self, mentioned: &BTreeSet<String>) -> ReachableNames<'_> {
         let mut reachable = ReachableNames::default();
-        reachable.declared.extend(self.sequences.iter().map(|(_, name)| name.as_str()));
+        reachable.declared.extend(self.sequences.iter().map(|FullName { name, .. }| name.as_str()));
         let views = self.views.iter().map(|(key, view)| (key, &view.table));
-        for ((_, name), table) in self.tables.iter().chain(views) {
+        for (FullName { name, .. }, table) in self.tables.iter().chain(views) {
             if mentioned.contains(name) {
                 reachable.declared.insert(name);
                 reachable.add_row(&table.row_type);

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
-use crate::base::{SqlResult, sqlstate};
+use super::{SearchPath, SqlCatalog, SqlFunction, expand_search_path};
+use crate::base::{FullName, SqlResult, sqlstate};
 use crate::catalog::absent::{can_be_built_in, is_absent_type, report_absent};
 use crate::catalog::{SqlTable, SqlView, TableDefinition, TableField, system};
 use crate::run::builtins;
@@ -22,8 +22,8 @@ fn find_id_column(table: &TableDefinition) -> Option<&str> {
     Some(&table.columns[at].name)
 }
 
-fn name_id_sequence(table: &TableDefinition) -> Option<ObjectKey> {
-    Some((table.schema.clone(), table.id_sequence.clone()?))
+fn name_id_sequence(table: &TableDefinition) -> Option<FullName> {
+    Some(FullName::new(table.schema.clone(), table.id_sequence.clone()?))
 }
 
 impl SqlCatalog {
@@ -75,7 +75,7 @@ impl SqlCatalog {
     fn has_partition(&self, name: &QualifiedName, path: SearchPath<'_>) -> bool {
         self.all_tables().flat_map(|table| &table.definition.partitions).any(|partition| {
             partition.name == name.name
-                && expand_search_path(name, path).any(|key| key.0 == partition.schema)
+                && expand_search_path(name, path).any(|key| key.schema == partition.schema)
         })
     }
 
@@ -84,7 +84,7 @@ impl SqlCatalog {
         &self,
         name: &QualifiedName,
         path: SearchPath<'_>,
-    ) -> Option<ObjectKey> {
+    ) -> Option<FullName> {
         if expand_search_path(name, path).any(|key| self.tables.contains_key(&key)) {
             return None;
         }
@@ -110,7 +110,7 @@ impl SqlCatalog {
         &self,
         (table, column): (&str, &str),
         path: SearchPath<'_>,
-    ) -> SqlResult<Option<ObjectKey>> {
+    ) -> SqlResult<Option<FullName>> {
         let table = &self.find_table(&QualifiedName::parse(table)?, path)?.definition;
         let Some(found) = table.columns.iter().find(|it| it.name == column) else {
             bail!(
@@ -132,7 +132,7 @@ impl SqlCatalog {
                 name_id_sequence(table)
             }
             // A `serial` column still owns its sequence after `DROP DEFAULT`.
-            _ => Some((table.schema.clone(), format!("{}_{column}_seq", table.name)))
+            _ => Some(FullName::new(table.schema.clone(), format!("{}_{column}_seq", table.name)))
                 .filter(|key| self.sequences.contains(key)),
         };
         Ok(key)
@@ -140,11 +140,12 @@ impl SqlCatalog {
 
     /// Finds the ID sequence of a renamed table by `TABLE_COLUMN_seq` with its current names, which
     /// is what earlier versions called it.
-    fn find_renamed_counter(&self, (schema, name): &ObjectKey) -> Option<ObjectKey> {
+    fn find_renamed_counter(&self, FullName { schema, name }: &FullName) -> Option<FullName> {
         let stem = name.strip_suffix("_seq")?;
         stem.match_indices('_').take_while(|(at, _)| *at <= TABLE_NAME_BYTES_MAX).find_map(
             |(at, _)| {
-                let table = &self.tables.get(&(schema.clone(), stem[..at].to_owned()))?.definition;
+                let table =
+                    &self.tables.get(&FullName::new(schema.clone(), &stem[..at]))?.definition;
                 if find_id_column(table)? == &stem[at + 1..] {
                     name_id_sequence(table)
                 } else {
@@ -160,7 +161,7 @@ impl SqlCatalog {
         let key = key.or_else(|| {
             expand_search_path(&parsed, path).find_map(|key| self.find_renamed_counter(&key))
         });
-        key.map(|(schema, name)| format!("{schema}.{name}"))
+        key.map(|FullName { schema, name }| format!("{schema}.{name}"))
             .ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
     }
 

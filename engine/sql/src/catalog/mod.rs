@@ -41,7 +41,7 @@ pub use function::SqlFunction;
 
 pub(crate) use self::type_variant::TypeVariant;
 pub(crate) use self::vector_trigger::VectorTrigger;
-use crate::base::{SharedMap, SqlResult, sqlstate};
+use crate::base::{FullName, SharedMap, SqlResult, sqlstate};
 use crate::plan::BoundQuery;
 use crate::run::builtins::RegexCache;
 use crate::syntax::commands::definitions::TriggerSyntax;
@@ -68,22 +68,19 @@ pub const EXPOSE_CONNECTION_OBJECTS: &str = "aerodb.expose_connection_objects";
 /// The schemas in which unqualified names are looked up. `None` is the default, `public`.
 pub(crate) type SearchPath<'a> = Option<&'a [String]>;
 
-/// A schema and a name.
-pub(crate) type ObjectKey = (String, String);
-
 /// Tables, types, functions and triggers. Clones are cheap and can be shared between threads. A
 /// change starts with an empty plan cache.
 #[derive(Clone, Debug, Default)]
 pub struct SqlCatalog {
-    tables: SharedMap<ObjectKey, Arc<SqlTable>>,
-    pub(crate) views: BTreeMap<ObjectKey, Arc<SqlView>>,
-    types: SharedMap<ObjectKey, SqlType>,
+    tables: SharedMap<FullName, Arc<SqlTable>>,
+    pub(crate) views: BTreeMap<FullName, Arc<SqlView>>,
+    types: SharedMap<FullName, SqlType>,
     /// The domains that have constraints, each as a one-column table with those constraints.
-    pub(crate) domains: BTreeMap<ObjectKey, Arc<SqlTable>>,
+    pub(crate) domains: BTreeMap<FullName, Arc<SqlTable>>,
     /// All domains, with or without constraints.
-    pub(crate) declared_domains: BTreeMap<ObjectKey, DeclaredType>,
-    sequences: Arc<BTreeSet<ObjectKey>>,
-    functions: SharedMap<ObjectKey, Vec<Arc<SqlFunction>>>,
+    pub(crate) declared_domains: BTreeMap<FullName, DeclaredType>,
+    sequences: Arc<BTreeSet<FullName>>,
+    functions: SharedMap<FullName, Vec<Arc<SqlFunction>>>,
     /// By table ID. Each list is sorted by name, which is the firing order.
     triggers: SharedMap<u32, Vec<SqlTrigger>>,
     /// The plan cache.
@@ -141,7 +138,7 @@ pub struct SqlTrigger {
 /// What a trigger runs: a user-defined function, or a built-in one.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum TriggerAction {
-    Function(ObjectKey),
+    Function(FullName),
     /// `moddatetime`, which sets the column at this position to the current time.
     SetTimestamp(usize),
     /// `tsvector_update_trigger` or `tsvector_update_trigger_column`.
@@ -197,7 +194,7 @@ impl SqlTrigger {
 
     /// The name of the exclusion or unique constraint that it was generated to enforce.
     pub(crate) fn enforced_constraint(&self) -> Option<&str> {
-        let TriggerAction::Function((schema, _)) = &self.action else { return None };
+        let TriggerAction::Function(FullName { schema, .. }) = &self.action else { return None };
         let name = self.name().strip_prefix(CONSTRAINT_TRIGGER_PREFIX)?;
         (schema == CONSTRAINT_FUNCTION_SCHEMA).then_some(name)
     }
@@ -222,14 +219,14 @@ impl SqlTrigger {
 pub(crate) fn expand_search_path<'a>(
     name: &'a QualifiedName,
     path: SearchPath<'a>,
-) -> impl Iterator<Item = ObjectKey> + 'a {
+) -> impl Iterator<Item = FullName> + 'a {
     let schemas = match (&name.schema, path) {
         (Some(schema), _) => vec![schema.clone()],
         // Only functions can be in `pg_temp`, and PostgreSQL never searches it for them.
         (None, Some(path)) => path.iter().filter(|it| *it != "pg_temp").cloned().collect(),
         (None, None) => vec!["public".to_owned()],
     };
-    schemas.into_iter().map(|schema| (schema, name.name.clone()))
+    schemas.into_iter().map(|schema| FullName::new(schema, name.name.clone()))
 }
 
 fn parse_type_syntax(source: &str) -> SqlResult<TypeSyntax> {
@@ -252,15 +249,15 @@ impl SqlCatalog {
 
     /// Adds a table of another catalog without parsing its expressions again.
     pub fn share_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
-        let key = (table.definition.schema.clone(), table.definition.name.clone());
-        self.add_type(&key.0, &key.1, SqlType::Row(table.row_type.clone()))?;
+        let key = table.full_name();
+        self.add_type(&key.schema, &key.name, SqlType::Row(table.row_type.clone()))?;
         self.tables.insert(key, table.clone());
         Ok(table)
     }
 
     /// Puts `table` in the place of the table with the same name.
     pub fn replace_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
-        self.types.remove(&(table.definition.schema.clone(), table.definition.name.clone()));
+        self.types.remove(&table.full_name());
         self.share_table(table)
     }
 
@@ -342,7 +339,7 @@ impl SqlCatalog {
 
     /// Adds a name for a type, such as a composite type.
     pub fn add_type(&mut self, schema: &str, name: &str, named: SqlType) -> SqlResult<()> {
-        let key = (schema.to_owned(), name.to_owned());
+        let key = FullName::new(schema, name);
         if self.types.contains_key(&key) {
             bail!(sqlstate::DUPLICATE_OBJECT, "a table or type \"{name}\" already exists");
         }
@@ -353,7 +350,7 @@ impl SqlCatalog {
 
     /// Adds a sequence, whose state the host keeps.
     pub fn add_sequence(&mut self, schema: &str, name: &str) {
-        let key = (schema.to_owned(), name.to_owned());
+        let key = FullName::new(schema, name);
         if !self.sequences.contains(&key) {
             Arc::make_mut(&mut self.sequences).insert(key);
         }
@@ -361,7 +358,7 @@ impl SqlCatalog {
 
     /// The table with this name.
     pub fn table(&self, schema: &str, name: &str) -> Option<&Arc<SqlTable>> {
-        self.tables.get(&(schema.to_owned(), name.to_owned()))
+        self.tables.get(&FullName::new(schema, name))
     }
 
     /// The generated columns of the table that `name` means on `path`, if it is one.
@@ -432,7 +429,7 @@ impl SqlCatalog {
 
     /// The functions with this name.
     pub fn list_overloads(&self, schema: &str, name: &str) -> &[Arc<SqlFunction>] {
-        self.functions.get(&(schema.to_owned(), name.to_owned())).map_or(&[], Vec::as_slice)
+        self.functions.get(&FullName::new(schema, name)).map_or(&[], Vec::as_slice)
     }
 
     /// The triggers that call `function`, each with the row type of its table or view.
@@ -441,7 +438,7 @@ impl SqlCatalog {
         function: &SqlFunction,
     ) -> Vec<(&SqlTrigger, Arc<RowType>)> {
         let (schema, name) = function.name();
-        let action = TriggerAction::Function((schema.to_owned(), name.to_owned()));
+        let action = TriggerAction::Function(FullName::new(schema, name));
         let all = self.triggers.values().flatten();
         let calling = all.filter(|trigger| function.is_trigger() && trigger.action == action);
         let typed = calling.filter_map(|trigger| {
@@ -454,7 +451,7 @@ impl SqlCatalog {
         typed.collect()
     }
 
-    pub(crate) fn find_trigger_function(&self, key: &ObjectKey) -> Option<&Arc<SqlFunction>> {
+    pub(crate) fn find_trigger_function(&self, key: &FullName) -> Option<&Arc<SqlFunction>> {
         self.functions.get(key)?.iter().find(|function| function.inputs.is_empty())
     }
 
@@ -523,7 +520,7 @@ impl SqlCatalog {
     /// Whether `function` is this catalog's own, and not one of another version.
     pub(crate) fn owns_function(&self, function: &Arc<SqlFunction>) -> bool {
         let (schema, name) = function.name();
-        let overloads = self.functions.get(&(schema.to_owned(), name.to_owned()));
+        let overloads = self.functions.get(&FullName::new(schema, name));
         overloads.is_some_and(|all| all.iter().any(|own| Arc::ptr_eq(own, function)))
     }
 }

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::call_analysis::summarize;
-use super::{ObjectKey, SqlCatalog, SqlFunction, TriggerAction};
+use super::{SqlCatalog, SqlFunction, TriggerAction};
+use crate::base::FullName;
 use crate::catalog::SqlTable;
 use crate::catalog::view::find_program;
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
@@ -24,8 +25,8 @@ pub(super) struct CodeReach<'c> {
 }
 
 /// Whether `name` can refer to the object `key` under some search path.
-pub(super) fn can_mean(name: &QualifiedName, key: &ObjectKey) -> bool {
-    name.name == key.1 && name.schema.as_ref().is_none_or(|schema| *schema == key.0)
+pub(super) fn can_mean(name: &QualifiedName, key: &FullName) -> bool {
+    name.name == key.name && name.schema.as_ref().is_none_or(|schema| *schema == key.schema)
 }
 
 impl SqlCatalog {
@@ -36,7 +37,7 @@ impl SqlCatalog {
         let mut volatile = self.follow_calls(called.iter().map(|it| &**it).collect()).functions;
         volatile.retain(|function| !function.is_stable());
         let read = self.follow_calls(volatile);
-        let own_key = (table.definition.schema.clone(), table.definition.name.clone());
+        let own_key = table.full_name();
         if read.is_dynamic || read.relations.iter().any(|name| can_mean(name, &own_key)) {
             return true;
         }

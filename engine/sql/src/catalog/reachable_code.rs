@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlFunction};
+use crate::base::FullName;
 use crate::syntax::facts::CodeFacts;
 use crate::syntax::tree::QualifiedName;
 
@@ -21,7 +22,7 @@ impl SqlCatalog {
     /// The functions that `facts` call directly. A call stands for all overloads.
     pub fn list_called_functions(&self, facts: &CodeFacts) -> Vec<&SqlFunction> {
         let is_called =
-            |key: &(String, String)| facts.calls.iter().any(|it| it.can_mean(&key.0, &key.1));
+            |key: &FullName| facts.calls.iter().any(|it| it.can_mean(&key.schema, &key.name));
         let called = self.functions.iter().filter(|(key, _)| is_called(key));
         called.flat_map(|(_, overloads)| overloads).map(|function| &**function).collect()
     }
@@ -50,7 +51,7 @@ impl SqlCatalog {
                     facts.calls.insert(trigger.syntax.function.clone());
                 }
             }
-            for ((schema, name), view) in &self.views {
+            for (FullName { schema, name }, view) in &self.views {
                 let Ok(program) = crate::catalog::view::find_program(&view.query) else { continue };
                 let summary = &program.summary;
                 let is_written = has_name(&facts.writes, schema, name);

@@ -269,7 +269,7 @@ pub(crate) fn find_relation(
 ) -> SqlResult<Option<&'static Arc<SqlTable>>> {
     let Some(installed) = INSTALLED.get() else { return Ok(None) };
     let implied = name.schema.is_none().then(|| "pg_catalog".to_owned());
-    for schema in implied.into_iter().chain(expand_search_path(name, path).map(|key| key.0)) {
+    for schema in implied.into_iter().chain(expand_search_path(name, path).map(|key| key.schema)) {
         if SYSTEM_SCHEMAS.contains(&schema.as_str())
             && let Some(table) = installed.library.find_relation(&schema, &name.name)?
         {

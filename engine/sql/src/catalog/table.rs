@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{FullName, SqlResult, sqlstate};
 use crate::catalog::expression_keys::{ExpressionKey, KeySearch};
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::keywords::{ColumnSource, IndexKind};
@@ -95,7 +95,7 @@ pub struct DomainColumn {
     /// The position of the column.
     pub position: usize,
     /// The schema and name of the domain.
-    pub domain: (String, String),
+    pub domain: FullName,
     /// Whether the column is an array of the domain.
     pub is_array: bool,
 }
@@ -153,6 +153,11 @@ pub struct SqlTable {
 }
 
 impl SqlTable {
+    /// Its schema and name.
+    pub fn full_name(&self) -> FullName {
+        FullName::new(&self.definition.schema, &self.definition.name)
+    }
+
     pub(crate) fn new(definition: TableDefinition) -> SqlResult<Self> {
         let columns = definition.columns.iter().map(|it| (it.name.clone(), it.column_type.clone()));
         let rest = definition.is_schemaless.then(|| (UNDECLARED_FIELDS.to_owned(), SqlType::Jsonb));

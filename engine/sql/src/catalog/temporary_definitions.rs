@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{SearchPath, SqlCatalog};
 use crate::base::limits::{COLUMNS_MAX, too_complex};
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{FullName, SqlResult, sqlstate};
 use crate::catalog::names::choose_name;
 use crate::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use crate::catalog::{ColumnDefinition, IndexDefinition, SqlTable, TableDefinition, TableField};
@@ -80,7 +80,8 @@ impl SqlCatalog {
         match former {
             SqlType::Array(element) => self.refresh_enum(element).to_array(),
             SqlType::Enum(known) => {
-                let current = self.types.get(&(known.schema.clone(), known.name.clone()));
+                let current =
+                    self.types.get(&FullName::new(known.schema.clone(), known.name.clone()));
                 current.unwrap_or(former).clone()
             }
             _ => former.clone(),

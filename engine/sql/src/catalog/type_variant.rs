@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use super::{ObjectKey, SqlCatalog};
+use super::SqlCatalog;
+use crate::base::FullName;
 use crate::catalog::names::{InputType, quote_key};
 use crate::syntax::commands::definitions::ParameterSyntax;
 use crate::value::types::TypeCategory;
@@ -18,7 +19,7 @@ pub(crate) struct TypeVariant {
     /// The string type of the value or of its elements. For a domain, that of its base type.
     pub(crate) string_type: Option<StringType>,
     /// The schema and name of the domain.
-    domain: Option<Arc<ObjectKey>>,
+    domain: Option<Arc<FullName>>,
     /// Whether the type is an array of `domain`.
     is_domain_array: bool,
     /// One of [`SEARCH_TYPES`].
@@ -64,14 +65,14 @@ impl TypeVariant {
             return Some(InputType { element: domain.clone(), is_array: self.is_domain_array });
         }
         let name = self.string_type.map(StringType::sql_name).or(self.search_type)?;
-        let element = ("pg_catalog".to_owned(), name.to_owned());
+        let element = FullName::new("pg_catalog", name);
         Some(InputType { element, is_array: resolved.element().is_some() })
     }
 
     /// Like [`Self::identify`], as SQL.
     pub(crate) fn write(&self, resolved: &SqlType) -> Option<String> {
         let InputType { element, is_array } = self.identify(resolved)?;
-        let name = if self.domain.is_some() { quote_key(&element) } else { element.1 };
+        let name = if self.domain.is_some() { quote_key(&element) } else { element.name };
         Some(if is_array { name + "[]" } else { name })
     }
 }

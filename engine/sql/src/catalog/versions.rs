@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::names::{BoundNames, CatalogObject};
-use super::{ObjectKey, SqlCatalog, SqlFunction, SqlTable};
+use super::{SqlCatalog, SqlFunction, SqlTable};
+use crate::base::FullName;
 use crate::value::{RowType, SqlType};
 
 impl SqlType {
@@ -62,15 +63,15 @@ impl SqlCatalog {
         let functions = self
             .functions
             .list_differences(&other.functions, |left, right| are_same_overloads(left, right));
-        Some(types.into_iter().chain(functions).map(|key| key.1.clone()).collect())
+        Some(types.into_iter().chain(functions).map(|key| key.name.clone()).collect())
     }
 
     /// Whether `names`, which `other` has resolved, certainly mean the same here.
     pub(crate) fn resolves_like(&self, other: &Self, names: &BoundNames) -> bool {
-        let is_same_call = |key: &ObjectKey| {
-            [key.0.as_str(), "public"].into_iter().all(|schema| {
-                let overloads = self.list_overloads(schema, &key.1);
-                are_same_overloads(overloads, other.list_overloads(schema, &key.1))
+        let is_same_call = |key: &FullName| {
+            [key.schema.as_str(), "public"].into_iter().all(|schema| {
+                let overloads = self.list_overloads(schema, &key.name);
+                are_same_overloads(overloads, other.list_overloads(schema, &key.name))
             })
         };
         let is_same = |object: &CatalogObject| {
@@ -96,7 +97,7 @@ impl SqlCatalog {
         name: &str,
         wanted: &RowType,
     ) -> Option<Arc<RowType>> {
-        let key = (schema.to_owned(), name.to_owned());
+        let key = FullName::new(schema, name);
         let SqlType::Row(known) = self.types.get(&key)? else { return None };
         let mut fields = known.fields.iter().zip(&wanted.fields);
         let is_same = **known == *wanted
@@ -116,7 +117,7 @@ impl SqlCatalog {
 
     /// Removes `table` and its triggers, so that another version of it can be added.
     pub fn remove_table(&mut self, table: &SqlTable) {
-        let key = (table.definition.schema.clone(), table.definition.name.clone());
+        let key = table.full_name();
         self.tables.remove(&key);
         self.types.remove(&key);
         self.triggers.remove(&table.definition.id);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use crate::base::{SqlResult, contain_panics, sqlstate};
+use crate::base::{FullName, SqlResult, contain_panics, sqlstate};
 use crate::bind::describe_view;
 use crate::catalog::names::BoundNames;
 use crate::catalog::{ColumnDefinition, SqlCatalog, SqlTable, TableDefinition};
@@ -85,8 +85,8 @@ impl SqlCatalog {
             refuse!("a view that calls a function that can write", "Use a function instead.");
         }
         let (row_type, origins) = contain_panics(|| describe_view(self, program, &definition))?;
-        let key = (definition.schema.clone(), definition.name.clone());
-        self.add_type(&key.0, &key.1, SqlType::Row(row_type.clone()))?;
+        let key = FullName::new(definition.schema.clone(), definition.name.clone());
+        self.add_type(&key.schema, &key.name, SqlType::Row(row_type.clone()))?;
         let columns = row_type.fields.iter().map(|(name, column_type)| ColumnDefinition {
             name: name.clone(),
             column_type: column_type.clone(),
@@ -95,8 +95,8 @@ impl SqlCatalog {
         });
         let mut table = SqlTable::new(TableDefinition {
             id: FIRST_TABLE_ID + self.views.len() as u32,
-            schema: key.0.clone(),
-            name: key.1.clone(),
+            schema: key.schema.clone(),
+            name: key.name.clone(),
             columns: columns.collect(),
             ..TableDefinition::default()
         })?;
@@ -116,7 +116,7 @@ impl SqlCatalog {
         query: Arc<SqlStatement>,
         previous: &Self,
     ) -> SqlResult<()> {
-        let key = (definition.schema.clone(), definition.name.clone());
+        let key = FullName::new(definition.schema.clone(), definition.name.clone());
         if let Some(view) = previous.views.get(&key)
             && view.definition == definition
             && Arc::ptr_eq(&view.query, &query)
@@ -125,7 +125,7 @@ impl SqlCatalog {
             && self.resolves_like(previous, names)
             && !self.can_statement_write(&query)
         {
-            self.add_type(&key.0, &key.1, SqlType::Row(view.row_type.clone()))?;
+            self.add_type(&key.schema, &key.name, SqlType::Row(view.row_type.clone()))?;
             self.views.insert(key, view.clone());
             return Ok(());
         }
@@ -145,6 +145,6 @@ impl SqlCatalog {
 
     /// The view with this name.
     pub fn view(&self, schema: &str, name: &str) -> Option<&Arc<SqlView>> {
-        self.views.get(&(schema.to_owned(), name.to_owned()))
+        self.views.get(&FullName::new(schema, name))
     }
 }

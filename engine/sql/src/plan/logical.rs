@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::base::{SqlLimits, SqlMeter, contain_panics};
-use crate::catalog::{ObjectKey, SqlFunction};
+use crate::base::{FullName, SqlLimits, SqlMeter, contain_panics};
+use crate::catalog::SqlFunction;
 use crate::value::{SqlType, SqlValue, StructuredType};
 
 /// The [`LogicalTable::id`] of the table whose rows a condition tests.
@@ -39,7 +39,7 @@ pub struct LogicalSource {
 #[derive(Debug, Default)]
 pub struct SourceUses {
     /// The tables and views in its `FROM` clauses, with the columns that it reads.
-    pub relations: BTreeMap<ObjectKey, BTreeSet<String>>,
+    pub relations: BTreeMap<FullName, BTreeSet<String>>,
     /// The user-defined functions that it calls, in written order.
     pub functions: Vec<Arc<SqlFunction>>,
     /// The schemas on which its calls need `USAGE` when it runs.
@@ -84,7 +84,7 @@ pub struct LogicalTable {
     /// Unique within its [`LogicalSource`].
     pub id: usize,
     /// The schema and name of the table.
-    pub key: ObjectKey,
+    pub key: FullName,
 }
 
 /// A bound expression.

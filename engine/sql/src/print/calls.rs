@@ -168,9 +168,9 @@ impl DefinitionPrinter<'_> {
         let defined = self.list_defined(name)?;
         let built_in = list_built_in(&name.name);
         let schema = name.schema.as_deref();
-        let core = built_in.iter().filter(|it| it.key.0 == "pg_catalog");
+        let core = built_in.iter().filter(|it| it.key.schema == "pg_catalog");
         // An extension can be installed in any schema.
-        let extensions = built_in.iter().filter(|it| it.key.0 != "pg_catalog");
+        let extensions = built_in.iter().filter(|it| it.key.schema != "pg_catalog");
         let mut overloads: Vec<&TypedOverload> = match schema {
             None => core.chain(&defined).chain(extensions).collect(),
             Some("pg_catalog") => core.collect(),
@@ -195,16 +195,16 @@ impl DefinitionPrinter<'_> {
         let key = &chosen.overload.key;
         let parameters = arguments.list_parameters(chosen.overload);
         // A function needs its schema if a built-in one with the same parameters would hide it.
-        let is_hidden = key.0 != "pg_catalog"
-            && built_in
-                .iter()
-                .any(|it| it.key.0 == "pg_catalog" && arguments.list_parameters(it) == parameters);
+        let is_hidden = key.schema != "pg_catalog"
+            && built_in.iter().any(|it| {
+                it.key.schema == "pg_catalog" && arguments.list_parameters(it) == parameters
+            });
         let is_on_path =
-            key.0 == "pg_catalog" || self.schema.is_visible(ObjectClass::Function, key);
+            key.schema == "pg_catalog" || self.schema.is_visible(ObjectClass::Function, key);
         let name = if is_on_path && !is_hidden {
-            quote_printed(&key.1)
+            quote_printed(&key.name)
         } else {
-            format!("{}.{}", self.print_schema(chosen.overload), quote_printed(&key.1))
+            format!("{}.{}", self.print_schema(chosen.overload), quote_printed(&key.name))
         };
         arguments.values = self.convert_all(arguments.values, &chosen.targets)?;
         // Variadic arguments are printed as one array: `f(VARIADIC ARRAY[1, 2])`.

@@ -12,7 +12,7 @@ use super::printer::{DefinitionPrinter, report_unprintable, strip_parentheses};
 use super::signatures::find_cast;
 use super::types::{CastCategory, ResolvedType, TypeKind};
 use crate::base::quoting::quote_string;
-use crate::base::{SqlLimits, SqlMeter, SqlResult};
+use crate::base::{FullName, SqlLimits, SqlMeter, SqlResult};
 use crate::syntax::tree::QualifiedName;
 use crate::value::{ObjectClass, SqlType, SqlValue};
 
@@ -103,7 +103,7 @@ impl DefinitionPrinter<'_> {
                 // Only this dictionary comes from an extension.
                 let default_schema = if name == "unaccent" { "extensions" } else { "pg_catalog" };
                 let schema = schema.unwrap_or_else(|| default_schema.to_owned());
-                return Some(self.print_name(ObjectClass::Function, &(schema, name)));
+                return Some(self.print_name(ObjectClass::Function, &FullName { schema, name }));
             }
             _ => {}
         }

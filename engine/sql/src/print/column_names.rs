@@ -20,7 +20,7 @@ impl DefinitionPrinter<'_> {
         Ok(match strip_parentheses(expr) {
             Expr::Cast { data_type, .. }
             | Expr::TypedString(ast::TypedString { data_type, .. }) => {
-                self.parse_type(&data_type.to_string())?.key.1
+                self.parse_type(&data_type.to_string())?.key.name
             }
             Expr::CompoundFieldAccess { root: expr, .. } | Expr::Collate { expr, .. } => {
                 self.name_column(expr)?

@@ -10,9 +10,8 @@ use super::query::ColumnLabels;
 use super::schema::FunctionSignature;
 use super::scopes::{FromScope, QueryLevel, ScopeRelation};
 use super::types::ResolvedType;
-use crate::base::SqlResult;
 use crate::base::quoting::quote_printed;
-use crate::catalog::ObjectKey;
+use crate::base::{FullName, SqlResult};
 
 /// What the names in an expression refer to.
 #[derive(Clone, Copy, Debug)]
@@ -20,9 +19,9 @@ pub enum RowContext<'r> {
     /// Nothing, as in a default.
     Empty,
     /// A row of this table.
-    Table(&'r ObjectKey),
+    Table(&'r FullName),
     /// `OLD` and `NEW` of this table.
-    Trigger(&'r ObjectKey),
+    Trigger(&'r FullName),
     /// The `VALUE` of a domain over this type.
     Domain(&'r str),
     /// The parameters of this function.
@@ -57,7 +56,7 @@ impl DefinitionPrinter<'_> {
         self.parameters.clear();
         match context {
             RowContext::Empty => {}
-            RowContext::Table(key) => self.add_row(&key.1, key)?,
+            RowContext::Table(key) => self.add_row(&key.name, key)?,
             RowContext::Trigger(key) => {
                 self.level.is_qualified = true;
                 self.add_row("old", key)?;
@@ -69,7 +68,7 @@ impl DefinitionPrinter<'_> {
                 self.parameters.push(("value".to_owned(), value));
             }
             RowContext::Function(signature) => {
-                self.function_name = Some(signature.key.1.clone());
+                self.function_name = Some(signature.key.name.clone());
                 for (input, number) in
                     self.parse_fields(&signature.inputs)?.into_iter().zip(1_usize..)
                 {
@@ -89,7 +88,7 @@ impl DefinitionPrinter<'_> {
         Ok(())
     }
 
-    fn add_row(&mut self, name: &str, table: &ObjectKey) -> SqlResult<()> {
+    fn add_row(&mut self, name: &str, table: &FullName) -> SqlResult<()> {
         let row_type = Some(ResolvedType::composite(table));
         let relation = ScopeRelation::new(name, name, self.list_columns(table)?, row_type);
         self.level.scope.add(&FromScope::from_relation(relation));
@@ -147,7 +146,7 @@ impl DefinitionPrinter<'_> {
     }
 
     /// Prints an expression in the key of an index or of a partitioned table.
-    pub fn print_table_key(&mut self, source: &str, table: &ObjectKey) -> PrintedKey {
+    pub fn print_table_key(&mut self, source: &str, table: &FullName) -> PrintedKey {
         let printed = self.attempt(|this| {
             let key = this.print_source(source, RowContext::Table(table))?;
             if matches!(key.form, ExprForm::Collated) {

@@ -275,8 +275,8 @@ impl DefinitionPrinter<'_> {
             .find_relation(name)
             .ok_or_else(|| report_unprintable(&format!("the relation {name}")))?;
         // A CTE of the same name would hide the table, so the table needs its schema.
-        let text = if self.list_levels().any(|it| it.cte_names.contains(&key.1)) {
-            layout![quote_printed(&key.0), ".", quote_printed(&key.1)]
+        let text = if self.list_levels().any(|it| it.cte_names.contains(&key.name)) {
+            layout![quote_printed(&key.schema), ".", quote_printed(&key.name)]
         } else {
             layout![self.print_name(ObjectClass::Relation, &key)]
         };

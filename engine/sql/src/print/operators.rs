@@ -12,7 +12,7 @@ use super::printer::{DefinitionPrinter, report_unprintable, strip_parentheses};
 use super::query::ColumnLabels;
 use super::signatures::list_built_in;
 use super::types::ResolvedType;
-use crate::base::SqlResult;
+use crate::base::{FullName, SqlResult};
 use crate::syntax::rewrite::normalize::ALL_ELEMENTS;
 use crate::value::ObjectClass;
 
@@ -66,7 +66,7 @@ impl DefinitionPrinter<'_> {
 
     fn name_operator(&self, chosen: &ChosenOverload<'_>) -> String {
         let key = &chosen.overload.key;
-        let (schema, symbol) = key;
+        let FullName { schema, name: symbol } = key;
         if schema == "pg_catalog" || self.schema.is_visible(ObjectClass::Function, key) {
             symbol.clone()
         } else {

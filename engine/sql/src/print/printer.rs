@@ -14,8 +14,7 @@ use super::signatures::TypedOverload;
 use super::types::TypedField;
 use crate::base::limits::{BYTES_PER_STEP, too_complex};
 use crate::base::quoting::quote_printed;
-use crate::base::{SqlError, SqlResult};
-use crate::catalog::ObjectKey;
+use crate::base::{FullName, SqlError, SqlResult};
 use crate::syntax::tokens::{parse_tree, tokenize};
 use crate::syntax::tree::QualifiedName;
 use crate::value::{ObjectClass, SessionZone};
@@ -49,7 +48,7 @@ pub struct DefinitionPrinter<'p> {
     /// The parameters of that function, or the `VALUE` of a domain.
     pub(super) parameters: Vec<(String, PrintedExpr)>,
     /// The columns of the relations that have been looked up so far.
-    pub(super) known_columns: BTreeMap<ObjectKey, Vec<TypedField>>,
+    pub(super) known_columns: BTreeMap<FullName, Vec<TypedField>>,
     /// The number of nested views whose column types are being determined.
     pub(super) view_depth: usize,
     pub(super) steps: usize,
@@ -166,11 +165,11 @@ impl<'p> DefinitionPrinter<'p> {
     }
 
     /// A name, with its schema unless the reader's search path finds the object.
-    pub(super) fn print_name(&self, class: ObjectClass, key: &ObjectKey) -> String {
-        if key.0 == "pg_catalog" || self.schema.is_visible(class, key) {
-            quote_printed(&key.1)
+    pub(super) fn print_name(&self, class: ObjectClass, key: &FullName) -> String {
+        if key.schema == "pg_catalog" || self.schema.is_visible(class, key) {
+            quote_printed(&key.name)
         } else {
-            let (schema, name) = match class {
+            let FullName { schema, name } = match class {
                 ObjectClass::Relation => key.clone(),
                 _ => self.schema.locate(key, None),
             };
@@ -181,6 +180,6 @@ impl<'p> DefinitionPrinter<'p> {
     /// The schema that qualifies a function or an operator.
     pub(super) fn print_schema(&self, overload: &TypedOverload) -> String {
         let operand = overload.inputs.first().map(|input| &input.field_type.key);
-        quote_printed(&self.schema.locate(&overload.key, operand).0)
+        quote_printed(&self.schema.locate(&overload.key, operand).schema)
     }
 }

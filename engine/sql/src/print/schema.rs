@@ -1,30 +1,30 @@
 //! What the printer needs to know about the objects that a definition names. Types are written as
 //! in SQL, such as `character varying(20)[]`.
 
-use crate::catalog::ObjectKey;
+use crate::base::FullName;
 use crate::syntax::tree::QualifiedName;
 use crate::value::ObjectClass;
 
 /// The user-defined objects. The `find_` methods use the default search path, as definitions do.
 pub trait DefinitionSchema {
     /// The table, view or sequence with this name.
-    fn find_relation(&self, name: &QualifiedName) -> Option<ObjectKey>;
+    fn find_relation(&self, name: &QualifiedName) -> Option<FullName>;
 
     /// The type with this name, unless it is built in.
-    fn find_type(&self, name: &QualifiedName) -> Option<(ObjectKey, UserTypeShape)>;
+    fn find_type(&self, name: &QualifiedName) -> Option<(FullName, UserTypeShape)>;
 
     /// The overloads with this name, except those in `pg_catalog`.
     fn find_functions(&self, name: &QualifiedName) -> Vec<FunctionSignature>;
 
     /// The columns of a relation or a composite type.
-    fn describe_relation(&self, key: &ObjectKey) -> Option<RelationShape<'_>>;
+    fn describe_relation(&self, key: &FullName) -> Option<RelationShape<'_>>;
 
     /// The qualified name of a type, function or operator. For a member of an extension, it has the
     /// schema in which that is installed. `operand` is the type of the first input.
-    fn locate(&self, key: &ObjectKey, operand: Option<&ObjectKey>) -> ObjectKey;
+    fn locate(&self, key: &FullName, operand: Option<&FullName>) -> FullName;
 
     /// Whether the reader's search path finds an object without its schema.
-    fn is_visible(&self, class: ObjectClass, key: &ObjectKey) -> bool;
+    fn is_visible(&self, class: ObjectClass, key: &FullName) -> bool;
 }
 
 /// A column or a parameter.
@@ -65,7 +65,7 @@ pub enum UserTypeShape {
 #[derive(Clone, Debug, Default)]
 pub struct FunctionSignature {
     /// Its schema and name.
-    pub key: ObjectKey,
+    pub key: FullName,
     /// Its input parameters.
     pub inputs: Vec<DeclaredField>,
     /// How many of the last inputs have defaults.

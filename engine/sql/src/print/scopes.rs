@@ -9,10 +9,9 @@ use super::printer::{DefinitionPrinter, NAME_BYTES_MAX, report_unprintable};
 use super::query::ColumnLabels;
 use super::schema::RelationShape;
 use super::types::{ResolvedType, TypeKind, TypedField};
-use crate::base::SqlResult;
 use crate::base::limits::{VIEW_DEPTH_MAX, too_complex};
 use crate::base::quoting::quote_printed;
-use crate::catalog::ObjectKey;
+use crate::base::{FullName, SqlResult};
 
 #[derive(Clone)]
 pub(super) struct ScopeColumn {
@@ -114,7 +113,7 @@ impl FromScope {
     fn find_relation(&self, path: &[String]) -> Option<&ScopeRelation> {
         let (name, schemas) = path.split_last()?;
         self.relations.iter().find(|relation| {
-            let own_schema = relation.row_type.as_ref().map(|row| &row.key.0);
+            let own_schema = relation.row_type.as_ref().map(|row| &row.key.schema);
             relation.name == *name && (schemas.is_empty() || schemas.last() == own_schema)
         })
     }
@@ -233,7 +232,7 @@ impl DefinitionPrinter<'_> {
         }
     }
 
-    pub(super) fn list_columns(&mut self, key: &ObjectKey) -> SqlResult<Vec<TypedField>> {
+    pub(super) fn list_columns(&mut self, key: &FullName) -> SqlResult<Vec<TypedField>> {
         if let Some(known) = self.known_columns.get(key).cloned() {
             self.spend(known.len())?;
             return Ok(known);
@@ -242,7 +241,7 @@ impl DefinitionPrinter<'_> {
         let columns = match schema.describe_relation(key) {
             Some(RelationShape::Table(columns)) => self.parse_fields(&columns)?,
             Some(RelationShape::View { query, columns }) => self.type_view(query, &columns)?,
-            None => return Err(report_unprintable(&format!("the fields of {}", key.1))),
+            None => return Err(report_unprintable(&format!("the fields of {}", key.name))),
         };
         self.known_columns.insert(key.clone(), columns.clone());
         Ok(columns)

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::types::{ResolvedType, TypedField};
-use crate::catalog::ObjectKey;
+use crate::base::FullName;
 
 /// A [`super::FunctionSignature`] whose types are resolved.
 pub(super) struct TypedOverload {
-    pub(super) key: ObjectKey,
+    pub(super) key: FullName,
     pub(super) inputs: Vec<TypedField>,
     pub(super) default_count: usize,
     pub(super) is_variadic: bool,
@@ -49,7 +49,7 @@ static OVERLOADS: LazyLock<BTreeMap<&str, Vec<TypedOverload>>> = LazyLock::new(|
         let (schema, name) = qualified.split_once('.').unwrap_or(("pg_catalog", qualified));
         let (inputs, outputs) = entry.split_once('>').unwrap_or_default();
         overloads.entry(name).or_default().push(TypedOverload {
-            key: (schema.to_owned(), name.to_owned()),
+            key: FullName::new(schema, name),
             inputs: parse_fields(inputs),
             default_count: inputs.matches('?').count(),
             is_variadic: inputs.contains('*'),

@@ -3,8 +3,7 @@
 
 use super::printer::{DefinitionPrinter, report_unprintable};
 use super::schema::{DeclaredField, UserTypeShape};
-use crate::base::SqlResult;
-use crate::catalog::ObjectKey;
+use crate::base::{FullName, SqlResult};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::QualifiedName;
 use crate::value::ObjectClass;
@@ -69,7 +68,7 @@ pub(super) enum CastCategory {
 pub(super) struct ResolvedType {
     /// The schema and the name in `pg_type`. For an array, this and `kind` describe the element
     /// type.
-    pub(super) key: ObjectKey,
+    pub(super) key: FullName,
     pub(super) kind: TypeKind,
     pub(super) is_array: bool,
     /// The length, or the precision and scale.
@@ -96,7 +95,7 @@ impl ResolvedType {
         let schema =
             if matches!(element, "citext" | "vector") { "extensions" } else { "pg_catalog" };
         Self {
-            key: (schema.to_owned(), element.to_owned()),
+            key: FullName::new(schema, element),
             kind: TypeKind::BuiltIn,
             is_array: element != name,
             modifiers: Vec::new(),
@@ -107,14 +106,14 @@ impl ResolvedType {
         Self { kind: TypeKind::Record(fields.into()), ..Self::named("record") }
     }
 
-    pub(super) fn composite(key: &ObjectKey) -> Self {
+    pub(super) fn composite(key: &FullName) -> Self {
         Self { key: key.clone(), kind: TypeKind::Composite, is_array: false, modifiers: Vec::new() }
     }
 
     /// Empty for an array or a user-defined type.
     pub(super) fn built_in_name(&self) -> &str {
         match self.kind {
-            TypeKind::BuiltIn | TypeKind::Record(_) if !self.is_array => self.key.1.as_str(),
+            TypeKind::BuiltIn | TypeKind::Record(_) if !self.is_array => self.key.name.as_str(),
             _ => "",
         }
     }
@@ -250,7 +249,7 @@ impl DefinitionPrinter<'_> {
     }
 
     pub(super) fn print_type(&self, printed: &ResolvedType) -> String {
-        let (schema, internal) = &printed.key;
+        let FullName { schema, name: internal } = &printed.key;
         let mut name = match STANDARD_TYPE_NAMES.into_iter().find(|it| it.1 == internal.as_str()) {
             _ if schema != "pg_catalog" => self.print_name(ObjectClass::Type, &printed.key),
             // Without a length, these keywords would mean a length of 1.

@@ -28,7 +28,7 @@ const DEFINITION_PART_BYTES: usize = 128;
 const TABLE_LOOKUP_STEPS: usize = 16;
 
 fn quote_table(table: &SqlTable) -> String {
-    quote_key(&(table.definition.schema.clone(), table.definition.name.clone()))
+    quote_key(&table.full_name())
 }
 
 /// Creates a counter, starting at 0, for each `serial` column that `syntax` declares.

@@ -266,7 +266,7 @@ impl SqlSession<'_> {
         match &trigger.action {
             TriggerAction::Function(key) => {
                 let function = self.catalog.find_trigger_function(key).ok_or_else(|| {
-                    error!(sqlstate::UNDEFINED_FUNCTION, "function {}() does not exist", key.1)
+                    error!(sqlstate::UNDEFINED_FUNCTION, "function {}() does not exist", key.name)
                 })?;
                 self.call_trigger(function, trigger, change, transitions)
             }

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use crate::base::FullName;
 use crate::value::{JsonOrder, RowType, SqlType, SqlValue};
 
 /// The length of the type `name`.
@@ -160,7 +161,7 @@ pub struct DeclaredType {
     /// domain, this describes the base type.
     pub string_type: Option<StringType>,
     /// The schema and name of the domain.
-    pub domain: Option<Arc<(String, String)>>,
+    pub domain: Option<Arc<FullName>>,
     /// Whether the type is an array of `domain`, and not the domain itself.
     pub is_domain_array: bool,
     /// Whether the array type is `int2vector` or `oidvector`.

@@ -12,9 +12,9 @@ use aerodb_proto::{
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::{
-    ColumnDefinition, ColumnSource, DomainColumn, ErrorKind, ExpressionKey, IndexDefinition,
-    IndexKind, SqlCatalog, SqlError, SqlResult, SqlTable, SqlType, TableDefinition, TableField,
-    TextOrder,
+    ColumnDefinition, ColumnSource, DomainColumn, ErrorKind, ExpressionKey, FullName,
+    IndexDefinition, IndexKind, SqlCatalog, SqlError, SqlResult, SqlTable, SqlType,
+    TableDefinition, TableField, TextOrder,
 };
 
 use super::errors::with_hint;
@@ -277,7 +277,7 @@ impl TableDraft {
             let domains = table.domain_columns.iter().filter_map(|it| {
                 let position =
                     draft.definition.columns.iter().position(|column| column.name == it.column)?;
-                let domain = (it.domain_schema.clone(), it.domain_name.clone());
+                let domain = FullName::new(&it.domain_schema, &it.domain_name);
                 Some(DomainColumn { position, domain, is_array: it.is_array })
             });
             draft.definition.domain_columns = domains.collect();

@@ -3,7 +3,7 @@
 
 use aerodb_proto::Collection;
 use aerodb_sql::catalog::names::{quote_key, quote_name};
-use aerodb_sql::{SqlType, TableField};
+use aerodb_sql::{FullName, SqlType, TableField};
 use serde::{Deserialize, Serialize};
 
 use super::StateView;
@@ -83,7 +83,7 @@ impl IndexAdvice {
             }
             keys.push(key);
         }
-        let name = quote_key(&(definition.schema.clone(), definition.name.clone()));
+        let name = quote_key(&FullName::new(&definition.schema, &definition.name));
         Some(format!("create index on {name}{method} ({});", keys.join(", ")))
     }
 

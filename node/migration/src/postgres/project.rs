@@ -4,8 +4,8 @@ use std::io::Read;
 use std::path::PathBuf;
 
 use aerodb_ddl::{
-    AccessOptions, AdoptionPlan, SourceDatabase, SourceKind, SourceTable, describe_custom_settings,
-    plan_adoption, read_source,
+    AccessOptions, AdoptionPlan, FullName, SourceDatabase, SourceKind, SourceTable,
+    describe_custom_settings, plan_adoption, read_source,
 };
 
 use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
@@ -91,25 +91,26 @@ impl PostgresProject {
     ) -> Result<Self, SourceError> {
         let statements = std::mem::take(&mut content.statements);
         let mut source = read_source(statements, kind, options).map_err(SourceError::new)?;
-        for (assumed, name) in &content.assumed {
+        for FullName { schema: assumed, name } in &content.assumed {
             // Definitions without a schema are taken for those of `public`.
             let is_in = |schema_name: &str| {
-                source.tables.iter().any(|it| it.key.0 == schema_name && it.key.1 == *name)
+                source.tables.iter().any(|it| it.key.schema == schema_name && it.key.name == *name)
             };
             if !is_in(assumed)
                 && is_in("public")
-                && let Some(parts) = content.rows.remove(&(assumed.clone(), name.clone()))
+                && let Some(parts) = content.rows.remove(&FullName::new(assumed, name))
             {
-                content.rows.entry(("public".to_owned(), name.clone())).or_default().extend(parts);
+                content.rows.entry(FullName::new("public", name)).or_default().extend(parts);
             }
         }
         join_partitions(&mut source, &mut content.rows);
         let mut undefined: Vec<_> = content
             .rows
             .iter()
-            .filter(|((table_schema, name), parts)| {
-                let is_it =
-                    |table: &SourceTable| table.key.0 == *table_schema && table.key.1 == *name;
+            .filter(|(FullName { schema: table_schema, name }, parts)| {
+                let is_it = |table: &SourceTable| {
+                    table.key.schema == *table_schema && table.key.name == *name
+                };
                 !SERVICE_SCHEMAS.contains(&&table_schema[..])
                     && !source.tables.iter().any(is_it)
                     && parts.iter().any(|part| part.count != Some(0))
@@ -118,7 +119,7 @@ impl PostgresProject {
         undefined.sort_unstable_by_key(|(table, _)| *table);
         let mut notes = content.describe_limits();
         notes.extend(content.notes);
-        for ((table_schema, name), parts) in undefined {
+        for (FullName { schema: table_schema, name }, parts) in undefined {
             let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
             let place = place.unwrap_or_default();
             let advice = "also specify a schema dump, created with `supabase db dump -f schema.sql` or \
@@ -142,21 +143,21 @@ impl PostgresProject {
     }
 
     fn parts(&self, schema: &str, table: &str) -> &[RowPart] {
-        let parts = self.rows.get(&(schema.to_owned(), table.to_owned()));
+        let parts = self.rows.get(&FullName::new(schema, table));
         parts.map(Vec::as_slice).unwrap_or_default()
     }
 
     /// The table that a collection of the plan is made of.
     fn table_of(&self, source: &str) -> Option<&SourceTable> {
         self.source.tables.iter().find(|table| {
-            let name = source.strip_prefix(&table.key.0[..]);
-            name.and_then(|name| name.strip_prefix('.')) == Some(&table.key.1[..])
+            let name = source.strip_prefix(&table.key.schema[..]);
+            name.and_then(|name| name.strip_prefix('.')) == Some(&table.key.name[..])
         })
     }
 
     /// Reads a table of Supabase's services by the names of its columns.
     fn table(&self, schema: &str, table: &str) -> TableReader<'_> {
-        let is_it = |it: &&SourceTable| it.key.0 == schema && it.key.1 == table;
+        let is_it = |it: &&SourceTable| it.key.schema == schema && it.key.name == table;
         let defined = self.source.tables.iter().find(is_it);
         let columns = defined.map(|table| table.columns.iter().map(|it| it.name.clone()).collect());
         TableReader::new(self.parts(schema, table), columns.unwrap_or_default())
@@ -165,7 +166,7 @@ impl PostgresProject {
     /// Notes about what the app may need of Supabase's services, and the source does not provide.
     fn describe_services(&self, plan: &ProjectPlan) -> Vec<PlanNote> {
         let mut notes = Vec::new();
-        let has_storage = self.source.tables.iter().any(|table| table.key.0 == "storage");
+        let has_storage = self.source.tables.iter().any(|table| table.key.schema == "storage");
         if self.source.settings.has_all_grants && !has_storage && !plan.buckets.is_empty() {
             let text = "the dump has buckets, but not the policies of their files";
             let note = PlanNote::new(NoteKind::Missing, "storage policies", text);
@@ -193,7 +194,7 @@ impl PostgresProject {
         }
         for collection in &mut plan.collections {
             let Some(table) = self.table_of(&collection.source) else { continue };
-            let parts = self.parts(&table.key.0, &table.key.1);
+            let parts = self.parts(&table.key.schema, &table.key.name);
             collection.documents = parts.iter().map(RowPart::count_rows).sum();
             collection.notes.extend(changed_values(table, parts));
         }
@@ -232,7 +233,7 @@ impl SourceProject for PostgresProject {
         // Only this plan can have the verdict that the app runs unchanged.
         for collection in adoption.iter_mut().flat_map(|it| &mut it.plan.collections) {
             let Some(table) = self.table_of(&collection.source) else { continue };
-            let mut parts = self.parts(&table.key.0, &table.key.1).iter();
+            let mut parts = self.parts(&table.key.schema, &table.key.name).iter();
             if parts.any(|part| matches!(part.source, RowSource::Query { .. })) {
                 collection.notes.extend(describe_unchecked_values(table));
             }
@@ -260,7 +261,7 @@ impl SourceProject for PostgresProject {
         let table = self
             .table_of(source)
             .ok_or_else(|| SourceError::new(format!("no table maps to collection {collection}")))?;
-        let parts = self.parts(&table.key.0, &table.key.1);
+        let parts = self.parts(&table.key.schema, &table.key.name);
         // Without this, each table of a lost database would look like one with a bad row.
         for part in parts {
             if let RowSource::Query { connection, .. } = &part.source {

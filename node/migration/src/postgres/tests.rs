@@ -5,6 +5,8 @@ use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
+use aerodb_ddl::FullName;
+
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -38,7 +40,7 @@ fn file(name: &str, content: &[u8]) -> (TempDir, PathBuf) {
 
 fn rows(content: &DumpContent) -> TableTexts {
     let mut found = TableTexts::new();
-    for ((schema, table), parts) in &content.rows {
+    for (FullName { schema, name: table }, parts) in &content.rows {
         let mut reader = TableReader::new(parts, Vec::new());
         let rows = std::iter::from_fn(|| {
             reader.next_with(|_, row, _, _| {

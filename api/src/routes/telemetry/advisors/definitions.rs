@@ -1,6 +1,8 @@
 //! Findings about SQL definitions: tables, views, functions, policies and unused indexes.
 
-use aerodb_ddl::{NativePredicate, SchemaAdvisor, SchemaFinding, StoredCatalog, ViewExposure};
+use aerodb_ddl::{
+    FullName, NativePredicate, SchemaAdvisor, SchemaFinding, StoredCatalog, ViewExposure,
+};
 use aerodb_engine::StateView;
 use serde_json::Value;
 
@@ -128,7 +130,7 @@ fn list_native_predicates(view: &StateView) -> Vec<NativePredicate> {
                     pending.extend(filter[operator].as_array().into_iter().flatten());
                 }
                 predicates.extend(filter["$sql"].as_str().map(|source| NativePredicate {
-                    table: (table.schema.clone(), table.name.clone()),
+                    table: FullName::new(&table.schema, &table.name),
                     policy: policy.name.clone(),
                     roles: policy.roles.clone(),
                     source: source.to_owned(),

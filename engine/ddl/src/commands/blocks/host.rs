@@ -16,12 +16,12 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_string;
 use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
-    BlockQuery, CatalogHost, CodeFacts, CodeFeature, DefinitionHost, ErrorKind, FieldUse, LockCall,
-    LockHost, QualifiedName, QueryResult, RowOperation, RowType, RowVersion, ScanHost, ScanPage,
-    ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult,
-    SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow, WithoutCursors, WithoutRoles,
-    WithoutSequences, WithoutServices, WithoutSession, WithoutStatements, WithoutStatistics,
-    WithoutTransactions, WriteHost,
+    BlockQuery, CatalogHost, CodeFacts, CodeFeature, DefinitionHost, ErrorKind, FieldUse, FullName,
+    LockCall, LockHost, QualifiedName, QueryResult, RowOperation, RowType, RowVersion, ScanHost,
+    ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow, WithoutCursors,
+    WithoutRoles, WithoutSequences, WithoutServices, WithoutSession, WithoutStatements,
+    WithoutStatistics, WithoutTransactions, WriteHost,
 };
 use sha2::{Digest, Sha256};
 
@@ -369,7 +369,7 @@ impl<'h> BlockHost<'h> {
             });
             values.collect::<Vec<_>>()
         };
-        let key = quote_key(&(definition.schema.clone(), definition.name.clone()));
+        let key = quote_key(&FullName::new(definition.schema.clone(), definition.name.clone()));
         let rows = self.sampled_rows.entry(key);
         let rows = rows.or_insert_with(|| sampler(definition).into_iter().map(parse_row).collect());
         rows.iter().map(|row| StoredRow { key: "".into(), values: row.clone() }).collect()
@@ -383,8 +383,9 @@ impl<'h> BlockHost<'h> {
         self.reader.compile()?.catalog().add_reachable_code(&mut facts);
         // The facts do not include the columns that a view uses.
         let mut views = self.reader.model.views.keys();
-        let reads_view =
-            views.any(|(schema, name)| facts.reads.iter().any(|read| read.can_mean(schema, name)));
+        let reads_view = views.any(|FullName { schema, name }| {
+            facts.reads.iter().any(|read| read.can_mean(schema, name))
+        });
         if reads_view || uses_printed_text(&facts) { Err(reason.clone()) } else { Ok(()) }
     }
 
@@ -646,7 +647,7 @@ impl LockHost for BlockHost<'_> {
     /// The `LOCK` of a function that the block calls is taken later, in the strongest mode.
     fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
         if let LockCall::Table(table, ..) = call {
-            let key = (table.definition.schema.clone(), table.definition.name.clone());
+            let key = table.full_name();
             self.apply_definition(&format!("lock table {}", quote_key(&key)))?;
         }
         Ok(true)

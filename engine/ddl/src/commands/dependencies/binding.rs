@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{BoundNames, CatalogObject};
-use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlFunction, SqlResult};
+use aerodb_sql::{ExpressionContext, FullName, SqlCatalog, SqlError, SqlFunction, SqlResult};
 
 use super::definitions::{Definition, DefinitionKind};
 use super::graph::{BoundDefinition, DependencyGraph};
@@ -73,7 +73,10 @@ impl Definition {
             .filter_map(|pair| pair[0].name())
             .collect();
         let partitions = model.tables.get(&self.parent)?.list_partitions();
-        partitions.map(|(_, name)| name).find(|name| qualifiers.contains(name.as_str())).cloned()
+        partitions
+            .map(|FullName { name, .. }| name)
+            .find(|name| qualifiers.contains(name.as_str()))
+            .cloned()
     }
 
     /// Handles a definition that failed to bind with `cause`, so that its dependencies are unknown.
@@ -88,7 +91,7 @@ impl Definition {
         }
         let is_in_scope = match object {
             CatalogObject::Column { relation, .. } => {
-                self.parent == *relation || may_mention(&self.source, &relation.1)
+                self.parent == *relation || may_mention(&self.source, &relation.name)
             }
             _ => true,
         };

@@ -3,13 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::SqlResult;
 use aerodb_sql::catalog::names::CatalogObject;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::definitions::{Definition, DefinitionKind};
 use crate::commands::reader::DefinitionReader;
 use crate::model::{ObjectName, PartKind, describe_key};
-use crate::syntax::names::ObjectKey;
 
 /// Everything that one `DROP` removes.
 #[derive(Default)]
@@ -74,7 +73,7 @@ impl DefinitionReader {
     }
 
     /// Adds the columns and domains that have the type `key`.
-    fn add_typed_objects(&self, key: &ObjectKey, set: &mut DropSet) {
+    fn add_typed_objects(&self, key: &FullName, set: &mut DropSet) {
         for (name, domain) in &self.model.domains {
             if domain.base.named() == Some(key) {
                 let description = format!("domain {}", describe_key(name));

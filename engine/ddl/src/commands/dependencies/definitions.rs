@@ -3,15 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::CodeFacts;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
+use aerodb_sql::{CodeFacts, FullName};
 
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{
     DefinitionModel, ModelCheck, ModelTable, ObjectPart, PartKind, ValueSource, describe_key,
     is_key,
 };
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
 use crate::syntax::triggers::TriggerParts;
 
@@ -38,7 +37,7 @@ pub(crate) struct Definition {
     pub(crate) kind: DefinitionKind,
     /// The table or domain that it belongs to, or the view. It is empty for functions and triggers,
     /// which their source identifies.
-    pub(crate) parent: ObjectKey,
+    pub(crate) parent: FullName,
     /// The name of the policy, column, constraint or index.
     pub(crate) name: String,
     pub(crate) source: String,
@@ -114,13 +113,13 @@ impl DefinitionModel {
     fn visit_definitions(
         &self,
         other: &Self,
-        visit: &mut dyn FnMut(DefinitionKind, &ObjectKey, &str, &str),
+        visit: &mut dyn FnMut(DefinitionKind, &FullName, &str, &str),
     ) {
         // Equal tables can differ in their inert parts, so only a shared one is skipped.
         let keys = self.tables.list_differences(&other.tables, ModelTable::is_shared_with);
         let unshared: Vec<_> =
             keys.into_iter().filter_map(|key| self.tables.get_key_value(key)).collect();
-        let objects = ("storage".to_owned(), "objects".to_owned());
+        let objects = FullName::new("storage", "objects");
         let tables = unshared.iter().map(|&(key, table)| (key, &table.policies));
         let services = self.service_policies.iter();
         for (key, policies) in tables.chain(services).chain([(&objects, &self.file_policies)]) {
@@ -171,7 +170,7 @@ impl DefinitionModel {
         for (key, view) in views.into_iter().filter_map(|key| self.views.get_key_value(key)) {
             visit(DefinitionKind::View, key, "", &view.query);
         }
-        let no_parent = ObjectKey::default();
+        let no_parent = FullName::default();
         if self.functions != other.functions {
             for function in self.functions.iter() {
                 visit(DefinitionKind::Function, &no_parent, "", &function.source);
@@ -261,7 +260,7 @@ impl DefinitionModel {
         found
     }
 
-    fn find_policies(&mut self, key: &ObjectKey) -> Option<&mut Vec<PolicyStatement>> {
+    fn find_policies(&mut self, key: &FullName) -> Option<&mut Vec<PolicyStatement>> {
         if is_key(key, "storage", "objects") {
             return Some(&mut self.file_policies);
         }

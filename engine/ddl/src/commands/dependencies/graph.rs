@@ -69,7 +69,7 @@ impl DependencyGraph {
     /// The definitions whose meaning can change if `objects` are added, renamed or dropped.
     pub(super) fn list_affected(&self, objects: &[CatalogObject]) -> Vec<BoundDefinition> {
         // The name of a column counts too, because `t.f` can be a call of the function `f`.
-        let names = objects.iter().flat_map(|object| [object.key().1.as_str(), object.name()]);
+        let names = objects.iter().flat_map(|object| [object.key().name.as_str(), object.name()]);
         let affected = self.list_dependents(names.map(str::to_owned).collect());
         let bound = affected.into_iter().map(|definition| BoundDefinition {
             names: self.bindings[&definition].clone(),
@@ -132,7 +132,7 @@ fn list_dependencies(
         definition.kind,
         DefinitionKind::Default | DefinitionKind::DomainDefault | DefinitionKind::DomainCheck
     ) {
-        used.insert(&definition.parent.1);
+        used.insert(&definition.parent.name);
     }
     used.into_iter().map(|name| Dependency::Named(name.to_owned())).collect()
 }

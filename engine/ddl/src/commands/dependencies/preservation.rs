@@ -74,7 +74,7 @@ impl DefinitionReader {
             && !preserved.is_empty()
         {
             let after = self.compile()?;
-            let table = after.catalog().table(&relation.0, &relation.1);
+            let table = after.catalog().table(&relation.schema, &relation.name);
             if table.is_some_and(|table| table.row_type.find(name).is_none()) {
                 after.check_against(&before)?;
             }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::change::PrivilegeChange;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::{AnnotationKind, ObjectName, ObjectPart};
-use crate::syntax::names::ObjectKey;
 
 /// A kind of object whose privileges are recorded as an annotation, but not enforced.
 struct AnnotatedPrivileges {
@@ -46,11 +45,11 @@ impl AnnotatedPrivileges {
 impl DefinitionReader {
     pub(super) fn change_database_privileges(
         &mut self,
-        databases: &[ObjectKey],
+        databases: &[FullName],
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         self.warn_of_annotated(&DATABASE_PRIVILEGES, change);
-        if databases.iter().all(|(_, name)| name != "postgres") {
+        if databases.iter().all(|FullName { name, .. }| name != "postgres") {
             return Ok(());
         }
         let initial = DATABASE_PRIVILEGES.list_initial();
@@ -59,7 +58,7 @@ impl DefinitionReader {
 
     pub(super) fn change_type_privileges(
         &mut self,
-        types: Vec<ObjectKey>,
+        types: Vec<FullName>,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         self.warn_of_annotated(&TYPE_PRIVILEGES, change);
@@ -67,8 +66,11 @@ impl DefinitionReader {
             if let Some(object) = self.model.find_type_object(&key) {
                 let initial = TYPE_PRIVILEGES.list_initial();
                 self.annotate_privileges(&object, &TYPE_PRIVILEGES, initial, change)?;
-            } else if is_app_schema(&key.0) || key.0 == EXTENSIONS_SCHEMA {
-                self.notify("warning", format!("privileges on the type {} have no effect", key.1));
+            } else if is_app_schema(&key.schema) || key.schema == EXTENSIONS_SCHEMA {
+                self.notify(
+                    "warning",
+                    format!("privileges on the type {} have no effect", key.name),
+                );
             }
         }
         Ok(())
@@ -92,11 +94,11 @@ impl DefinitionReader {
 
     /// Gives the default privileges to a new enum, domain or composite type. As in PostgreSQL, the
     /// row type of a relation gets none.
-    pub(in crate::commands) fn apply_type_defaults(&mut self, key: &ObjectKey) {
+    pub(in crate::commands) fn apply_type_defaults(&mut self, key: &FullName) {
         let kind = TYPE_PRIVILEGES.kind;
         let initial = TYPE_PRIVILEGES.list_initial();
         let global = self.find_annotated(&ObjectName::of_global_defaults(), kind);
-        let local = self.find_annotated(&ObjectName::Schema(key.0.clone()), kind);
+        let local = self.find_annotated(&ObjectName::Schema(key.schema.clone()), kind);
         let mut entries = global.unwrap_or_else(|| initial.clone());
         entries.extend(local.unwrap_or_default());
         if entries != initial {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::change::PrivilegeChange;
 use crate::commands::reader::DefinitionReader;
@@ -12,7 +12,6 @@ use crate::model::names::is_app_schema;
 use crate::model::roles::{SERVICE_ROLE, is_internal_role};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 impl DefinitionReader {
     /// Applies a statement about named functions. `cursor` is at the first name.
@@ -25,8 +24,8 @@ impl DefinitionReader {
         let key = routine.read_key()?;
         // Dumps also grant each function that an extension has created in `public`. Every role
         // can execute those that are built in.
-        let is_foreign = (!is_app_schema(&key.0) || !self.model.extensions.is_empty())
-            && !self.compile()?.has_function(&key.0, &key.1);
+        let is_foreign = (!is_app_schema(&key.schema) || !self.model.extensions.is_empty())
+            && !self.compile()?.has_function(&key.schema, &key.name);
         if routine.is_at("(") {
             routine.take_group()?;
         }
@@ -42,7 +41,7 @@ impl DefinitionReader {
     /// Applies a statement about tables and views.
     pub(super) fn change_table_privileges(
         &mut self,
-        mut objects: Vec<ObjectKey>,
+        mut objects: Vec<FullName>,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         // Dumps also grant the tables of extensions to the internal roles that never run SQL.
@@ -60,7 +59,7 @@ impl DefinitionReader {
         self.change_view_privileges(&mut objects, &grants, change.is_granted, has_columns)?;
         for key in &objects {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
-            let entries = grants.iter().cloned().chain(change.list_service_grants(&key.0));
+            let entries = grants.iter().cloned().chain(change.list_service_grants(&key.schema));
             table.grants.change(GrantObject::Relation, entries, change.is_granted);
             change.apply_to_columns(table, &column_roles)?;
         }
@@ -68,7 +67,7 @@ impl DefinitionReader {
     }
 
     /// Records what `service_role` loses or regains on tables and views.
-    fn change_service_revocations(&mut self, objects: &[ObjectKey], change: &PrivilegeChange) {
+    fn change_service_revocations(&mut self, objects: &[FullName], change: &PrivilegeChange) {
         let operations = change.list_service_privileges(&ROW_OPERATIONS);
         if !self.model.postgres_rules || operations.is_empty() {
             return;
@@ -87,7 +86,7 @@ impl DefinitionReader {
             if let Some(view) = self.model.views.get_mut(key) {
                 GrantSet::edit_view(view, edit);
             } else if let Some(table) = self.model.tables.get_mut(key)
-                && (key.0 == "public" || !is_reset)
+                && (key.schema == "public" || !is_reset)
             {
                 edit(&mut table.grants);
             }
@@ -97,7 +96,7 @@ impl DefinitionReader {
     pub(super) fn change_sequence_privileges(
         &mut self,
         change: &PrivilegeChange,
-        is_named: impl Fn(&ObjectKey) -> bool,
+        is_named: impl Fn(&FullName) -> bool,
     ) -> SqlResult<()> {
         let entries = change.list_sequence_grants();
         let service_privileges = if self.model.postgres_rules {
@@ -127,24 +126,30 @@ impl DefinitionReader {
     }
 
     /// The tables of `ALL TABLES IN SCHEMA`.
-    pub(super) fn list_tables(&mut self, schemas: &[ObjectKey]) -> Vec<ObjectKey> {
-        let schemas: BTreeSet<_> = schemas.iter().map(|(_, schema)| schema.as_str()).collect();
+    pub(super) fn list_tables(&mut self, schemas: &[FullName]) -> Vec<FullName> {
+        let schemas: BTreeSet<_> =
+            schemas.iter().map(|FullName { name: schema, .. }| schema.as_str()).collect();
         if schemas.contains("public") {
             self.warn_of_native_collections();
         }
-        self.model.tables.keys().filter(|key| schemas.contains(key.0.as_str())).cloned().collect()
+        self.model
+            .tables
+            .keys()
+            .filter(|key| schemas.contains(key.schema.as_str()))
+            .cloned()
+            .collect()
     }
 
     pub(super) fn change_schema_usage(
         &mut self,
-        schemas: &[ObjectKey],
+        schemas: &[FullName],
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         self.spend(schemas.len() * change.roles.len())?;
         if !change.includes("usage") {
             return Ok(());
         }
-        for (_, schema) in schemas {
+        for FullName { name: schema, .. } in schemas {
             let roles =
                 change.roles.iter().filter(|it| *it != "service_role" || schema != "public");
             let object = GrantObject::schema(schema);

@@ -4,7 +4,7 @@
 //! initial privileges of such a project, so those get none.
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::change::PrivilegeChange;
 use super::target::GrantTarget;
@@ -12,7 +12,6 @@ use crate::commands::reader::DefinitionReader;
 use crate::model::names::is_app_schema;
 use crate::model::roles::is_server_role;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 /// The schemas whose built-in relations Supabase grants to clients.
 const GRANTED_SCHEMAS: [&str; 6] =
@@ -31,7 +30,7 @@ fn is_limited_role(role: &str, schema: &str) -> bool {
 }
 
 /// Whether a `GRANT` would give `role` access that it does not get here.
-fn is_grant_ignored(key: &ObjectKey, target: GrantTarget, role: &str) -> bool {
+fn is_grant_ignored(key: &FullName, target: GrantTarget, role: &str) -> bool {
     let schema = target.find_schema(key);
     match target {
         GrantTarget::Schema | GrantTarget::Function | GrantTarget::AllFunctions => {
@@ -43,7 +42,7 @@ fn is_grant_ignored(key: &ObjectKey, target: GrantTarget, role: &str) -> bool {
 
 /// Whether a `REVOKE` would take access from `role` that it keeps here.
 fn is_revocation_ignored(
-    key: &ObjectKey,
+    key: &FullName,
     target: GrantTarget,
     role: &str,
     change: &PrivilegeChange,
@@ -65,13 +64,13 @@ fn is_revocation_ignored(
     }
 }
 
-fn describe_objects(key: &ObjectKey, target: GrantTarget) -> String {
+fn describe_objects(key: &FullName, target: GrantTarget) -> String {
     let schema = target.find_schema(key);
     match target {
         GrantTarget::Schema => format!("the schema {schema}"),
         GrantTarget::AllTables if schema == "storage" => "storage.buckets".to_owned(),
         _ if target.names_schemas() => format!("the built-in objects in {schema}"),
-        _ => format!("{schema}.{}", key.1),
+        _ => format!("{schema}.{}", key.name),
     }
 }
 
@@ -79,7 +78,7 @@ impl DefinitionReader {
     /// Reviews a statement about `key`, which is a built-in schema or one of its objects.
     pub(super) fn warn_of_fixed_privileges(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         target: GrantTarget,
         change: &PrivilegeChange,
     ) {

@@ -20,7 +20,7 @@ mod service_objects;
 mod target;
 mod unenforced;
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use self::change::PrivilegeChange;
 pub(super) use self::change::read_roles;
@@ -29,7 +29,6 @@ use crate::commands::reader::DefinitionReader;
 use crate::model::names::is_app_schema;
 use crate::model::report_missing_relation;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 impl DefinitionReader {
     /// Reads what follows `GRANT`, or `REVOKE` if `is_granted` is false.
@@ -75,13 +74,15 @@ impl DefinitionReader {
     /// Applies a statement about schemas or relations.
     fn change_enforced_privileges(
         &mut self,
-        mut objects: Vec<ObjectKey>,
+        mut objects: Vec<FullName>,
         target: GrantTarget,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         self.take_service_objects(&mut objects, target, change)?;
         if target.names_schemas() {
-            objects.iter().try_for_each(|(_, schema)| self.require_known_schema(schema))?;
+            objects
+                .iter()
+                .try_for_each(|FullName { name: schema, .. }| self.require_known_schema(schema))?;
         }
         // Dumps grant Supabase's own objects to its internal roles, which needs no warning.
         if objects.iter().any(|key| is_app_schema(target.find_schema(key))) {
@@ -101,7 +102,9 @@ impl DefinitionReader {
                 self.change_sequence_privileges(change, |key| objects.contains(key))
             }
             GrantTarget::AllSequences => {
-                let is_named = |key: &ObjectKey| objects.iter().any(|(_, schema)| *schema == key.0);
+                let is_named = |key: &FullName| {
+                    objects.iter().any(|FullName { name: schema, .. }| *schema == key.schema)
+                };
                 self.change_sequence_privileges(change, is_named)
             }
             // The statement names only Supabase's internal roles, and often its internal tables.

@@ -1,6 +1,6 @@
 //! Privileges on Supabase's schemas and their built-in tables.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::change::PrivilegeChange;
 use super::target::GrantTarget;
@@ -9,20 +9,21 @@ use crate::model::grants::GrantObject;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::roles::{is_built_in, is_internal_role, is_server_role};
 use crate::model::{API_ROLES, CHANNEL_OPERATIONS};
-use crate::syntax::names::ObjectKey;
 
 impl DefinitionReader {
     /// Removes Supabase's own schemas or their relations from `objects`, and applies the statement
     /// to those that have grants.
     pub(super) fn take_service_objects(
         &mut self,
-        objects: &mut Vec<ObjectKey>,
+        objects: &mut Vec<FullName>,
         target: GrantTarget,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
-        let is_service_object = |key: &mut ObjectKey| match target {
-            GrantTarget::Schema => !is_app_schema(&key.1),
-            _ if target.names_schemas() => !is_app_schema(&key.1) && key.1 != EXTENSIONS_SCHEMA,
+        let is_service_object = |key: &mut FullName| match target {
+            GrantTarget::Schema => !is_app_schema(&key.name),
+            _ if target.names_schemas() => {
+                !is_app_schema(&key.name) && key.name != EXTENSIONS_SCHEMA
+            }
             _ => self.model.is_service_relation(key),
         };
         let taken: Vec<_> = objects.extract_if(.., is_service_object).collect();
@@ -36,7 +37,7 @@ impl DefinitionReader {
 
     fn change_service_object(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         target: GrantTarget,
         change: &PrivilegeChange,
     ) {

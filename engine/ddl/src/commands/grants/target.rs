@@ -1,10 +1,9 @@
 //! The kinds of objects that `GRANT` and `REVOKE` can name.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use crate::model::is_key;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 
 /// What follows `ON`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,13 +76,13 @@ impl GrantTarget {
     }
 
     /// The schema that a name in the statement denotes or belongs to.
-    pub(super) fn find_schema(self, key: &ObjectKey) -> &str {
-        let (schema, name) = key;
+    pub(super) fn find_schema(self, key: &FullName) -> &str {
+        let FullName { schema, name } = key;
         if self.names_schemas() { name } else { schema }
     }
 
     /// Whether a name in the statement includes the table `schema.table`.
-    pub(super) fn covers_table(self, key: &ObjectKey, schema: &str, table: &str) -> bool {
+    pub(super) fn covers_table(self, key: &FullName, schema: &str, table: &str) -> bool {
         match self {
             Self::Table => is_key(key, schema, table),
             Self::AllTables => self.find_schema(key) == schema,

@@ -5,12 +5,11 @@ use aerodb_proto::{
     SqlCheckDeclaration, SqlName, SqlPolicyDeclaration, SqlSequenceDeclaration, SqlTypeName,
 };
 use aerodb_sql::base::{SharedMap, sqlstate};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use crate::model::grants::GrantSet;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{ColumnType, ElementType, ModelCheck, ModelSequence};
-use crate::syntax::names::ObjectKey;
 
 pub(super) fn report_invalid(what: &str) -> SqlError {
     let message = format!("a stored SQL definition has an invalid {what}; restore a backup");
@@ -22,18 +21,18 @@ pub(super) fn decode_keyword(word: &str, known: &[&'static str]) -> SqlResult<&'
     found.ok_or_else(|| report_invalid(&format!("keyword {word:?}")))
 }
 
-pub(super) fn encode_name((schema, name): &ObjectKey) -> SqlName {
+pub(super) fn encode_name(FullName { schema, name }: &FullName) -> SqlName {
     SqlName { schema: schema.clone(), name: name.clone() }
 }
 
-pub(crate) fn decode_name(record: Option<&SqlName>) -> SqlResult<ObjectKey> {
+pub(crate) fn decode_name(record: Option<&SqlName>) -> SqlResult<FullName> {
     let SqlName { schema, name } = record.ok_or_else(|| report_invalid("name"))?;
-    Ok((schema.clone(), name.clone()))
+    Ok(FullName::new(schema.clone(), name.clone()))
 }
 
 pub(super) fn encode_type(ColumnType { element, is_array }: &ColumnType) -> SqlTypeName {
-    let (schema, name) = match element {
-        ElementType::BuiltIn(name) => (String::new(), name.clone()),
+    let FullName { schema, name } = match element {
+        ElementType::BuiltIn(name) => FullName::new(String::new(), name.clone()),
         ElementType::Named(key) => key.clone(),
     };
     SqlTypeName { schema, name, is_array: *is_array }
@@ -45,7 +44,7 @@ pub(super) fn decode_type(record: Option<&SqlTypeName>) -> SqlResult<ColumnType>
     let element = if schema.is_empty() {
         ElementType::BuiltIn(name)
     } else {
-        ElementType::Named((schema, name))
+        ElementType::Named(FullName { schema, name })
     };
     Ok(ColumnType { element, is_array })
 }
@@ -83,8 +82,8 @@ pub(super) fn decode_policy(record: &SqlPolicyDeclaration) -> PolicyStatement {
 
 /// The sequences that `table` owns, or those without an owner.
 pub(super) fn encode_sequences(
-    sequences: &SharedMap<ObjectKey, ModelSequence>,
-    table: Option<&ObjectKey>,
+    sequences: &SharedMap<FullName, ModelSequence>,
+    table: Option<&FullName>,
 ) -> Vec<SqlSequenceDeclaration> {
     let mut records = Vec::new();
     for (key, sequence) in sequences {
@@ -105,8 +104,8 @@ pub(super) fn encode_sequences(
 
 pub(super) fn decode_sequences(
     records: &[SqlSequenceDeclaration],
-    table: Option<&ObjectKey>,
-) -> SqlResult<SharedMap<ObjectKey, ModelSequence>> {
+    table: Option<&FullName>,
+) -> SqlResult<SharedMap<FullName, ModelSequence>> {
     let mut sequences = SharedMap::default();
     for record in records {
         let SqlSequenceDeclaration {

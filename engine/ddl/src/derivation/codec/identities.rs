@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::{SqlAnnotation, SqlObjectIdentity, SqlObjectKind, SqlPartIdentity, SqlTypeName};
-use aerodb_sql::SqlResult;
 use aerodb_sql::catalog::names::InputType;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::elements::{decode_name, encode_name, report_invalid};
 use crate::model::{
@@ -39,25 +39,29 @@ pub(crate) fn encode_identity(
         }
     }
     let (kind, key, inputs) = match object.clone() {
-        ObjectName::Schema(name) => (SqlObjectKind::Schema, (String::new(), name), Vec::new()),
-        ObjectName::Role(name) => (SqlObjectKind::Role, (String::new(), name), Vec::new()),
+        ObjectName::Schema(name) => {
+            (SqlObjectKind::Schema, FullName::new(String::new(), name), Vec::new())
+        }
+        ObjectName::Role(name) => {
+            (SqlObjectKind::Role, FullName::new(String::new(), name), Vec::new())
+        }
         ObjectName::Extension(name) => {
-            (SqlObjectKind::Extension, (String::new(), name), Vec::new())
+            (SqlObjectKind::Extension, FullName::new(String::new(), name), Vec::new())
         }
         ObjectName::ForeignServer(name) => {
-            (SqlObjectKind::ForeignServer, (String::new(), name), Vec::new())
+            (SqlObjectKind::ForeignServer, FullName::new(String::new(), name), Vec::new())
         }
         ObjectName::ForeignWrapper(name) => {
-            (SqlObjectKind::ForeignWrapper, (String::new(), name), Vec::new())
+            (SqlObjectKind::ForeignWrapper, FullName::new(String::new(), name), Vec::new())
         }
         ObjectName::Publication(name) => {
-            (SqlObjectKind::Publication, (String::new(), name), Vec::new())
+            (SqlObjectKind::Publication, FullName::new(String::new(), name), Vec::new())
         }
         ObjectName::EventTrigger(name) => {
-            (SqlObjectKind::EventTrigger, (String::new(), name), Vec::new())
+            (SqlObjectKind::EventTrigger, FullName::new(String::new(), name), Vec::new())
         }
         ObjectName::BuiltInFunction(name) => {
-            (SqlObjectKind::BuiltInFunction, (String::new(), name), Vec::new())
+            (SqlObjectKind::BuiltInFunction, FullName::new(String::new(), name), Vec::new())
         }
         ObjectName::Relation(key) => (SqlObjectKind::Relation, key, Vec::new()),
         ObjectName::Type(key) => (SqlObjectKind::Type, key, Vec::new()),
@@ -103,14 +107,14 @@ pub(crate) fn decode_object(record: &SqlObjectIdentity) -> SqlResult<ObjectName>
     let SqlObjectIdentity { kind, name, inputs, parts: _, last_column_number: _ } = record;
     let key = decode_name(name.as_ref())?;
     let object = match SqlObjectKind::try_from(*kind).map_err(|_| report_invalid("kind"))? {
-        SqlObjectKind::Schema => ObjectName::Schema(key.1),
-        SqlObjectKind::Role => ObjectName::Role(key.1),
-        SqlObjectKind::Extension => ObjectName::Extension(key.1),
-        SqlObjectKind::ForeignServer => ObjectName::ForeignServer(key.1),
-        SqlObjectKind::ForeignWrapper => ObjectName::ForeignWrapper(key.1),
-        SqlObjectKind::Publication => ObjectName::Publication(key.1),
-        SqlObjectKind::EventTrigger => ObjectName::EventTrigger(key.1),
-        SqlObjectKind::BuiltInFunction => ObjectName::BuiltInFunction(key.1),
+        SqlObjectKind::Schema => ObjectName::Schema(key.name),
+        SqlObjectKind::Role => ObjectName::Role(key.name),
+        SqlObjectKind::Extension => ObjectName::Extension(key.name),
+        SqlObjectKind::ForeignServer => ObjectName::ForeignServer(key.name),
+        SqlObjectKind::ForeignWrapper => ObjectName::ForeignWrapper(key.name),
+        SqlObjectKind::Publication => ObjectName::Publication(key.name),
+        SqlObjectKind::EventTrigger => ObjectName::EventTrigger(key.name),
+        SqlObjectKind::BuiltInFunction => ObjectName::BuiltInFunction(key.name),
         SqlObjectKind::Relation => ObjectName::Relation(key),
         SqlObjectKind::Type => ObjectName::Type(key),
         SqlObjectKind::Function => {
@@ -120,13 +124,15 @@ pub(crate) fn decode_object(record: &SqlObjectIdentity) -> SqlResult<ObjectName>
     Ok(object)
 }
 
-fn encode_input(InputType { element: (schema, name), is_array }: InputType) -> SqlTypeName {
+fn encode_input(
+    InputType { element: FullName { schema, name }, is_array }: InputType,
+) -> SqlTypeName {
     SqlTypeName { schema, name, is_array }
 }
 
 fn decode_input(record: &SqlTypeName) -> InputType {
     let SqlTypeName { schema, name, is_array } = record.clone();
-    InputType { element: (schema, name), is_array }
+    InputType { element: FullName { schema, name }, is_array }
 }
 
 fn encode_annotation((kind, values): (&AnnotationKind, &Vec<String>)) -> SqlAnnotation {

@@ -8,8 +8,8 @@ use aerodb_proto::{
     SqlCompositeDeclaration, SqlDefinitions, SqlDomainDeclaration, SqlPublication,
     SqlServicePolicies, SqlSharedDeclaration,
 };
-use aerodb_sql::SqlResult;
 use aerodb_sql::base::SharedMap;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::elements::{
     decode_check, decode_name, decode_policy, decode_sequences, decode_type, encode_check,
@@ -21,7 +21,6 @@ use crate::model::roles::RoleSet;
 use crate::model::stored_access::decode_privilege;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{CatalogIdentities, ColumnType, DefinitionModel, ModelDomain};
-use crate::syntax::names::ObjectKey;
 
 pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
     let DefinitionModel {
@@ -95,7 +94,8 @@ pub(crate) fn decode_shared(
         // `RoleSet` and `GrantSet` read the rest.
         ..
     } = record;
-    let enums = definitions.enums.iter().cloned().map(|it| ((it.schema, it.name), it.labels));
+    let enums =
+        definitions.enums.iter().cloned().map(|it| (FullName::new(it.schema, it.name), it.labels));
     Ok(DefinitionModel {
         schemas: schemas.iter().cloned().collect(),
         extensions: extensions.iter().cloned().collect(),
@@ -144,7 +144,7 @@ fn decode_publication(record: SqlPublication) -> SqlResult<RealtimePublication> 
     })
 }
 
-fn encode_domain(key: &ObjectKey, domain: &ModelDomain) -> SqlDomainDeclaration {
+fn encode_domain(key: &FullName, domain: &ModelDomain) -> SqlDomainDeclaration {
     let ModelDomain { base, base_array, is_not_null, default, checks } = domain;
     SqlDomainDeclaration {
         name: Some(encode_name(key)),
@@ -156,7 +156,7 @@ fn encode_domain(key: &ObjectKey, domain: &ModelDomain) -> SqlDomainDeclaration 
     }
 }
 
-fn decode_domain(record: &SqlDomainDeclaration) -> SqlResult<(ObjectKey, ModelDomain)> {
+fn decode_domain(record: &SqlDomainDeclaration) -> SqlResult<(FullName, ModelDomain)> {
     let SqlDomainDeclaration { name, base, base_array, is_not_null, default_expression, checks } =
         record;
     let domain = ModelDomain {
@@ -169,7 +169,7 @@ fn decode_domain(record: &SqlDomainDeclaration) -> SqlResult<(ObjectKey, ModelDo
     Ok((decode_name(name.as_ref())?, domain))
 }
 
-fn encode_composite(key: &ObjectKey, fields: &[(String, ColumnType)]) -> SqlCompositeDeclaration {
+fn encode_composite(key: &FullName, fields: &[(String, ColumnType)]) -> SqlCompositeDeclaration {
     let fields = fields.iter().map(|(name, field_type)| Field {
         name: name.clone(),
         field_type: Some(encode_type(field_type)),
@@ -179,7 +179,7 @@ fn encode_composite(key: &ObjectKey, fields: &[(String, ColumnType)]) -> SqlComp
 
 fn decode_composite(
     record: &SqlCompositeDeclaration,
-) -> SqlResult<(ObjectKey, Vec<(String, ColumnType)>)> {
+) -> SqlResult<(FullName, Vec<(String, ColumnType)>)> {
     let SqlCompositeDeclaration { name, fields } = record;
     let mut decoded = Vec::new();
     for Field { name, field_type } in fields {
@@ -188,7 +188,7 @@ fn decode_composite(
     Ok((decode_name(name.as_ref())?, decoded))
 }
 
-fn decode_policies(record: &SqlServicePolicies) -> SqlResult<(ObjectKey, Vec<PolicyStatement>)> {
+fn decode_policies(record: &SqlServicePolicies) -> SqlResult<(FullName, Vec<PolicyStatement>)> {
     let SqlServicePolicies { table, policies } = record;
     Ok((decode_name(table.as_ref())?, policies.iter().map(decode_policy).collect()))
 }

@@ -8,7 +8,7 @@ use aerodb_proto::{
     SqlColumnDeclaration, SqlForeignKeyDeclaration, SqlIndexDeclaration, SqlIndexKey, SqlPartition,
     SqlPartitioning, SqlTableDeclaration, SqlTiming,
 };
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::elements::{
     decode_check, decode_keyword, decode_name, decode_policy, decode_sequences, decode_type,
@@ -21,11 +21,10 @@ use crate::model::{
     DefinitionModel, IndexKey, ModelColumn, ModelIndex, ModelTable, TableDeclaration, ValueSource,
 };
 use crate::rendering::has_meaningful_class;
-use crate::syntax::names::ObjectKey;
 
 pub(crate) fn encode_table(
     model: &DefinitionModel,
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
 ) -> SqlTableDeclaration {
     let TableDeclaration {
@@ -77,7 +76,7 @@ pub(crate) fn encode_table(
 /// Adds a table and its sequences to `model`.
 pub(crate) fn decode_table(
     model: &mut DefinitionModel,
-    key: ObjectKey,
+    key: FullName,
     record: &SqlTableDeclaration,
 ) -> SqlResult<()> {
     let SqlTableDeclaration {

@@ -1,11 +1,10 @@
 //! The objects that anonymous callers can read or write without any policy.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::{SchemaAdvisor, SchemaFinding};
 use crate::model::grants::GrantSet;
 use crate::rendering::quote_key;
-use crate::syntax::names::ObjectKey;
 
 impl SchemaAdvisor<'_> {
     /// One finding for the open tables and views, and one for the `SECURITY DEFINER` functions.
@@ -30,16 +29,17 @@ impl SchemaAdvisor<'_> {
         Ok(findings)
     }
 
-    fn is_open_table(&self, key: &ObjectKey) -> bool {
+    fn is_open_table(&self, key: &FullName) -> bool {
         let Some(table) = self.model.tables.get(key) else { return false };
         let mut grantees = table.grants.list_roles();
-        !table.has_row_security && grantees.any(|it| self.can_reach("anon", &key.0, it))
+        !table.has_row_security && grantees.any(|it| self.can_reach("anon", &key.schema, it))
     }
 
     /// With `security_invoker`, a view shows no more than its tables do.
-    fn is_open_view(&self, key: &ObjectKey) -> bool {
+    fn is_open_view(&self, key: &FullName) -> bool {
         let Some(view) = self.model.views.get(key) else { return false };
         let grants = GrantSet::of_view(view);
-        !view.is_invoker && grants.list_roles().any(|role| self.can_reach("anon", &key.0, role))
+        !view.is_invoker
+            && grants.list_roles().any(|role| self.can_reach("anon", &key.schema, role))
     }
 }

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::SqlResult;
 use aerodb_sql::base::sqlstate::INVALID_OBJECT_DEFINITION;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::usage::{FollowedCalls, PolicyCondition};
 use super::{CLIENT_ROLES, SchemaAdvisor, SchemaFinding};
 use crate::export::routines::describe_function;
 use crate::rendering::quote_key;
-use crate::syntax::names::ObjectKey;
 
 impl SchemaAdvisor<'_> {
     /// The tables whose policies recurse.
@@ -38,7 +37,7 @@ impl SchemaAdvisor<'_> {
     /// The tables that policies read, also through functions and views, whenever `role` reads
     /// `start`. A table with an alternative, such as `id = auth.uid() OR is_admin()`, is not
     /// followed, because the alternative can end the recursion.
-    fn list_unavoidable_reads(&self, start: &ObjectKey, role: &str) -> BTreeSet<ObjectKey> {
+    fn list_unavoidable_reads(&self, start: &FullName, role: &str) -> BTreeSet<FullName> {
         let list_reads = |condition: &PolicyCondition| {
             if condition.facts.has_alternatives() {
                 BTreeSet::new()

@@ -3,18 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::{PlanFacts, SqlCatalog, SqlFunction, SqlTable};
+use aerodb_sql::{FullName, PlanFacts, SqlCatalog, SqlFunction, SqlTable};
 
 use crate::derivation::service_policies::render_channel_query;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, describe_key, is_key};
 use crate::rendering::quote_key;
-use crate::syntax::names::ObjectKey;
 
 /// The `$sql` predicate of a policy on a collection that SQL did not create.
 pub struct NativePredicate {
     /// The collection's schema and name in SQL.
-    pub table: (String, String),
+    pub table: FullName,
     /// The name of the policy.
     pub policy: String,
     /// The roles that the policy applies to.
@@ -25,7 +24,7 @@ pub struct NativePredicate {
 
 /// The `USING` or `WITH CHECK` condition of a policy.
 pub(super) struct PolicyCondition {
-    pub(super) table: ObjectKey,
+    pub(super) table: FullName,
     name: String,
     roles: Vec<String>,
     pub(super) is_restrictive: bool,
@@ -66,7 +65,7 @@ impl<'s> SchemaUsage<'s> {
         catalog: &'s SqlCatalog,
         predicates: Vec<NativePredicate>,
     ) -> Self {
-        let objects = ("storage".to_owned(), "objects".to_owned());
+        let objects = FullName::new("storage", "objects");
         // Policies count even while row-level security is off, because another fix enables it.
         let tables = model.tables.iter().map(|(key, table)| (key, &table.policies));
         let tables =
@@ -114,7 +113,7 @@ impl<'s> SchemaUsage<'s> {
     }
 
     /// The tables that `condition` reads under their own policies.
-    pub(super) fn list_read_tables(&self, condition: &PolicyCondition) -> BTreeSet<ObjectKey> {
+    pub(super) fn list_read_tables(&self, condition: &PolicyCondition) -> BTreeSet<FullName> {
         let reached = self.expand(&condition.facts, FollowedCalls::Invokers);
         let scans = reached.into_iter().flat_map(|facts| &facts.scans);
         scans.filter(|scan| !scan.as_owner).map(|scan| build_key(&scan.table)).collect()
@@ -123,7 +122,7 @@ impl<'s> SchemaUsage<'s> {
     /// The conditions that decide which rows of `table` a role can read.
     pub(super) fn list_read_conditions(
         &self,
-        table: &ObjectKey,
+        table: &FullName,
         role: &str,
     ) -> Vec<&PolicyCondition> {
         let reading = self.conditions.iter().filter(|it| it.is_for_reads && it.table == *table);
@@ -133,7 +132,7 @@ impl<'s> SchemaUsage<'s> {
 
 fn bind_policy(
     catalog: &SqlCatalog,
-    table: &ObjectKey,
+    table: &FullName,
     policy: &PolicyStatement,
 ) -> Vec<PolicyCondition> {
     let bind = |source: &String| PolicyCondition {
@@ -152,7 +151,7 @@ fn bind_policy(
 
 /// Returns the tables and functions that a policy condition on `table` uses. The result is empty
 /// for an invalid condition, which admits no rows.
-pub(super) fn bind_condition(catalog: &SqlCatalog, table: &ObjectKey, source: &str) -> PlanFacts {
+pub(super) fn bind_condition(catalog: &SqlCatalog, table: &FullName, source: &str) -> PlanFacts {
     if is_key(table, "realtime", "messages") {
         return catalog.inspect_query(&render_channel_query(source)).unwrap_or_default();
     }
@@ -164,10 +163,10 @@ pub(super) fn bind_condition(catalog: &SqlCatalog, table: &ObjectKey, source: &s
 }
 
 /// Returns the tables and functions that reading the view `key` uses, or none if it is invalid.
-pub(super) fn bind_relation(catalog: &SqlCatalog, key: &ObjectKey) -> PlanFacts {
+pub(super) fn bind_relation(catalog: &SqlCatalog, key: &FullName) -> PlanFacts {
     catalog.inspect_query(&format!("select * from {}", quote_key(key))).unwrap_or_default()
 }
 
-pub(super) fn build_key(table: &SqlTable) -> ObjectKey {
-    (table.definition.schema.clone(), table.definition.name.clone())
+pub(super) fn build_key(table: &SqlTable) -> FullName {
+    table.full_name()
 }

@@ -6,13 +6,12 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::TableKind;
-use aerodb_sql::{CallerFilter, PlanFacts, ScanFacts, SqlView};
+use aerodb_sql::{CallerFilter, FullName, PlanFacts, ScanFacts, SqlView};
 
 use super::usage::{FollowedCalls, PolicyCondition, bind_condition, bind_relation, build_key};
 use super::{CLIENT_ROLES, SchemaAdvisor, SchemaFinding};
 use crate::model::describe_key;
 use crate::rendering::quote_key;
-use crate::syntax::names::ObjectKey;
 
 /// What a view or materialized view reveals.
 pub struct ViewExposure {
@@ -35,7 +34,7 @@ impl SchemaAdvisor<'_> {
         self.view_facts.iter().filter_map(|(key, facts)| self.find_exposure(key, facts)).collect()
     }
 
-    fn find_exposure(&self, key: &ObjectKey, facts: &PlanFacts) -> Option<ViewExposure> {
+    fn find_exposure(&self, key: &FullName, facts: &PlanFacts) -> Option<ViewExposure> {
         let mut roles = Vec::new();
         let mut tables = BTreeSet::new();
         for role in CLIENT_ROLES.into_iter().filter(|role| self.can_request(key, role)) {
@@ -62,13 +61,13 @@ impl SchemaAdvisor<'_> {
         })
     }
 
-    fn find_kind(&self, key: &ObjectKey) -> Option<TableKind> {
-        let table = self.schema.catalog().table(&key.0, &key.1)?;
+    fn find_kind(&self, key: &FullName) -> Option<TableKind> {
+        let table = self.schema.catalog().table(&key.schema, &key.name)?;
         Some(self.schema.table(table.definition.id)?.kind)
     }
 
     /// Returns the tables whose hidden rows `role` can read through the view that has `facts`.
-    fn list_revealed_tables(&self, facts: &PlanFacts, role: &str) -> BTreeSet<ObjectKey> {
+    fn list_revealed_tables(&self, facts: &PlanFacts, role: &str) -> BTreeSet<FullName> {
         let mut revealed = BTreeSet::new();
 
         // The queries of the materialized views that this view reads.
@@ -137,7 +136,7 @@ impl SchemaAdvisor<'_> {
     }
 
     /// Finds a policy that reads the view or one of its nested views, and that a fix could break.
-    fn find_reading_policy(&self, key: &ObjectKey, facts: &PlanFacts) -> Option<&PolicyCondition> {
+    fn find_reading_policy(&self, key: &FullName, facts: &PlanFacts) -> Option<&PolicyCondition> {
         let views: BTreeSet<_> = facts.views.iter().map(|view| build_key(&view.table)).collect();
         self.usage.conditions.iter().find(|condition| {
             let reached = self.usage.expand(&condition.facts, FollowedCalls::Invokers);
@@ -164,12 +163,7 @@ impl SchemaAdvisor<'_> {
 
     /// Renders the fix for a view: `security_invoker = on` if possible, or else `REVOKE SELECT`.
     /// Returns `None` if revoking would also hide rows that a policy allows.
-    fn render_view_fix(
-        &self,
-        key: &ObjectKey,
-        facts: &PlanFacts,
-        roles: &[&str],
-    ) -> Option<String> {
+    fn render_view_fix(&self, key: &FullName, facts: &PlanFacts, roles: &[&str]) -> Option<String> {
         let tables: BTreeSet<_> = facts.scans.iter().map(|scan| build_key(&scan.table)).collect();
         let has_stored_rows = tables.iter().any(|it| self.materialized_queries.contains_key(it));
         if !has_stored_rows && self.can_become_invokers(facts) {
@@ -177,7 +171,7 @@ impl SchemaAdvisor<'_> {
             let statements: BTreeSet<_> = definers.map(|view| render_invoker(view)).collect();
             return Some(Vec::from_iter(statements).join("\n"));
         }
-        let has_policy = |table: &ObjectKey| {
+        let has_policy = |table: &FullName| {
             roles.iter().any(|role| !self.usage.list_read_conditions(table, role).is_empty())
         };
         if tables.iter().any(has_policy) {

@@ -199,8 +199,8 @@ impl CheckReport {
         self.statements.iter().rfind(|statement| {
             let subject = StatementSubject::read(&statement.text);
             subject.is(StatementAction::Create, kind)
-                && subject.key.0 == schema
-                && subject.key.1 == name
+                && subject.key.schema == schema
+                && subject.key.name == name
         })
     }
 }

@@ -15,7 +15,7 @@ mod subject;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{CodeFacts, SqlError, SqlResult, SqlState, contain_panics};
+use aerodb_sql::{CodeFacts, FullName, SqlError, SqlResult, SqlState, contain_panics};
 
 pub use subject::find_defined_object;
 pub(crate) use subject::{ObjectKind, StatementAction, StatementSubject, list_column_names};
@@ -30,7 +30,6 @@ use crate::model::roles::is_built_in;
 use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::rendering::{quote_key, render_policy};
 use crate::syntax::cursor::{START, StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, flatten_tokens, tokenize};
 use crate::translation::is_policy_role;
 use subject::split_alteration;
@@ -60,9 +59,9 @@ pub(crate) struct LenientReader {
     pub(crate) has_foreign_rows: bool,
     pub(crate) skipped: Vec<SkippedPart>,
     /// The written types of the columns that are defined as text, by table and column.
-    pub(crate) replaced_types: BTreeMap<(ObjectKey, String), String>,
+    pub(crate) replaced_types: BTreeMap<(FullName, String), String>,
     /// The index of the statement that defined each object, by kind, relation and name of the part.
-    origins: BTreeMap<(ObjectKind, ObjectKey, String), usize>,
+    origins: BTreeMap<(ObjectKind, FullName, String), usize>,
     /// The index of the latest statement.
     origin: usize,
 }
@@ -226,7 +225,7 @@ impl LenientReader {
             match kind {
                 ObjectKind::Code => {
                     let object_name =
-                        if subject.kind.is_whole() { &subject.key.1 } else { &subject.name };
+                        if subject.kind.is_whole() { &subject.key.name } else { &subject.name };
                     matches!(
                         code,
                         sqlstate::UNDEFINED_TABLE
@@ -237,14 +236,14 @@ impl LenientReader {
                         && flatten_tokens(&part.text).iter().any(|it| it.text == *object_name)
                 }
                 _ if *action != StatementAction::Create => false,
-                ObjectKind::Function => lacks(sqlstate::UNDEFINED_FUNCTION, &key.1),
+                ObjectKind::Function => lacks(sqlstate::UNDEFINED_FUNCTION, &key.name),
                 ObjectKind::Table | ObjectKind::View | ObjectKind::Sequence => {
-                    lacks(sqlstate::UNDEFINED_TABLE, &key.1)
+                    lacks(sqlstate::UNDEFINED_TABLE, &key.name)
                         || (*key == subject.key && subject.action != StatementAction::Create)
                 }
-                ObjectKind::Type => lacks(sqlstate::UNDEFINED_OBJECT, &key.1),
+                ObjectKind::Type => lacks(sqlstate::UNDEFINED_OBJECT, &key.name),
                 ObjectKind::Schema => {
-                    code == sqlstate::INVALID_SCHEMA_NAME && names.contains(key.0.as_str())
+                    code == sqlstate::INVALID_SCHEMA_NAME && names.contains(key.schema.as_str())
                 }
                 _ => {
                     code == sqlstate::UNDEFINED_OBJECT && !name.is_empty() && *name == subject.name
@@ -310,7 +309,7 @@ impl LenientReader {
         cursor.tokens.parenthesized();
         let Ok(Some(to)) = read_new_key(&mut cursor, &subject.key) else { return };
         let namespace = subject.kind.find_namespace();
-        let rename = |kind: ObjectKind, key: &mut ObjectKey| {
+        let rename = |kind: ObjectKind, key: &mut FullName| {
             if kind.find_namespace() == namespace && *key == subject.key {
                 key.clone_from(&to);
             }
@@ -386,7 +385,7 @@ impl LenientReader {
         let key = &subject.key;
         match subject.kind {
             ObjectKind::Function => match self.reader.compile() {
-                Ok(compiled) => compiled.has_function(&key.0, &key.1),
+                Ok(compiled) => compiled.has_function(&key.schema, &key.name),
                 Err(_) => true,
             },
             ObjectKind::Type => self.reader.model.has_type(key),
@@ -395,20 +394,20 @@ impl LenientReader {
     }
 
     /// The policies of a table. `None` if the app lacks it.
-    pub(crate) fn edit_policies(&mut self, key: &ObjectKey) -> Option<&mut Vec<PolicyStatement>> {
+    pub(crate) fn edit_policies(&mut self, key: &FullName) -> Option<&mut Vec<PolicyStatement>> {
         if is_key(key, "storage", "objects") {
             return Some(&mut self.reader.model.file_policies);
         }
-        if !is_app_schema(&key.0) {
+        if !is_app_schema(&key.schema) {
             return Some(self.reader.model.service_policies.entry(key.clone()).or_default());
         }
         Some(&mut self.reader.model.tables.get_mut(key)?.policies)
     }
 
     /// The policies that are in force, with their tables.
-    pub(crate) fn list_policies(&self) -> Vec<(ObjectKey, PolicyStatement)> {
+    pub(crate) fn list_policies(&self) -> Vec<(FullName, PolicyStatement)> {
         let model = &self.reader.model;
-        let objects = ("storage".to_owned(), "objects".to_owned());
+        let objects = FullName::new("storage", "objects");
         let tables = model.tables.iter().map(|(key, table)| (key, &table.policies));
         let mut all = Vec::new();
         for (key, policies) in
@@ -422,7 +421,7 @@ impl LenientReader {
 
     pub(super) fn skip_policy(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         policy: &PolicyStatement,
         error: SqlError,
     ) {
@@ -439,7 +438,7 @@ impl LenientReader {
 
     /// `CASCADE` has dropped the policies that use the skipped object `dropped`.
     fn close_dropped_policies(&mut self, dropped: &StatementSubject) {
-        let (schema, name) = &dropped.key;
+        let FullName { schema, name } = &dropped.key;
         let is_dependent = |condition: &String| {
             let facts = CodeFacts::of_expression(condition);
             match dropped.kind {

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::subject::{ObjectKind, StatementAction, StatementSubject, split_alteration, take_item};
 use super::{LenientReader, SkippedPart};
@@ -14,7 +14,6 @@ use crate::commands::tables::COLUMN_OPTIONS;
 use crate::model::report_duplicate_relation;
 use crate::rendering::{quote_key, quote_name};
 use crate::syntax::cursor::{START, StatementCursor, advance_position, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// The words after which a keyword continues the same option, as `NULL` does in `NOT NULL`.
@@ -125,7 +124,7 @@ impl LenientReader {
         let known = self.skipped.len();
         let own = items.into_iter().filter(|(is_copy, item)| !is_copy && !item.is_empty());
         self.salvage_items(&key, text, own.map(|it| it.1).collect());
-        if let Some((schema, parent)) = parents.first() {
+        if let Some(FullName { schema, name: parent }) = parents.first() {
             let what = format!("a child table of {schema}.{parent}");
             let alternative =
                 "It becomes a separate table; copy its rows if the parent needs them.";
@@ -138,7 +137,7 @@ impl LenientReader {
     }
 
     /// Adds the columns and then the constraints that `items` of `text` define.
-    fn salvage_items(&mut self, key: &ObjectKey, text: &str, items: Vec<Range<usize>>) {
+    fn salvage_items(&mut self, key: &FullName, text: &str, items: Vec<Range<usize>>) {
         let identify = |item: Range<usize>| {
             let action = format!("add {}", &text[item.clone()]);
             (StatementSubject::read(&format!("alter table t {action}")), action, item.start)
@@ -161,7 +160,7 @@ impl LenientReader {
     }
 
     /// Applies one action of `ALTER TABLE`. `place` is the statement that has it, and its offset.
-    fn salvage_action(&mut self, key: &ObjectKey, action: &str, place: (&str, usize)) {
+    fn salvage_action(&mut self, key: &FullName, action: &str, place: (&str, usize)) {
         let statement = format!("alter table {} {action}", quote_key(key));
         let Err(error) = self.try_apply(&statement) else { return };
         if replace_key_actions(&statement).is_some_and(|it| self.try_apply(&it).is_ok()) {
@@ -180,7 +179,7 @@ impl LenientReader {
     /// Adds a column without its unsupported options, and as text if its type is unsupported.
     fn salvage_column(
         &mut self,
-        key: &ObjectKey,
+        key: &FullName,
         action: &str,
         place: (&str, usize),
     ) -> SqlResult<()> {
@@ -218,7 +217,7 @@ impl LenientReader {
             let part = match constraint_name {
                 _ if kind == ObjectKind::Column => name.clone(),
                 Some(constraint_name) => constraint_name.to_owned(),
-                None => format!("{}_{name}_{label}", key.1),
+                None => format!("{}_{name}_{label}", key.name),
             };
             refused.push((kind, part, format!("{head} text {option}"), error));
         }
@@ -241,7 +240,7 @@ impl LenientReader {
     }
 
     /// Records a clause of `CREATE TABLE` that belongs to no column or constraint.
-    fn skip_clause(&mut self, key: &ObjectKey, text: &str, error: SqlError) {
+    fn skip_clause(&mut self, key: &FullName, text: &str, error: SqlError) {
         self.skip_part(StatementSubject::new(ObjectKind::Other, key, ""), text, error);
     }
 

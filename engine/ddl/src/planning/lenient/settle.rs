@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::LenientReader;
 use super::subject::{ObjectKind, StatementSubject};
@@ -22,11 +22,10 @@ use crate::planning::index_forms::choose_forms;
 use crate::planning::stored_state::StoredState;
 use crate::planning::{DefinitionError, DefinitionPlan};
 use crate::rendering::quote_key;
-use crate::syntax::names::ObjectKey;
 
 fn check_table(
     (model, compiled): (&DefinitionModel, &SqlSchema),
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
 ) -> SqlResult<()> {
     check_storage(model, table)?;
@@ -41,7 +40,7 @@ type RefusedPart = (ObjectKind, String, String, SqlError);
 /// that is valid. Returns the result and the refused parts. Fails if the bare columns are refused.
 fn reduce_table(
     state: (&DefinitionModel, &SqlSchema),
-    key: &ObjectKey,
+    key: &FullName,
     table: &ModelTable,
 ) -> SqlResult<(ModelTable, Vec<RefusedPart>)> {
     let mut kept = table.clone();
@@ -168,7 +167,7 @@ impl LenientReader {
             return;
         }
         for (key, view) in self.reader.model.views.clone() {
-            let Some(error) = compiled.find_view_problem(&key.0, &key.1) else { continue };
+            let Some(error) = compiled.find_view_problem(&key.schema, &key.name) else { continue };
             self.reader.model.views.remove(&key);
             self.skip(
                 StatementSubject::new(ObjectKind::View, &key, ""),
@@ -182,7 +181,7 @@ impl LenientReader {
         sources.extend(self.list_triggers());
         for source in sources {
             let subject = StatementSubject::read(&source);
-            let (schema, name) = &subject.key;
+            let FullName { schema, name } = &subject.key;
             let object = match subject.kind {
                 ObjectKind::Function => format!("function {schema}.{name}"),
                 _ => format!("trigger {} on {schema}.{name}", subject.name),
@@ -226,11 +225,11 @@ impl LenientReader {
         let plan = old.derive_variant(model, compiled);
         let mut policies = self.list_policies();
         for (source, note, error) in list_refusals(old, &plan) {
-            let is_it = |key: &ObjectKey| format!("{}.{}", key.0, key.1) == source;
+            let is_it = |key: &FullName| format!("{}.{}", key.schema, key.name) == source;
             let refused = policies.extract_if(.., |(key, policy)| {
                 is_it(key)
                     && (note.subject == NoteSubject::Policy(policy.name.clone())
-                        || note.subject == NoteSubject::Policies(key.1.clone()))
+                        || note.subject == NoteSubject::Policies(key.name.clone()))
             });
             for (key, policy) in refused {
                 self.skip_policy(&key, &policy, error.clone());
@@ -254,7 +253,7 @@ impl LenientReader {
     }
 
     /// Removes the constraints of a table that generated triggers would enforce.
-    fn remove_row_constraints(&mut self, key: &ObjectKey, error: &SqlError) {
+    fn remove_row_constraints(&mut self, key: &FullName, error: &SqlError) {
         let model = &self.reader.model;
         let Some(mut table) = model.tables.get(key).cloned() else { return };
         let (removed, kept): (Vec<_>, Vec<_>) = table
@@ -271,7 +270,7 @@ impl LenientReader {
     }
 
     /// Removes a table with its triggers and sequences, and returns whether its IDs were integers.
-    pub(crate) fn remove_table(&mut self, key: &ObjectKey) -> bool {
+    pub(crate) fn remove_table(&mut self, key: &FullName) -> bool {
         self.reader.collect_routines();
         let model = &mut self.reader.model;
         let collection = model.name_collection(key);
@@ -284,12 +283,12 @@ impl LenientReader {
     }
 
     /// Leaves out a table. If its rows are copied anyway, keys can still reference them.
-    pub(crate) fn skip_table(&mut self, key: &ObjectKey, error: SqlError) {
+    pub(crate) fn skip_table(&mut self, key: &FullName, error: SqlError) {
         self.skip(StatementSubject::new(ObjectKind::Table, key, ""), "", error);
         let collection = self.reader.model.name_collection(key);
         let has_integer_ids = self.remove_table(key);
-        if self.has_foreign_rows && key.0 == "public" && collection == key.1 {
-            self.reader.model.native_collections.insert(key.1.clone(), has_integer_ids);
+        if self.has_foreign_rows && key.schema == "public" && collection == key.name {
+            self.reader.model.native_collections.insert(key.name.clone(), has_integer_ids);
         }
     }
 }

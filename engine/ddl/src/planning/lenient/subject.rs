@@ -3,10 +3,9 @@
 //! For `CREATE POLICY p ON notes ...`, the action is `Create`, the kind is `Policy`, the key is
 //! `public.notes` and the name is `p`. Reports use this to say what was skipped.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{beginning, tokenize};
 use crate::syntax::triggers::RULE_PREFIX;
 
@@ -61,7 +60,7 @@ pub(crate) struct StatementSubject {
     pub(crate) action: StatementAction,
     pub(crate) kind: ObjectKind,
     /// The object, or the table that it is a part of. A schema has an empty name.
-    pub(crate) key: ObjectKey,
+    pub(crate) key: FullName,
     /// The name of a part, an extension or a new owner, or the parameters of a function.
     pub(crate) name: String,
 }
@@ -85,12 +84,12 @@ impl ObjectKind {
 
 impl StatementSubject {
     /// The subject of the statement that creates an object.
-    pub(crate) fn new(kind: ObjectKind, key: &ObjectKey, name: &str) -> Self {
+    pub(crate) fn new(kind: ObjectKind, key: &FullName, name: &str) -> Self {
         Self { action: StatementAction::Create, kind, key: key.clone(), name: name.to_owned() }
     }
 
     pub(crate) fn read(text: &str) -> Self {
-        let unnamed = Self::new(ObjectKind::Other, &("public".to_owned(), String::new()), "");
+        let unnamed = Self::new(ObjectKind::Other, &FullName::new("public", String::new()), "");
         let mut subject = Self { action: StatementAction::Other, ..unnamed };
         let tokens = tokenize(text);
         // A statement that cannot be read further keeps what is known so far.
@@ -104,7 +103,7 @@ impl StatementSubject {
 
     /// How a report names it. `text` is the statement.
     pub(crate) fn describe(&self, text: &str) -> String {
-        let Self { key: (schema, object), name, .. } = self;
+        let Self { key: FullName { schema, name: object }, name, .. } = self;
         match self.kind {
             _ if matches!(self.action, StatementAction::Grant | StatementAction::Revoke) => {
                 beginning(text)
@@ -137,7 +136,7 @@ impl StatementSubject {
             while let Some(clause) = cursor.eat_any(&["for role", "for user", "in schema"]) {
                 let names = cursor.read_list(StatementCursor::read_name)?;
                 if let ("in schema", [schema]) = (clause, &names[..]) {
-                    self.key.0.clone_from(schema);
+                    self.key.schema.clone_from(schema);
                 }
             }
             if cursor.is_at("grant") {
@@ -217,11 +216,11 @@ impl StatementSubject {
         };
         match self.kind {
             ObjectKind::Role | ObjectKind::Inert | ObjectKind::Other => {}
-            ObjectKind::Schema => self.key.0 = cursor.read_name()?,
+            ObjectKind::Schema => self.key.schema = cursor.read_name()?,
             ObjectKind::Extension => self.name = cursor.read_name()?,
             ObjectKind::Index if self.action != StatementAction::Create => {
                 self.key = cursor.read_key()?;
-                self.name.clone_from(&self.key.1);
+                self.name.clone_from(&self.key.name);
             }
             kind if kind.is_whole() => {
                 self.key = cursor.read_key()?;
@@ -311,7 +310,7 @@ impl StatementSubject {
             ["schema", "function", "procedure", "routine", "sequence", "domain", "type", "table"];
         self.kind = match cursor.eat_any(&kinds) {
             Some("schema") => {
-                (self.kind, self.key.0) = (ObjectKind::Schema, cursor.read_name()?);
+                (self.kind, self.key.schema) = (ObjectKind::Schema, cursor.read_name()?);
                 return Ok(());
             }
             Some("table") | None => ObjectKind::Table,
@@ -353,7 +352,7 @@ pub(crate) fn list_column_names(text: &str) -> Option<Vec<String>> {
 }
 
 /// The table and the actions of an `ALTER TABLE` statement.
-pub(super) fn split_alteration(text: &str) -> Option<(ObjectKey, Vec<std::ops::Range<usize>>)> {
+pub(super) fn split_alteration(text: &str) -> Option<(FullName, Vec<std::ops::Range<usize>>)> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     if !cursor.eat("alter table") {
@@ -373,6 +372,6 @@ pub(super) fn take_item(cursor: &mut StatementCursor<'_>) -> std::ops::Range<usi
 }
 
 /// The schema and name of the table, function or other object that a definition is about.
-pub fn find_defined_object(statement: &str) -> (String, String) {
+pub fn find_defined_object(statement: &str) -> FullName {
     StatementSubject::read(statement).key
 }

@@ -8,7 +8,7 @@ mod statements;
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{SourceEdit, apply_edits, quote_key, quote_name, quote_string};
-use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlResult, SqlType};
+use aerodb_sql::{ExpressionContext, FullName, SqlCatalog, SqlError, SqlResult, SqlType};
 
 use super::stored_state::StoredState;
 use super::{StoredCatalog, run_guarded};
@@ -16,7 +16,6 @@ use crate::model::DefinitionModel;
 use crate::model::names::is_app_schema;
 use crate::syntax::current_path::capture_current_path;
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenKind, tokenize};
 
 /// The schemas that can be on the path without changing what the names of a definition mean.
@@ -40,7 +39,7 @@ struct NameQualifier<'q> {
     path: Vec<String>,
     cursor: StatementCursor<'q>,
     /// The table whose row the expressions read. It need not exist yet.
-    table: Option<ObjectKey>,
+    table: Option<FullName>,
     edits: Vec<SourceEdit>,
 }
 
@@ -81,7 +80,7 @@ pub fn qualify_definition(
 }
 
 impl NameQualifier<'_> {
-    fn can_resolve_to(&self, class: NameClass, key: &ObjectKey) -> bool {
+    fn can_resolve_to(&self, class: NameClass, key: &FullName) -> bool {
         let model = self.model;
         match class {
             // Any schema can take a new object, so the first one on the path matches.
@@ -96,33 +95,34 @@ impl NameQualifier<'_> {
                     || model.tables.contains_key(key)
                     || model.views.contains_key(key)
             }
-            NameClass::Function => {
-                self.catalog.functions().any(|it| it.name() == (key.0.as_str(), key.1.as_str()))
-            }
+            NameClass::Function => self
+                .catalog
+                .functions()
+                .any(|it| it.name() == (key.schema.as_str(), key.name.as_str())),
         }
     }
 
-    fn find_object(&self, class: NameClass, name: &str) -> Option<ObjectKey> {
-        let mut keys = self.path.iter().map(|schema| (schema.clone(), name.to_owned()));
+    fn find_object(&self, class: NameClass, name: &str) -> Option<FullName> {
+        let mut keys = self.path.iter().map(|schema| FullName::new(schema.clone(), name));
         keys.find(|key| self.can_resolve_to(class, key))
     }
 
     /// A missing object is placed in the first schema, so that it is not found in `public`.
-    fn resolve_name(&self, class: NameClass, name: &str) -> SqlResult<ObjectKey> {
+    fn resolve_name(&self, class: NameClass, name: &str) -> SqlResult<FullName> {
         let found = self.find_object(class, name);
         found.or_else(|| self.find_object(NameClass::Created, name)).ok_or_else(|| {
             SqlError::new(sqlstate::INVALID_SCHEMA_NAME, "no schema of search_path exists")
         })
     }
 
-    fn insert_schema(&mut self, offset: usize, key: &ObjectKey) {
-        if key.0 != "public" {
-            self.edits.push((offset..offset, format!(" {}.", quote_name(&key.0))));
+    fn insert_schema(&mut self, offset: usize, key: &FullName) {
+        if key.schema != "public" {
+            self.edits.push((offset..offset, format!(" {}.", quote_name(&key.schema))));
         }
     }
 
     /// Reads the name of an object that the statement creates or needs.
-    fn read_object(&mut self, class: NameClass) -> SqlResult<ObjectKey> {
+    fn read_object(&mut self, class: NameClass) -> SqlResult<FullName> {
         let offset = self.cursor.offset();
         let name = self.cursor.read_name()?;
         if self.cursor.eat(".") {
@@ -151,7 +151,7 @@ impl NameQualifier<'_> {
     fn read_column(&mut self) -> SqlResult<()> {
         let offset = self.cursor.offset();
         // Read two names. They are `table.column`, unless a third follows.
-        let (table, _) = self.cursor.read_key()?;
+        let FullName { schema: table, .. } = self.cursor.read_key()?;
         if !self.cursor.is_at(".") {
             let key = self.resolve_name(NameClass::Relation, &table)?;
             self.insert_schema(offset, &key);
@@ -170,7 +170,7 @@ impl NameQualifier<'_> {
             !is_qualified
                 && token.kind != TokenKind::Symbol
                 && schemas.any(|schema| {
-                    let key = (schema.clone(), name.to_owned());
+                    let key = FullName::new(schema.clone(), name);
                     let classes = [NameClass::Relation, NameClass::Type, NameClass::Function];
                     classes.into_iter().any(|class| self.can_resolve_to(class, &key))
                 })

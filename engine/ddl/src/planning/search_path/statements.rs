@@ -2,7 +2,7 @@
 //! statement. Each `read_*` method consumes one construct, and qualifies the names in it.
 //! Everything else is skipped unchecked, because the planner parses the statement again.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::NameClass::{Created, Function, Relation, Type};
 use super::{NameClass, NameQualifier};
@@ -320,7 +320,7 @@ impl NameQualifier<'_> {
     fn read_signature_type(&mut self) -> SqlResult<()> {
         let mut ahead = self.cursor;
         // The tokenizer keeps `%TYPE` together with an unquoted column.
-        let (_, name) = ahead.read_key()?;
+        let FullName { name, .. } = ahead.read_key()?;
         if name.ends_with("%type") || ahead.is_at("%type") {
             self.read_column()
         } else {

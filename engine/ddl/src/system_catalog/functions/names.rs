@@ -155,7 +155,7 @@ impl FunctionCall<'_> {
                 catalog.routines().get(oid).map(|it| catalog.print_signature(it, path))
             }
             ObjectClass::Function => catalog.routines().get(oid).map(|routine| {
-                let visible = catalog.search_routines(None, &routine.key.1, path);
+                let visible = catalog.search_routines(None, &routine.key.name, path);
                 let is_unambiguous = matches!(visible[..], [only] if only.oid == oid);
                 print_name(&routine.key, is_unambiguous)
             }),

@@ -172,8 +172,10 @@ fn test_function(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Signature, position)?;
     let routine = call.catalog.routines().get(oid);
-    let object = routine
-        .map(|it| TestedObject { schema: &it.key.0, grants: call.catalog.list_routine_grants(it) });
+    let object = routine.map(|it| TestedObject {
+        schema: &it.key.schema,
+        grants: call.catalog.list_routine_grants(it),
+    });
     call.test_grants(position, FUNCTION_PRIVILEGES, object)
 }
 

@@ -1,11 +1,12 @@
 //! Reads annotations: clauses such as `UNLOGGED` and `WITH (fillfactor = 70)`, which have no effect
 //! in AeroDB, but are recorded so that the catalog reports them as PostgreSQL does.
 
+use aerodb_sql::FullName;
+
 use super::constraints::ConstraintEntry;
 use super::relations::RelationEntry;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind};
 use crate::rendering::settings::TEMPORARY_MARK;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::options::parse_switch;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -15,7 +16,7 @@ impl CatalogSnapshot {
     /// parts.
     pub(super) fn find_annotation(
         &self,
-        key: &ObjectKey,
+        key: &FullName,
         part: &ObjectPart,
         kind: AnnotationKind,
     ) -> Option<&[String]> {
@@ -24,7 +25,7 @@ impl CatalogSnapshot {
 
     pub(crate) fn has_annotation(
         &self,
-        key: &ObjectKey,
+        key: &FullName,
         part: &ObjectPart,
         kind: AnnotationKind,
     ) -> bool {
@@ -34,7 +35,7 @@ impl CatalogSnapshot {
     /// Returns the value of a single-valued clause, such as `main` for `SET STORAGE MAIN`.
     pub(crate) fn read_annotation(
         &self,
-        key: &ObjectKey,
+        key: &FullName,
         part: &ObjectPart,
         kind: AnnotationKind,
     ) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! The columns of each kind of relation.
 
 use aerodb_proto::SqlCollation;
-use aerodb_sql::{RowType, SqlType};
+use aerodb_sql::{FullName, RowType, SqlType};
 
 use super::derive_oid;
 use super::relations::{RelationEntry, RelationKind};
@@ -114,7 +114,7 @@ impl CatalogSnapshot {
                     .map(|(name, it)| (name.as_str(), self.resolve_type(&render_type(it)))),
             )
         } else if relation.is_system {
-            let table = find_declaration(&key.1).and_then(|it| it.table.as_ref());
+            let table = find_declaration(&key.name).and_then(|it| it.table.as_ref());
             table.map(|table| self.number_fields(&table.row_type)).unwrap_or_default()
         } else if relation.kind == RelationKind::Sequence {
             number_columns(SEQUENCE_COLUMNS.map(|(name, it)| (name, self.convert_type(&it))))
@@ -162,7 +162,7 @@ impl CatalogSnapshot {
 
     /// The columns of a view, a schemaless collection or a service's table.
     fn collect_compiled_columns(&self, relation: &RelationEntry) -> Vec<ColumnEntry> {
-        let (schema, name) = &relation.key;
+        let FullName { schema, name } = &relation.key;
         let view = self.compiled.view(schema, name).map(|view| &view.table);
         let Some(table) = view.or_else(|| self.compiled.table(schema, name)) else {
             return Vec::new();
@@ -182,7 +182,8 @@ impl CatalogSnapshot {
     pub(super) fn number_fields(&self, row_type: &RowType) -> Vec<ColumnEntry> {
         let fields = row_type.fields().iter().zip(row_type.declared_types());
         let mut columns = number_columns(fields.map(|((name, resolved), declared)| {
-            let domain = declared.domain.as_ref().and_then(|key| self.types().find(&key.0, &key.1));
+            let domain =
+                declared.domain.as_ref().and_then(|key| self.types().find(&key.schema, &key.name));
             let used = match domain {
                 Some(domain) if declared.is_domain_array => {
                     TypeUse { oid: domain.array, modifier: NO_MODIFIER }

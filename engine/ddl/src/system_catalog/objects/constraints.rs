@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_sql::FullName;
 use aerodb_sql::catalog::names::list_row_references;
 
 use super::relations::RelationEntry;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::table_parts::{ConstraintTiming, ForeignKey};
 use crate::model::{AnnotationKind, ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -27,7 +27,7 @@ pub(crate) struct ConstraintEntry {
     pub(crate) oid: Oid,
     pub(crate) name: String,
     /// Its table or domain.
-    pub(crate) parent: ObjectKey,
+    pub(crate) parent: FullName,
     pub(crate) kind: ConstraintKind,
 }
 
@@ -89,7 +89,7 @@ impl CatalogSnapshot {
     }
 
     /// The tables on either side of a foreign key.
-    pub(crate) fn list_linked_tables(&self) -> &BTreeSet<ObjectKey> {
+    pub(crate) fn list_linked_tables(&self) -> &BTreeSet<FullName> {
         self.linked_tables.get_or_init(|| {
             let mut linked = BTreeSet::new();
             for (key, table) in &self.model.tables {

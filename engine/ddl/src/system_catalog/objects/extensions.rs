@@ -3,6 +3,8 @@
 //! `pg_dump` omits the members of an extension, and writes `CREATE EXTENSION` instead unless the
 //! extension has the OID of a built-in object.
 
+use aerodb_sql::FullName;
+
 use super::derive_oid;
 use super::namespaces::EXTENSION_SCHEMAS;
 use super::relations::RelationEntry;
@@ -11,7 +13,6 @@ use super::types::EXTENSION_TYPES;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::{AnnotationKind, ObjectName, is_key};
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -68,17 +69,17 @@ impl CatalogSnapshot {
     /// The name that an object has in PostgreSQL. The members of extensions are listed in the
     /// schema `extensions`, but a printed definition must name the schema of `CREATE EXTENSION`.
     /// `operand` is the first input type, which tells the `=` of `citext` from that of `vector`.
-    pub(crate) fn locate(&self, key: &ObjectKey, operand: Option<&ObjectKey>) -> ObjectKey {
-        let (schema, name) = key;
+    pub(crate) fn locate(&self, key: &FullName, operand: Option<&FullName>) -> FullName {
+        let FullName { schema, name } = key;
         if schema != EXTENSIONS_SCHEMA
             || self.model.has_type(key)
             || !self.compiled.list_overloads(schema, name).is_empty()
         {
             return key.clone();
         }
-        let extension = operand.and_then(|it| find_provider(&it.1)).or(find_provider(name));
+        let extension = operand.and_then(|it| find_provider(&it.name)).or(find_provider(name));
         let schema = extension.map_or(EXTENSIONS_SCHEMA, |it| self.find_extension_schema(it));
-        (schema.to_owned(), name.clone())
+        FullName::new(schema, name.clone())
     }
 
     /// The installed extension that has created a schema.
@@ -102,7 +103,7 @@ impl CatalogSnapshot {
     }
 
     pub(crate) fn find_routine_extension(&self, routine: &RoutineEntry) -> Option<&'static str> {
-        let (schema, name) = &routine.key;
+        let FullName { schema, name } = &routine.key;
         if routine.function().is_some() || find_equivalent_body(schema, name).is_some() {
             return None;
         }

@@ -1,7 +1,7 @@
 //! Lists the indexes that the system catalog reports for a table, and determines the collation,
 //! operator class and null ordering of each index key.
 
-use aerodb_sql::{IndexDefinition, IndexKind, TableDefinition, TableField};
+use aerodb_sql::{FullName, IndexDefinition, IndexKind, TableDefinition, TableField};
 
 use super::derive_oid;
 use super::relations::RelationEntry;
@@ -68,7 +68,7 @@ impl CatalogSnapshot {
     /// The indexes of a table, including its primary key.
     pub(super) fn collect_indexes(&self, relation: &RelationEntry) -> Vec<ModelIndex> {
         let mut indexes = Vec::new();
-        let (schema, name) = &relation.key;
+        let FullName { schema, name } = &relation.key;
         if let Some(table) = self.find_table(relation) {
             // A table that SQL created. The `INCLUDE` columns of its constraints are annotations.
             indexes = table.list_declared_indexes();
@@ -189,8 +189,8 @@ impl CatalogSnapshot {
             // `kind` is the value of `pg_type.typtype`.
             Some(entry) if entry.kind == "e" => "enum",
             Some(entry) if entry.kind == "r" => "range",
-            Some(entry) if entry.key.1 == "inet" && index.method == "gist" => "gist_inet",
-            Some(entry) if entry.key.1 != "varchar" => entry.key.1.as_str(),
+            Some(entry) if entry.key.name == "inet" && index.method == "gist" => "gist_inet",
+            Some(entry) if entry.key.name != "varchar" => entry.key.name.as_str(),
             // `varchar` has no default class of its own. An expression is assumed to be text.
             _ => "text",
         };

@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::MATERIALIZED_SCHEMA;
 use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
+use aerodb_sql::{FullName, MATERIALIZED_SCHEMA};
 
 use super::derive_oid;
 use super::types::EXTENSION_TYPES;
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::publications::PUBLICATION;
 use crate::model::{AnnotationKind, ObjectName};
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
 use crate::system_catalog::quoting::{quote_key, quote_name};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -89,8 +88,8 @@ pub(crate) fn list_search_schemas(path: SearchPath<'_>) -> Vec<&str> {
 }
 
 /// A name, with its schema unless the search path finds the object.
-pub(crate) fn print_name(key: &ObjectKey, is_visible: bool) -> String {
-    if is_visible { quote_name(&key.1) } else { quote_key(key) }
+pub(crate) fn print_name(key: &FullName, is_visible: bool) -> String {
+    if is_visible { quote_name(&key.name) } else { quote_key(key) }
 }
 
 pub(crate) fn find_event_trigger_oid(name: &str) -> Oid {

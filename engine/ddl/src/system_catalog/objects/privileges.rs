@@ -142,7 +142,9 @@ impl CatalogSnapshot {
         match routine.function() {
             Some(function) => roles.extend(function.grantees().iter().map(String::as_str)),
             // A built-in function has no recorded grants, so its schema decides who can call it.
-            None if CLOSED_SCHEMAS.contains(&routine.key.0.as_str()) => roles.push(SERVICE_ROLE),
+            None if CLOSED_SCHEMAS.contains(&routine.key.schema.as_str()) => {
+                roles.push(SERVICE_ROLE)
+            }
             None => roles.push("public"),
         }
         grant_all(&roles, &["execute"])

@@ -3,8 +3,8 @@
 use std::sync::OnceLock;
 
 use aerodb_proto::SqlViewSource;
-use aerodb_sql::MATERIALIZED_SCHEMA;
 use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
+use aerodb_sql::{FullName, MATERIALIZED_SCHEMA};
 
 use super::columns::ColumnEntry;
 use super::namespaces::{CLOSED_SCHEMAS, SearchPath, print_name};
@@ -12,7 +12,6 @@ use super::{ObjectDirectory, derive_oid};
 use crate::model::{
     AnnotationKind, ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, is_key,
 };
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{Oid, list_declarations};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -57,7 +56,7 @@ impl RelationKind {
 #[derive(Default)]
 pub(crate) struct RelationEntry {
     pub(crate) oid: Oid,
-    pub(crate) key: ObjectKey,
+    pub(crate) key: FullName,
     pub(crate) kind: RelationKind,
     /// The OID of the relation's row type, or 0 if it has none. The array type has the next OID.
     pub(crate) row_type: Oid,
@@ -74,7 +73,7 @@ pub(crate) struct RelationEntry {
 }
 
 impl RelationEntry {
-    fn new(oid: Oid, key: &ObjectKey, kind: RelationKind) -> Self {
+    fn new(oid: Oid, key: &FullName, kind: RelationKind) -> Self {
         let has_row_type = kind.is_table_or_view() || kind == RelationKind::MaterializedView;
         let row_type = if has_row_type { oid + 1 } else { 0 };
         Self { oid, key: key.clone(), kind, row_type, ..Self::default() }
@@ -82,11 +81,11 @@ impl RelationEntry {
 
     /// The schema under which it is listed.
     pub(crate) fn schema(&self) -> &str {
-        if self.ends_with_migration { LISTED_TEMPORARY_SCHEMA } else { &self.key.0 }
+        if self.ends_with_migration { LISTED_TEMPORARY_SCHEMA } else { &self.key.schema }
     }
 
     pub(crate) fn name(&self) -> &str {
-        &self.key.1
+        &self.key.name
     }
 
     pub(crate) fn is_temporary(&self) -> bool {
@@ -112,7 +111,7 @@ impl CatalogSnapshot {
             for table in &mut entries {
                 for index in self.collect_indexes(table) {
                     let oid = self.find_part_oid(&table.key, PartKind::Index, &index.name);
-                    let key = (table.key.0.clone(), index.name.clone());
+                    let key = FullName::new(table.key.schema.clone(), index.name.clone());
                     table.index_oids.push(oid);
                     indexes.push(RelationEntry {
                         parent: Some(table.oid),
@@ -125,7 +124,7 @@ impl CatalogSnapshot {
             entries.append(&mut indexes);
             entries.extend(list_declarations().map(|system| RelationEntry {
                 oid: system.oid,
-                key: (system.schema.to_owned(), system.name.to_owned()),
+                key: FullName::new(system.schema, system.name),
                 kind: if system.is_view { RelationKind::View } else { RelationKind::Table },
                 is_system: true,
                 ..RelationEntry::default()
@@ -136,7 +135,7 @@ impl CatalogSnapshot {
 
     fn list_app_relations(&self) -> Vec<RelationEntry> {
         let model = &self.model;
-        let describe = |key: &ObjectKey, kind| {
+        let describe = |key: &FullName, kind| {
             let owner = model.sequences.get(key).and_then(|it| it.owner.as_ref());
             let table = owner.map_or(key, |(table, _)| table);
             RelationEntry {
@@ -171,10 +170,10 @@ impl CatalogSnapshot {
         }
 
         for name in model.native_collections.keys() {
-            let entry = describe(&("public".to_owned(), name.clone()), RelationKind::Table);
+            let entry = describe(&FullName::new("public", name.clone()), RelationKind::Table);
             entries.push(RelationEntry { has_row_security: true, ..entry });
         }
-        let views = model.views.keys().filter(|key| key.0 != MATERIALIZED_SCHEMA);
+        let views = model.views.keys().filter(|key| key.schema != MATERIALIZED_SCHEMA);
         entries.extend(views.map(|key| describe(key, RelationKind::View)));
         entries.extend(model.sequences.keys().map(|key| describe(key, RelationKind::Sequence)));
         for key in model.composite_types.keys() {
@@ -189,19 +188,20 @@ impl CatalogSnapshot {
     /// Returns the built-in relations of Supabase's services, such as `auth.users`.
     fn list_service_relations(&self) -> Vec<RelationEntry> {
         let mut entries = Vec::new();
-        for key in self.service_tables.iter().filter(|key| self.schemas().contains_key(&key.0)) {
+        for key in self.service_tables.iter().filter(|key| self.schemas().contains_key(&key.schema))
+        {
             let is_view = is_key(key, "vault", "decrypted_secrets");
             let kind = if is_view { RelationKind::View } else { RelationKind::Table };
             entries.push(RelationEntry {
-                has_row_security: !CLOSED_SCHEMAS.contains(&key.0.as_str()),
-                ..RelationEntry::new(derive_oid(&["relation", &key.0, &key.1]), key, kind)
+                has_row_security: !CLOSED_SCHEMAS.contains(&key.schema.as_str()),
+                ..RelationEntry::new(derive_oid(&["relation", &key.schema, &key.name]), key, kind)
             });
         }
         entries
     }
 
-    pub(crate) fn find_relation(&self, key: &ObjectKey) -> Option<&RelationEntry> {
-        self.relations().find(&key.0, &key.1)
+    pub(crate) fn find_relation(&self, key: &FullName) -> Option<&RelationEntry> {
+        self.relations().find(&key.schema, &key.name)
     }
 
     /// The table of an index or a partition, or else the relation itself.
@@ -225,10 +225,10 @@ impl CatalogSnapshot {
         relation: &RelationEntry,
         path: SearchPath<'_>,
     ) -> bool {
-        self.search_relation(&relation.key.1, path).is_some_and(|it| it.oid == relation.oid)
+        self.search_relation(&relation.key.name, path).is_some_and(|it| it.oid == relation.oid)
     }
 
-    pub(crate) fn print_relation(&self, key: &ObjectKey, path: SearchPath<'_>) -> String {
+    pub(crate) fn print_relation(&self, key: &FullName, path: SearchPath<'_>) -> String {
         print_name(
             key,
             self.find_relation(key).is_some_and(|it| self.is_relation_visible(it, path)),

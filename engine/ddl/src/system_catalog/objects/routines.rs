@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use aerodb_sql::{BuiltInSignature, ObjectClass, SqlFunction, SqlValue, list_built_in_signatures};
+use aerodb_sql::{
+    BuiltInSignature, FullName, ObjectClass, SqlFunction, SqlValue, list_built_in_signatures,
+};
 
 use super::namespaces::{SearchPath, list_search_schemas};
 use super::routine_headers::{RoutineHeader, RoutineParameter};
@@ -12,7 +14,6 @@ use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::{AnnotationKind, ObjectName};
 use crate::rendering::{is_generated, quote_key};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -90,14 +91,14 @@ enum RoutineSource {
 
 pub(crate) struct RoutineEntry {
     pub(crate) oid: Oid,
-    pub(crate) key: ObjectKey,
+    pub(crate) key: FullName,
     source: RoutineSource,
     header: OnceLock<Box<RoutineHeader>>,
 }
 
 impl RoutineEntry {
     fn new(oid: Oid, (schema, name): (&str, &str), source: RoutineSource) -> Self {
-        Self { oid, key: (schema.to_owned(), name.to_owned()), source, header: OnceLock::new() }
+        Self { oid, key: FullName::new(schema, name), source, header: OnceLock::new() }
     }
 
     /// `None` if it is built in.
@@ -177,7 +178,7 @@ impl CatalogSnapshot {
     pub(super) fn find_built_in(&self, signature: &str) -> Option<&RoutineEntry> {
         let tokens = tokenize(signature);
         let mut cursor = StatementCursor::new(signature, &tokens);
-        let (schema, name) = cursor.read_key().ok()?;
+        let FullName { schema, name } = cursor.read_key().ok()?;
         let qualifier = (schema != "public").then_some(schema.as_str());
         let mut overloads = self.search_routines(qualifier, &name, None);
         if !cursor.is_done() {
@@ -230,14 +231,15 @@ impl CatalogSnapshot {
     ) -> Vec<&RoutineEntry> {
         let mut named = self.routines().list_named(name);
         if let Some(schema) = schema {
-            named.retain(|routine| routine.key.0 == schema);
+            named.retain(|routine| routine.key.schema == schema);
             return named;
         }
         let schemas = list_search_schemas(path);
         // The built-in functions of extensions are always found, but last.
         let rank = |routine: &&RoutineEntry| {
-            let is_implied = routine.key.0 == EXTENSIONS_SCHEMA && routine.function().is_none();
-            let position = schemas.iter().position(|schema| *schema == routine.key.0);
+            let is_implied =
+                routine.key.schema == EXTENSIONS_SCHEMA && routine.function().is_none();
+            let position = schemas.iter().position(|schema| *schema == routine.key.schema);
             position.or(is_implied.then_some(schemas.len()))
         };
         named.retain(|routine| rank(routine).is_some());
@@ -248,6 +250,6 @@ impl CatalogSnapshot {
     }
 
     pub(crate) fn is_routine_visible(&self, routine: &RoutineEntry, path: SearchPath<'_>) -> bool {
-        self.search_routines(None, &routine.key.1, path).iter().any(|it| it.oid == routine.oid)
+        self.search_routines(None, &routine.key.name, path).iter().any(|it| it.oid == routine.oid)
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use aerodb_sql::catalog::system::{
     LISTED_TEMPORARY_SCHEMA, SerialKind, SystemCatalog, SystemContext, TemporaryRelation,
 };
-use aerodb_sql::{ColumnSource, IndexKind, SqlResult};
+use aerodb_sql::{ColumnSource, FullName, IndexKind, SqlResult};
 
 use super::indexes::describe_compiled_index;
 use super::namespaces::{OWNER, SearchPath, list_search_schemas};
@@ -20,12 +20,11 @@ use crate::model::{
     ObjectPart, PartKind, TableDeclaration, ValueSource, choose_name,
 };
 use crate::rendering::settings::TEMPORARY_MARK;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
-fn qualify(name: &str) -> ObjectKey {
-    (LISTED_TEMPORARY_SCHEMA.to_owned(), name.to_owned())
+fn qualify(name: &str) -> FullName {
+    FullName::new(LISTED_TEMPORARY_SCHEMA, name)
 }
 
 /// Converts a table to the form of the model, without its sequences. `base` names the types.
@@ -145,7 +144,7 @@ impl CatalogSnapshot {
     }
 
     /// The temporary tables of a running migration.
-    pub(super) fn migration_tables(&self) -> &BTreeSet<ObjectKey> {
+    pub(super) fn migration_tables(&self) -> &BTreeSet<FullName> {
         self.migration_tables.get_or_init(|| {
             let marked = self.model.tables.keys().filter(|key| {
                 let options =
@@ -157,8 +156,8 @@ impl CatalogSnapshot {
     }
 
     /// The schema under which the table or type `key` is listed.
-    pub(crate) fn find_listed_schema<'k>(&self, key: &'k ObjectKey) -> &'k str {
-        if self.migration_tables().contains(key) { LISTED_TEMPORARY_SCHEMA } else { &key.0 }
+    pub(crate) fn find_listed_schema<'k>(&self, key: &'k FullName) -> &'k str {
+        if self.migration_tables().contains(key) { LISTED_TEMPORARY_SCHEMA } else { &key.schema }
     }
 
     /// The role that owns `relation`. Only a temporary one can belong to a role other than `OWNER`.

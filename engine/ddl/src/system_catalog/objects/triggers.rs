@@ -4,14 +4,13 @@
 use std::collections::BTreeMap;
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_sql::{SqlResult, TriggerState};
+use aerodb_sql::{FullName, SqlResult, TriggerState};
 
 use super::derive_oid;
 use super::relations::RelationEntry;
 use crate::model::{PartKind, is_key};
 use crate::rendering::is_generated;
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use crate::syntax::triggers::read_plain_trigger;
 use crate::system_catalog::declarations::Oid;
@@ -33,7 +32,7 @@ pub(crate) struct TriggerEntry {
     /// In a partition, the trigger of the partitioned table. Otherwise 0.
     pub(crate) parent: Oid,
     pub(crate) name: String,
-    pub(crate) table: ObjectKey,
+    pub(crate) table: FullName,
     pub(crate) state: TriggerState,
     /// `BEFORE`, `AFTER` or `INSTEAD OF`.
     pub(crate) timing: String,
@@ -44,7 +43,7 @@ pub(crate) struct TriggerEntry {
     pub(crate) old_table: Option<String>,
     pub(crate) new_table: Option<String>,
     pub(crate) condition: Option<String>,
-    pub(crate) function: ObjectKey,
+    pub(crate) function: FullName,
     pub(crate) arguments: Vec<String>,
     event_bits: i32,
     pub(crate) is_constraint: bool,
@@ -158,7 +157,7 @@ impl CatalogSnapshot {
             });
             return inherited.collect();
         }
-        let (schema, name) = &relation.key;
+        let FullName { schema, name } = &relation.key;
         let view = self.compiled.view(schema, name).map(|view| &view.table);
         let table = view.or_else(|| self.compiled.table(schema, name));
         let triggers = table.into_iter().flat_map(|table| self.compiled.triggers(table));
@@ -175,7 +174,7 @@ impl CatalogSnapshot {
     pub(crate) fn list_triggers(&self, relation: &RelationEntry) -> Vec<TriggerEntry> {
         self.parse_triggers(relation)
             .into_iter()
-            .filter(|it| it.function.0 != GUARD_SCHEMA)
+            .filter(|it| it.function.schema != GUARD_SCHEMA)
             .collect()
     }
 
@@ -184,11 +183,11 @@ impl CatalogSnapshot {
     }
 
     /// The OID of the function `key` that has no inputs. It can be built in, like `moddatetime`.
-    pub(crate) fn find_trigger_function(&self, key: &ObjectKey) -> Oid {
-        let mut overloads = self.compiled.list_overloads(&key.0, &key.1).iter();
+    pub(crate) fn find_trigger_function(&self, key: &FullName) -> Oid {
+        let mut overloads = self.compiled.list_overloads(&key.schema, &key.name).iter();
         match overloads.find(|function| function.inputs().next().is_none()) {
             Some(function) => self.find_function_oid(function),
-            None => derive_oid(&["function", &key.1]),
+            None => derive_oid(&["function", &key.name]),
         }
     }
 }

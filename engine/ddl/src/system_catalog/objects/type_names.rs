@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use aerodb_sql::print::STANDARD_TYPE_NAMES;
-use aerodb_sql::{SqlType, StructuredType};
+use aerodb_sql::{FullName, SqlType, StructuredType};
 
 use super::namespaces::{SearchPath, print_name};
 use super::types::{EXTENSION_TYPES, TypeEntry, TypeUse};
@@ -24,7 +24,7 @@ impl TypeEntry {
     /// `numeric`, the upper 16 bits are the precision and the lower 16 bits the scale.
     fn encode_modifier(&self, numbers: &[i64]) -> Option<i32> {
         let header = i64::from(HEADER_BYTES);
-        let modifier = match (self.key.1.as_str(), numbers) {
+        let modifier = match (self.key.name.as_str(), numbers) {
             (_, []) => -1,
             ("numeric", [precision, scale @ ..]) => precision
                 .checked_mul(1 << 16)?
@@ -38,7 +38,7 @@ impl TypeEntry {
 
     /// Unpacks a modifier into the numbers after the type name: `[8, 2]` for `numeric(8,2)`.
     pub(crate) fn decode_modifier(&self, modifier: i32) -> Vec<i32> {
-        match self.key.1.as_str() {
+        match self.key.name.as_str() {
             _ if modifier < 0 => Vec::new(),
             "numeric" => vec![(modifier - HEADER_BYTES) >> 16, (modifier - HEADER_BYTES) & 0xffff],
             "varchar" | "bpchar" => vec![modifier - HEADER_BYTES],
@@ -110,7 +110,7 @@ impl CatalogSnapshot {
         match compiled {
             SqlType::Dynamic => "jsonb".to_owned(),
             SqlType::Array(element) => self.write_compiled_type(element) + "[]",
-            SqlType::Enum(it) => quote_key(&(it.schema.clone(), it.name.clone())),
+            SqlType::Enum(it) => quote_key(&FullName::new(it.schema.clone(), it.name.clone())),
             SqlType::Numeric(Some((precision, scale))) => format!("numeric({precision},{scale})"),
             SqlType::Varchar(size)
             | SqlType::Vector(Some(size))
@@ -135,9 +135,11 @@ impl CatalogSnapshot {
     /// Whether the type can be named without its schema. A base type (kind `b`) such as `vector`
     /// can under the default path, and under one that has the schema of its extension.
     pub(crate) fn is_type_visible(&self, entry: &TypeEntry, path: SearchPath<'_>) -> bool {
-        let has_extension = |path: &[String]| path.contains(&self.locate(&entry.key, None).0);
-        (entry.key.0 == EXTENSIONS_SCHEMA && entry.kind == "b" && path.is_none_or(has_extension))
-            || self.types().search(&entry.key.1, path).is_some_and(|it| it.oid == entry.oid)
+        let has_extension = |path: &[String]| path.contains(&self.locate(&entry.key, None).schema);
+        (entry.key.schema == EXTENSIONS_SCHEMA
+            && entry.kind == "b"
+            && path.is_none_or(has_extension))
+            || self.types().search(&entry.key.name, path).is_some_and(|it| it.oid == entry.oid)
     }
 
     pub(crate) fn print_type(&self, oid: Oid, path: SearchPath<'_>) -> String {
@@ -154,9 +156,9 @@ impl CatalogSnapshot {
         if entry.element != 0 {
             return self.format_type(TypeUse { oid: entry.element, ..used }, path) + "[]";
         }
-        let mut name = if entry.key.0 == PG_CATALOG {
-            let standard = STANDARD_TYPE_NAMES.into_iter().find(|it| it.1 == entry.key.1);
-            standard.map_or(entry.key.1.as_str(), |it| it.0).to_owned()
+        let mut name = if entry.key.schema == PG_CATALOG {
+            let standard = STANDARD_TYPE_NAMES.into_iter().find(|it| it.1 == entry.key.name);
+            standard.map_or(entry.key.name.as_str(), |it| it.0).to_owned()
         } else {
             print_name(&self.locate(&entry.key, None), self.is_type_visible(entry, path))
         };

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use aerodb_sql::SqlType;
+use aerodb_sql::{FullName, SqlType};
 
 use super::{ObjectDirectory, derive_oid};
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::{ElementType, ObjectName};
 use crate::rendering::render_type;
-use crate::syntax::names::{ObjectKey, truncate_name};
+use crate::syntax::names::truncate_name;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -31,7 +31,7 @@ pub(crate) struct TypeUse {
 #[derive(Clone)]
 pub(crate) struct TypeEntry {
     pub(crate) oid: Oid,
-    pub(crate) key: ObjectKey,
+    pub(crate) key: FullName,
     /// `typarray`: the type of arrays of this type.
     pub(crate) array: Oid,
     /// `typelem`: the element type, if this is an array type.
@@ -55,7 +55,7 @@ pub(crate) struct TypeEntry {
 
 impl TypeEntry {
     /// A base type of variable length.
-    fn new(oid: Oid, key: ObjectKey, input: &'static str) -> Self {
+    fn new(oid: Oid, key: FullName, input: &'static str) -> Self {
         Self {
             oid,
             key,
@@ -82,7 +82,7 @@ impl TypeEntry {
         let mut words = line.split(' ');
         Some(Self {
             oid: words.next()?.parse().ok()?,
-            key: (PG_CATALOG.to_owned(), words.next()?.to_owned()),
+            key: FullName::new(PG_CATALOG, words.next()?),
             array: words.next()?.parse().ok()?,
             element: 0,
             relation: 0,
@@ -98,14 +98,14 @@ impl TypeEntry {
 
     /// Returns the array type of this type, and adds its name to `taken`. The array of `mood` is
     /// `_mood`, or `_mood_1` and so on if that name is taken.
-    fn describe_array(&self, taken: &mut BTreeSet<ObjectKey>) -> Self {
-        let (schema, name) = &self.key;
-        let mut key = (schema.clone(), format!("_{}", truncate_name(name, 1)));
+    fn describe_array(&self, taken: &mut BTreeSet<FullName>) -> Self {
+        let FullName { schema, name } = &self.key;
+        let mut key = FullName::new(schema.clone(), format!("_{}", truncate_name(name, 1)));
         let mut number = 0_u32;
         while !taken.insert(key.clone()) {
             number += 1;
             let suffix = format!("_{number}");
-            key.1 = format!("_{}{suffix}", truncate_name(name, 1 + suffix.len()));
+            key.name = format!("_{}{suffix}", truncate_name(name, 1 + suffix.len()));
         }
         Self {
             array: 0,
@@ -136,7 +136,7 @@ impl CatalogSnapshot {
         self.types.get_or_init(|| {
             let mut entries = BUILT_IN_TYPES.to_vec();
             for name in EXTENSION_TYPES.into_iter().filter(|name| self.has_extension_type(name)) {
-                let key = (EXTENSIONS_SCHEMA.to_owned(), name.to_owned());
+                let key = FullName::new(EXTENSIONS_SCHEMA, name);
                 let oid = derive_oid(&["type", name]);
                 entries.push(if name == "citext" {
                     TypeEntry {
@@ -149,7 +149,7 @@ impl CatalogSnapshot {
                 });
             }
 
-            let describe = |key: &ObjectKey, input| {
+            let describe = |key: &FullName, input| {
                 TypeEntry::new(
                     self.find_stored_oid(&ObjectName::Type(key.clone())),
                     key.clone(),

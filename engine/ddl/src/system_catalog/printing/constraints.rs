@@ -1,18 +1,18 @@
 //! Prints the definitions of constraints.
 
+use aerodb_sql::FullName;
 use aerodb_sql::print::RowContext;
 
 use super::CatalogPrinter;
 use crate::model::AnnotationKind;
 use crate::model::table_parts::ForeignKey;
 use crate::rendering::render_type;
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::objects::{ConstraintEntry, ConstraintKind};
 use crate::system_catalog::quoting::list_names;
 
 impl CatalogPrinter<'_> {
     /// The condition of a check of the table or domain `parent`.
-    pub(super) fn print_check(&mut self, parent: &ObjectKey, source: &str) -> String {
+    pub(super) fn print_check(&mut self, parent: &FullName, source: &str) -> String {
         let Some(domain) = self.catalog.model.domains.get(parent) else {
             return self.print_condition(parent, source);
         };

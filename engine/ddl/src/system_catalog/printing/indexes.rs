@@ -1,5 +1,7 @@
 //! Prints the definitions of indexes.
 
+use aerodb_sql::FullName;
+
 use super::CatalogPrinter;
 use super::schema::is_on_path;
 use crate::model::{IndexKey, ModelIndex};
@@ -47,8 +49,8 @@ impl CatalogPrinter<'_> {
         }
         let class = &options.class;
         if !class.is_default || !options.class_options.is_empty() {
-            let key = self.catalog.locate(&(class.schema().to_owned(), class.name.clone()), None);
-            text += &format!(" {}", print_name(&key, is_on_path(&key.0, self.path)));
+            let key = self.catalog.locate(&FullName::new(class.schema(), class.name.clone()), None);
+            text += &format!(" {}", print_name(&key, is_on_path(&key.schema, self.path)));
         }
         if !options.class_options.is_empty() {
             text += &format!(" {}", print_options(options.class_options.split(',')));

@@ -1,5 +1,6 @@
 //! Prints views, rules, partitions and the defaults of columns.
 
+use aerodb_sql::FullName;
 use aerodb_sql::print::{PrintedKey, RowContext};
 
 use super::{CatalogPrinter, EMPTY_PATH};
@@ -7,7 +8,6 @@ use crate::model::ValueSource;
 use crate::model::partitions::{PartitionBound, TablePartitioning};
 use crate::rendering::partitions::split_list;
 use crate::rendering::quote_string;
-use crate::syntax::names::ObjectKey;
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::{ColumnEntry, RelationEntry};
@@ -62,7 +62,7 @@ impl CatalogPrinter<'_> {
     /// Prints each column or expression of `PARTITION BY`.
     fn list_partition_keys(
         &mut self,
-        table: &ObjectKey,
+        table: &FullName,
         partitioning: &TablePartitioning,
     ) -> Vec<PrintedKey> {
         let keys = split_list(&partitioning.key).unwrap_or_else(|_| vec![partitioning.key.clone()]);

@@ -5,12 +5,11 @@
 use aerodb_sql::print::{
     DeclaredField, DefinitionSchema, FunctionSignature, RelationShape, UserTypeShape,
 };
-use aerodb_sql::{ObjectClass, QualifiedName};
+use aerodb_sql::{FullName, ObjectClass, QualifiedName};
 
 use super::EMPTY_PATH;
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::rendering::render_type;
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::PG_CATALOG;
 use crate::system_catalog::objects::{
     ParameterMode, RoutineEntry, SearchPath, list_search_schemas,
@@ -60,11 +59,11 @@ pub(super) fn describe_signature(
 }
 
 impl DefinitionSchema for VisibleSchema<'_> {
-    fn find_relation(&self, name: &QualifiedName) -> Option<ObjectKey> {
+    fn find_relation(&self, name: &QualifiedName) -> Option<FullName> {
         Some(self.catalog.relations().resolve(name)?.key.clone())
     }
 
-    fn find_type(&self, name: &QualifiedName) -> Option<(ObjectKey, UserTypeShape)> {
+    fn find_type(&self, name: &QualifiedName) -> Option<(FullName, UserTypeShape)> {
         let entry = self.catalog.types().resolve(name)?;
         let shape = match entry.kind {
             "e" => UserTypeShape::Enum,
@@ -78,11 +77,11 @@ impl DefinitionSchema for VisibleSchema<'_> {
 
     fn find_functions(&self, name: &QualifiedName) -> Vec<FunctionSignature> {
         let routines = self.catalog.search_routines(name.schema.as_deref(), &name.name, None);
-        let non_system = routines.into_iter().filter(|routine| routine.key.0 != PG_CATALOG);
+        let non_system = routines.into_iter().filter(|routine| routine.key.schema != PG_CATALOG);
         non_system.map(|routine| describe_signature(self.catalog, routine)).collect()
     }
 
-    fn describe_relation(&self, key: &ObjectKey) -> Option<RelationShape<'_>> {
+    fn describe_relation(&self, key: &FullName) -> Option<RelationShape<'_>> {
         let catalog = self.catalog;
         let columns = catalog.list_columns(catalog.find_relation(key)?).iter();
         if let Some(view) = catalog.model.views.get(key) {
@@ -96,14 +95,14 @@ impl DefinitionSchema for VisibleSchema<'_> {
         Some(RelationShape::Table(fields.collect()))
     }
 
-    fn locate(&self, key: &ObjectKey, operand: Option<&ObjectKey>) -> ObjectKey {
+    fn locate(&self, key: &FullName, operand: Option<&FullName>) -> FullName {
         self.catalog.locate(key, operand)
     }
 
-    fn is_visible(&self, class: ObjectClass, key: &ObjectKey) -> bool {
+    fn is_visible(&self, class: ObjectClass, key: &FullName) -> bool {
         let catalog = self.catalog;
-        let (schema, name) = key;
-        let visible_keys: Vec<&ObjectKey> = match class {
+        let FullName { schema, name } = key;
+        let visible_keys: Vec<&FullName> = match class {
             ObjectClass::Relation => {
                 Vec::from_iter(catalog.search_relation(name, self.path).map(|it| &it.key))
             }

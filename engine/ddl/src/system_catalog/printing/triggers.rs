@@ -20,7 +20,7 @@ impl CatalogPrinter<'_> {
         let catalog = self.catalog;
         let routine = catalog.routines().get(catalog.find_trigger_function(&trigger.function));
         let key = catalog.locate(routine.map_or(&trigger.function, |it| &it.key), None);
-        let function = print_name(&key, is_on_path(&key.0, self.path));
+        let function = print_name(&key, is_on_path(&key.schema, self.path));
         format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))
     }
 

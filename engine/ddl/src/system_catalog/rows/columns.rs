@@ -132,8 +132,8 @@ pub(super) fn add_standard_columns(
         if domain.is_some() {
             set_columns!(rows, {
                 domain_catalog: "postgres",
-                domain_schema: &declared.key.0,
-                domain_name: &declared.key.1,
+                domain_schema: &declared.key.schema,
+                domain_name: &declared.key.name,
             });
         }
         if let ValueSource::Identity { sequence, is_always } = &column.source

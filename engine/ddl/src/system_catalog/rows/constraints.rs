@@ -2,9 +2,10 @@
 //!
 //! `add_row!` starts a row, and `set_columns!` fills in more columns of that row. OID 0 means none.
 
+use aerodb_sql::FullName;
+
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::objects::{ConstraintEntry, ConstraintKind, RelationEntry};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
@@ -49,7 +50,7 @@ pub(super) fn add_constraints(
 
 pub(super) fn add_domain_constraints(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for constraint in catalog.list_domain_constraints() {
-        let (schema, name) = &constraint.parent;
+        let FullName { schema, name } = &constraint.parent;
         add_constraint(catalog, &constraint, rows);
         set_columns!(rows, { contypid: catalog.types().find(schema, name).map(|it| it.oid) });
     }
@@ -100,14 +101,14 @@ fn add_constraint(catalog: &CatalogSnapshot, constraint: &ConstraintEntry, rows:
 fn add_named(
     catalog: &CatalogSnapshot,
     constraint: &ConstraintEntry,
-    table: &ObjectKey,
+    table: &FullName,
     rows: &mut RowSet,
 ) {
     add_row!(rows, {
         constraint_schema: catalog.find_listed_schema(&constraint.parent),
         constraint_name: &constraint.name,
         table_schema: catalog.find_listed_schema(table),
-        table_name: &table.1,
+        table_name: &table.name,
     });
 }
 
@@ -225,7 +226,7 @@ pub(super) fn add_references(
         add_row!(rows, {
             constraint_schema: relation.schema(),
             constraint_name: &key.name,
-            unique_constraint_schema: unique.is_some().then_some(&key.table.0),
+            unique_constraint_schema: unique.is_some().then_some(&key.table.schema),
             unique_constraint_name: unique.map(|(_, index)| &index.name),
             match_option: if is_full { "FULL" } else { "NONE" },
             update_rule: key.on_update.to_uppercase(),

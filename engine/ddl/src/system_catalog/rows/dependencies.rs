@@ -47,7 +47,7 @@ pub(super) fn add_dependencies(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
     catalog.constraints().values().for_each(|constraint| graph.add_constraint(constraint));
     catalog.routines().iter().for_each(|routine| graph.add_routine(routine));
-    for entry in catalog.types().iter().filter(|entry| entry.key.0 != PG_CATALOG) {
+    for entry in catalog.types().iter().filter(|entry| entry.key.schema != PG_CATALOG) {
         graph.add_type(entry);
     }
     graph.add_extension_members();
@@ -105,7 +105,7 @@ impl DependencyGraph<'_> {
 
     /// Adds a dependency on a type, unless it is built in: PostgreSQL does not record those.
     fn link_type(&mut self, dependent: ObjectAddress, oid: Oid) {
-        if self.catalog.describe_type(oid).key.0 != PG_CATALOG {
+        if self.catalog.describe_type(oid).key.schema != PG_CATALOG {
             self.link(dependent, "pg_type", oid, NORMAL);
         }
     }
@@ -234,7 +234,8 @@ impl DependencyGraph<'_> {
         let address = ObjectAddress::new("pg_constraint", constraint.oid);
         // The parent is a domain or a table. A table has a type of the same name too, but the
         // `relation` of that row type is not 0.
-        if let Some(domain) = catalog.types().find(&constraint.parent.0, &constraint.parent.1)
+        if let Some(domain) =
+            catalog.types().find(&constraint.parent.schema, &constraint.parent.name)
             && domain.relation == 0
         {
             self.link(address, "pg_type", domain.oid, AUTOMATIC);
@@ -268,7 +269,7 @@ impl DependencyGraph<'_> {
         let address = ObjectAddress::new("pg_proc", routine.oid);
         let Some(function) = routine.function() else { return };
         let header = self.catalog.read_header(routine);
-        self.link_schema(address, &routine.key.0);
+        self.link_schema(address, &routine.key.schema);
         for oid in header.parameters.iter().map(|it| it.type_oid).chain([header.result]) {
             self.link_type(address, oid);
         }
@@ -339,7 +340,7 @@ impl DependencyGraph<'_> {
                     entry.oid,
                     INTERNAL,
                 );
-                self.link_schema(address, &entry.key.0);
+                self.link_schema(address, &entry.key.schema);
             }
             // The row type of a table or view.
             Some(relation) => self.link(address, "pg_class", relation.oid, INTERNAL),
@@ -347,11 +348,11 @@ impl DependencyGraph<'_> {
             None if entry.element != 0 => self.link(address, "pg_type", entry.element, INTERNAL),
             None if entry.kind == "b" => {
                 // A base type outside `pg_catalog` belongs to the extension of the same name.
-                self.link(address, "pg_extension", find_extension_oid(&entry.key.1), EXTENSION)
+                self.link(address, "pg_extension", find_extension_oid(&entry.key.name), EXTENSION)
             }
             // An enum or a domain. Only a domain has a base type.
             None => {
-                self.link_schema(address, &entry.key.0);
+                self.link_schema(address, &entry.key.schema);
                 let base = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });
                 if base.oid != entry.oid {
                     self.link_type(address, base.oid);

@@ -103,7 +103,7 @@ pub(super) fn add_table(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         let schemas = catalog.identities.list_values(object, AnnotationKind::Schemas);
         let includes = |table: &RelationEntry| {
             catalog.identities.publishes_all_tables(object)
-                || schemas.contains(&table.key.0)
+                || schemas.contains(&table.key.schema)
                 || find_membership(catalog, table, name).is_some()
         };
         let includes_parent = relation.is_partition() && includes(catalog.find_root(relation));
@@ -129,7 +129,8 @@ pub(super) fn add_table(catalog: &CatalogSnapshot, relation: &RelationEntry, row
             attnames: names,
         });
         // Publishing the schema overrides the filter of a table.
-        if membership.is_some_and(|it| !it.filter.is_empty()) && !schemas.contains(&relation.key.0)
+        if membership.is_some_and(|it| !it.filter.is_empty())
+            && !schemas.contains(&relation.key.schema)
         {
             let filter = TextKind::RowFilter.of_part(relation.oid, find_publication_oid(name));
             set_columns!(rows, { rowfilter: filter });

@@ -29,9 +29,9 @@ pub(super) fn add_initial_privileges(catalog: &CatalogSnapshot, rows: &mut RowSe
         }
     }
     for routine in catalog.routines().iter() {
-        if routine.key.0 == PG_CATALOG || catalog.find_routine_extension(routine).is_some() {
+        if routine.key.schema == PG_CATALOG || catalog.find_routine_extension(routine).is_some() {
             let acl = print_acl(&catalog.list_routine_grants(routine));
-            add("pg_proc", routine.oid, &routine.key.0, acl);
+            add("pg_proc", routine.oid, &routine.key.schema, acl);
         }
     }
 }

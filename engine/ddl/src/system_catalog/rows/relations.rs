@@ -1,6 +1,6 @@
 //! The rows that describe tables and views.
 
-use aerodb_sql::SqlStatement;
+use aerodb_sql::{FullName, SqlStatement};
 
 use super::indexes::find_method_oid;
 use crate::model::inert_parts::decode_key;
@@ -156,7 +156,7 @@ pub(super) fn add_partitioning(
 /// Fills `pg_statistic_ext`.
 pub(super) fn add_statistics(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for entry in catalog.list_statistics() {
-        let (schema, name) = entry.definition.key;
+        let FullName { schema, name } = entry.definition.key;
         add_row!(rows, {
             oid: entry.oid,
             stxrelid: entry.table.oid,

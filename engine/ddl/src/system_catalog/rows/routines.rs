@@ -41,8 +41,8 @@ pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         let default_rows = if header.returns_set { 1_000.0 } else { 0.0 };
         add_row!(rows, {
             oid: routine.oid,
-            proname: &routine.key.1,
-            pronamespace: catalog.find_schema_oid(&routine.key.0),
+            proname: &routine.key.name,
+            pronamespace: catalog.find_schema_oid(&routine.key.schema),
             proowner: catalog.find_role_oid(routine.owner()),
             prolang: language.map(|(_, oid)| oid),
             provariadic: variadic.map_or(0, |it| catalog.describe_type(it.type_oid).element),
@@ -84,8 +84,8 @@ pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 
 fn set_specific_name(routine: &RoutineEntry, rows: &mut RowSet) {
     set_columns!(rows, {
-        specific_schema: &routine.key.0,
-        specific_name: format!("{}_{}", routine.key.1, routine.oid),
+        specific_schema: &routine.key.schema,
+        specific_name: format!("{}_{}", routine.key.name, routine.oid),
     });
 }
 
@@ -100,8 +100,8 @@ pub(super) fn add_standard_routines(catalog: &CatalogSnapshot, rows: &mut RowSet
         };
         rows.subject = RowSubject::Routine(routine.oid);
         add_row!(rows, {
-            routine_schema: &routine.key.0,
-            routine_name: &routine.key.1,
+            routine_schema: &routine.key.schema,
+            routine_name: &routine.key.name,
             routine_type: kind,
             routine_body: if header.language == "sql" { "SQL" } else { "EXTERNAL" },
             routine_definition: &header.body,
@@ -117,8 +117,8 @@ pub(super) fn add_standard_routines(catalog: &CatalogSnapshot, rows: &mut RowSet
                 dtd_identifier: "0",
                 is_null_call: header.is_strict,
                 type_udt_catalog: DATABASE_NAME,
-                type_udt_schema: &result.key.0,
-                type_udt_name: &result.key.1,
+                type_udt_schema: &result.key.schema,
+                type_udt_name: &result.key.name,
             });
         }
     }
@@ -142,8 +142,8 @@ pub(super) fn add_parameters(catalog: &CatalogSnapshot, rows: &mut RowSet) {
                 parameter_mode: mode,
                 parameter_name: (!parameter.name.is_empty()).then_some(&parameter.name),
                 data_type: name_data_type(catalog, entry),
-                udt_schema: &entry.key.0,
-                udt_name: &entry.key.1,
+                udt_schema: &entry.key.schema,
+                udt_name: &entry.key.name,
                 parameter_default: parameter.default.is_some().then_some(default),
             });
             set_specific_name(routine, rows);
@@ -157,7 +157,8 @@ pub(super) fn add_routine_grants(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         for grant in catalog.list_routine_grants(routine) {
             add_grant(catalog, &grant, rows);
             set_specific_name(routine, rows);
-            set_columns!(rows, { routine_schema: &routine.key.0, routine_name: &routine.key.1 });
+            let key = &routine.key;
+            set_columns!(rows, { routine_schema: &key.schema, routine_name: &key.name });
         }
     }
 }

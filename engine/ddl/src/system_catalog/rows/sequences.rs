@@ -1,9 +1,8 @@
 //! The rows that describe sequences.
 
-use aerodb_sql::{ObjectClass, SqlValue};
+use aerodb_sql::{FullName, ObjectClass, SqlValue};
 
 use crate::model::{AnnotationKind, ObjectPart, ValueSource};
-use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::RelationEntry;
 use crate::system_catalog::row_set::RowSet;
@@ -27,7 +26,7 @@ pub(super) struct SequenceOptions {
 /// The options of the sequence `key`, if there is one.
 pub(super) fn describe_sequence(
     catalog: &CatalogSnapshot,
-    key: &ObjectKey,
+    key: &FullName,
 ) -> Option<SequenceOptions> {
     let sequence = catalog.model.sequences.get(key)?;
     let owner = sequence

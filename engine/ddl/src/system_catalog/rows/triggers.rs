@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::{SqlValue, TriggerState};
+use aerodb_sql::{FullName, SqlValue, TriggerState};
 
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::objects::{RelationEntry, find_event_trigger_oid};
@@ -79,7 +79,8 @@ pub(super) fn add_standard_triggers(
 /// Fills `pg_event_trigger`.
 pub(super) fn add_event_triggers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for trigger in &catalog.model.event_triggers {
-        let function = (trigger.function_schema.clone(), trigger.function_name.clone());
+        let function =
+            FullName::new(trigger.function_schema.clone(), trigger.function_name.clone());
         let enabled_code = if trigger.fires_always { "A" } else { "O" };
         add_row!(rows, {
             oid: find_event_trigger_oid(&trigger.name),

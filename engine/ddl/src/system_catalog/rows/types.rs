@@ -1,6 +1,6 @@
 //! The rows that describe types.
 
-use aerodb_sql::SqlValue;
+use aerodb_sql::{FullName, SqlValue};
 
 use crate::model::AnnotationKind;
 use crate::rendering::render_type;
@@ -42,7 +42,7 @@ const MODIFIABLE_TYPES: &str =
 
 /// The name of a type in `pg_catalog`, or an empty string for any other.
 fn name_built_in(entry: &TypeEntry) -> &str {
-    if entry.key.0 == PG_CATALOG { &entry.key.1 } else { "" }
+    if entry.key.schema == PG_CATALOG { &entry.key.name } else { "" }
 }
 
 /// Sets the functions that read and write a type, by whose names some drivers choose a codec. A
@@ -92,10 +92,10 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         let resolved = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });
         let base = catalog.describe_type(resolved.oid);
         // A `box` value contains commas, so its arrays (`_box`) use another delimiter.
-        let is_box = entry.key.0 == PG_CATALOG && entry.key.1.ends_with("box");
+        let is_box = entry.key.schema == PG_CATALOG && entry.key.name.ends_with("box");
         add_row!(rows, {
             oid: entry.oid,
-            typname: &entry.key.1,
+            typname: &entry.key.name,
             typnamespace: catalog.find_schema_oid(catalog.find_listed_schema(&entry.key)),
             typlen: base.length,
             typtype: entry.kind,
@@ -182,7 +182,7 @@ pub(super) fn add_standard_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
 
 /// Fills `information_schema.domains`.
 pub(super) fn add_domains(catalog: &CatalogSnapshot, rows: &mut RowSet) {
-    for ((schema, name), domain) in &catalog.model.domains {
+    for (FullName { schema, name }, domain) in &catalog.model.domains {
         let base = catalog.resolve_type(&render_type(&domain.base));
         let default =
             catalog.types().find(schema, name).map(|it| TextKind::DomainDefault.of(it.oid));
@@ -195,7 +195,7 @@ pub(super) fn add_domains(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 pub(super) fn name_data_type(catalog: &CatalogSnapshot, entry: &TypeEntry) -> String {
     if entry.element != 0 {
         "ARRAY".to_owned()
-    } else if entry.key.0 == PG_CATALOG {
+    } else if entry.key.schema == PG_CATALOG {
         catalog.print_type(entry.oid, None)
     } else {
         "USER-DEFINED".to_owned()
@@ -206,7 +206,7 @@ pub(super) fn name_data_type(catalog: &CatalogSnapshot, entry: &TypeEntry) -> St
 pub(super) fn set_type_columns(catalog: &CatalogSnapshot, used: TypeUse, rows: &mut RowSet) {
     let base = catalog.resolve_domain(used);
     let entry = catalog.describe_type(base.oid);
-    let (schema, name) = &entry.key;
+    let FullName { schema, name } = &entry.key;
     let data_type = name_data_type(catalog, entry);
     set_columns!(rows, { data_type: data_type, udt_schema: schema, udt_name: name });
     // These are the type's arguments, such as 8 and 2 for `numeric(8, 2)`.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::FullName;
+
 use super::dependencies::list_needed;
 use crate::system_catalog::declarations::{Oid, find_class_oid};
 use crate::system_catalog::objects::{ColumnEntry, RelationEntry, RelationKind};
@@ -24,7 +26,7 @@ pub(super) fn add_column_types(
     rows: &mut RowSet,
 ) {
     for column in list_columns(catalog, table) {
-        let (schema, name) = &catalog.describe_base_type(column.column_type).key;
+        let FullName { schema, name } = &catalog.describe_base_type(column.column_type).key;
         add_table(table, rows);
         set_columns!(rows, { column_name: &column.name, udt_schema: schema, udt_name: name });
     }
@@ -42,8 +44,8 @@ pub(super) fn add_column_domains(
             add_table(table, rows);
             set_columns!(rows, {
                 column_name: &column.name,
-                domain_schema: &key.0,
-                domain_name: &key.1,
+                domain_schema: &key.schema,
+                domain_name: &key.name,
             });
         }
     }
@@ -52,7 +54,7 @@ pub(super) fn add_column_domains(
 /// Fills `domain_constraints`.
 pub(super) fn add_domain_constraints(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for constraint in catalog.list_domain_constraints() {
-        let (schema, name) = &constraint.parent;
+        let FullName { schema, name } = &constraint.parent;
         add_row!(rows, {
             constraint_schema: schema,
             constraint_name: &constraint.name,

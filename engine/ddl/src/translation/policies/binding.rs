@@ -27,9 +27,11 @@ impl DatabaseFacts<'_> {
 
     pub(super) fn bind_condition(&self, table: &TableLayout, source: &str) -> Rc<LogicalSource> {
         let key = table.key.clone();
-        self.cache.conditions.find_or((key.0.clone(), key.1.clone(), source.to_owned()), || {
-            Rc::new(self.catalog.bind_logical_condition(&key, source, TypeRules::Lenient))
-        })
+        self.cache
+            .conditions
+            .find_or((key.schema.clone(), key.name.clone(), source.to_owned()), || {
+                Rc::new(self.catalog.bind_logical_condition(&key, source, TypeRules::Lenient))
+            })
     }
 
     /// Binds the body of `function` under its caller's search path. Returns `None` unless the body

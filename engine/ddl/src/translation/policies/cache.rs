@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use aerodb_sql::FullName;
 use aerodb_sql::plan::logical::LogicalSource;
 use sqlparser::ast::Expr;
 
@@ -49,7 +50,7 @@ pub(crate) struct TranslationCache {
     /// Syntax trees or parse errors, by SQL source.
     expressions: ResultCache<String, Result<Rc<Expr>, String>>,
     /// By a table's schema and name.
-    pub(super) layouts: ResultCache<(String, String), Option<Arc<TableLayout>>>,
+    pub(super) layouts: ResultCache<FullName, Option<Arc<TableLayout>>>,
     pub(super) conditions: ResultCache<ConditionKey, Rc<LogicalSource>>,
     pub(super) bodies: ResultCache<CallKey, Option<Rc<LogicalSource>>>,
     /// Translated conditions, by condition and caller's role.

@@ -52,12 +52,12 @@ pub(crate) fn list_closed_access(
             // schema, a missing table privilege, and a granted write without a policy.
             let (sqlstate, message) = if let Some(failure) = access.find_failure(role, operation) {
                 (failure.sqlstate.to_string(), failure.message.clone())
-            } else if !facts.may_use_schema(&table.key.0, role) {
-                (DENIED.to_string(), format!("permission denied for schema {}", table.key.0))
+            } else if !facts.may_use_schema(&table.key.schema, role) {
+                (DENIED.to_string(), format!("permission denied for schema {}", table.key.schema))
             } else if !access.has_privilege(role, operation) {
-                (DENIED.to_string(), format!("permission denied for table {}", table.key.1))
+                (DENIED.to_string(), format!("permission denied for table {}", table.key.name))
             } else if operation != "select"
-                && facts.model.is_exposed(&table.key.0)
+                && facts.model.is_exposed(&table.key.schema)
                 && access.allows(role, operation)
                 && !policies.iter().any(permits_operation)
             {

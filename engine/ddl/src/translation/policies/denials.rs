@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::plan::logical::{LogicalExpr, LogicalSource};
-use aerodb_sql::{SqlState, SqlValue};
+use aerodb_sql::{FullName, SqlState, SqlValue};
 
 use super::closed_access::{DENIED, RECURSIVE};
 use super::facts::DatabaseFacts;
@@ -85,7 +85,7 @@ fn find_failure(
     };
 
     if facts.has_interpreter()
-        && let Some((_, name)) = find_recursion(facts, table, role, operation)
+        && let Some(FullName { name, .. }) = find_recursion(facts, table, role, operation)
     {
         let reason = format!("the subqueries of the policies of {name} lead back to it");
         return Some(PolicyFailure {
@@ -127,7 +127,7 @@ struct DenialSearch<'s> {
     facts: &'s DatabaseFacts<'s>,
     role: &'s str,
     /// The tables and functions that were searched already.
-    visited: Vec<(String, String)>,
+    visited: Vec<FullName>,
     /// Whether function calls are ignored, so that only privileges on tables are found.
     skips_calls: bool,
 }
@@ -226,7 +226,7 @@ impl DenialSearch<'_> {
             }
             if !function.is_definer()
                 && let Some(body) = facts.bind_body(function, source.search_path.as_deref())
-                && self.visit(&(schema.to_owned(), name.to_owned()), depth)
+                && self.visit(&FullName::new(schema, name), depth)
                 && let Some(missing) =
                     self.search_source(&body, SourceKind::FunctionBody, depth + 1)
             {
@@ -242,7 +242,7 @@ impl DenialSearch<'_> {
 
     fn search_table(
         &mut self,
-        key: &(String, String),
+        key: &FullName,
         columns: &BTreeSet<String>,
         kind: SourceKind,
         depth: usize,
@@ -250,12 +250,12 @@ impl DenialSearch<'_> {
         let facts = self.facts;
         let role = self.role;
         let lacks_select = |read: &str| MissingPrivilege {
-            object: format!("table {}", key.1),
+            object: format!("table {}", key.name),
             is_on_function: false,
             reason: format!("the policy reads {read}, which is not granted to `{role}`"),
         };
         // As in Supabase, the roles of clients cannot read this table.
-        if facts.has_interpreter() && key.0 == "auth" && key.1 == "users" {
+        if facts.has_interpreter() && key.schema == "auth" && key.name == "users" {
             return Some(lacks_select("auth.users"));
         }
         let table = facts.find_app_table(key)?;
@@ -263,13 +263,13 @@ impl DenialSearch<'_> {
         if let Some(granted) = access.find_column_limit(role, "select")
             && let Some(column) = columns.iter().find(|it| !granted.contains(&it.as_str()))
         {
-            return Some(lacks_select(&format!("{}.{column}", table.key.1)));
+            return Some(lacks_select(&format!("{}.{column}", table.key.name)));
         }
         if !access.has_privilege(role, "select") {
-            return Some(lacks_select(&table.key.1));
+            return Some(lacks_select(&table.key.name));
         }
         // The subquery also evaluates the read policies of this table.
-        self.search_schema(&table.key.0, kind).or_else(|| {
+        self.search_schema(&table.key.schema, kind).or_else(|| {
             if !self.visit(key, depth) {
                 return None;
             }
@@ -292,7 +292,7 @@ impl DenialSearch<'_> {
     }
 
     /// Marks an object as searched. Returns false if it was searched before or is too deep.
-    fn visit(&mut self, name: &(String, String), depth: usize) -> bool {
+    fn visit(&mut self, name: &FullName, depth: usize) -> bool {
         if depth >= DEPTH_MAX || self.visited.contains(name) {
             return false;
         }

@@ -6,18 +6,17 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aerodb_sql::SqlCatalog;
+use aerodb_sql::{FullName, SqlCatalog};
 
 use super::cache::TranslationCache;
 use super::translator::FilterUse;
 use crate::model::DefinitionModel;
 use crate::model::names::is_app_schema;
-use crate::syntax::names::ObjectKey;
 use crate::translation::layout::TableLayout;
 use crate::translation::sql::readable;
 
 /// Returns the layout of a table, if it exists.
-type LayoutSource<'s> = &'s dyn Fn(&ObjectKey) -> Option<Arc<TableLayout>>;
+type LayoutSource<'s> = &'s dyn Fn(&FullName) -> Option<Arc<TableLayout>>;
 
 /// What the conditions of a table can depend on.
 pub(crate) struct DatabaseFacts<'s> {
@@ -63,7 +62,7 @@ pub(crate) fn list_inherited_roles<'s>(
 }
 
 impl DatabaseFacts<'_> {
-    pub(crate) fn find_table(&self, key: &ObjectKey) -> Option<Arc<TableLayout>> {
+    pub(crate) fn find_table(&self, key: &FullName) -> Option<Arc<TableLayout>> {
         self.cache.layouts.find_or(key.clone(), || (self.find_layout)(key))
     }
 
@@ -83,7 +82,7 @@ impl DatabaseFacts<'_> {
     }
 
     /// The table `key`, unless it is a built-in one such as `storage.objects`.
-    pub(super) fn find_app_table(&self, key: &ObjectKey) -> Option<Arc<TableLayout>> {
+    pub(super) fn find_app_table(&self, key: &FullName) -> Option<Arc<TableLayout>> {
         self.find_table(key).filter(|table| !table.collection.is_empty())
     }
 

@@ -98,7 +98,7 @@ impl FilterTranslator<'_> {
     pub(super) fn find_field(&self, table_id: usize, name: &str) -> Option<StoredField> {
         let row = self.rows.iter().find(|row| row.id == table_id)?;
         let table = row.table;
-        if table.key.0 == "storage" && table.key.1 == "objects" {
+        if table.key.schema == "storage" && table.key.name == "objects" {
             return find_file_field(row.number, name);
         }
         let position = table.find_position(name)?;

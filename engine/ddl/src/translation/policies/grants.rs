@@ -241,7 +241,7 @@ pub(in crate::translation) fn open_table(
         )
     };
     let cause = if open.is_empty() { NoteCause::Other } else { NoteCause::RowSecurityOff };
-    let subject = NoteSubject::Table(format!("{}.{}", table.key.0, table.key.1));
+    let subject = NoteSubject::Table(format!("{}.{}", table.key.schema, table.key.name));
     (
         bodies,
         PlanNote {

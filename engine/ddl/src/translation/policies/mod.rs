@@ -120,7 +120,7 @@ fn translate_policies(
         notes.push(PlanNote {
             kind: NoteKind::Differs,
             cause: NoteCause::Informational,
-            subject: NoteSubject::Policies(table.key.1.clone()),
+            subject: NoteSubject::Policies(table.key.name.clone()),
             place: table.place.clone(),
             text: "the app's callers have no privileges on the table, so its policies allow no \
                  access"
@@ -136,7 +136,7 @@ fn translate_policies(
         notes.push(PlanNote {
             kind: NoteKind::Missing,
             cause: NoteCause::Other,
-            subject: NoteSubject::Policies(table.key.1.clone()),
+            subject: NoteSubject::Policies(table.key.name.clone()),
             place: table.place.clone(),
             text,
             advice: "merge policies for the same operation".to_owned(),
@@ -375,7 +375,7 @@ fn sees_own_statement(
         return false;
     }
     let catalog = facts.catalog;
-    let Some(written) = catalog.table(&table.key.0, &table.key.1) else { return false };
+    let Some(written) = catalog.table(&table.key.schema, &table.key.name) else { return false };
     policy.using.iter().chain(&policy.check).any(|source| {
         catalog.can_see_own_writes(&facts.bind_condition(table, source).uses.functions, written)
     })

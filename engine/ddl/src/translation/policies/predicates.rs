@@ -92,7 +92,7 @@ impl PolicyTranslation<'_> {
 
     /// The cache key of the condition `text`.
     fn build_cache_key(&self, text: &str) -> (String, String, String) {
-        (self.table.key.0.clone(), self.table.key.1.clone(), text.to_owned())
+        (self.table.key.schema.clone(), self.table.key.name.clone(), text.to_owned())
     }
 
     /// Translates `text` into a pure filter that is within the size limit of a policy.
@@ -212,7 +212,7 @@ impl PolicyTranslation<'_> {
             return Some(format!("a policy cannot read the setting {COOKIES_SETTING}"));
         }
         let catalog = self.facts.catalog;
-        let table = catalog.table(&table.key.0, &table.key.1).map(|it| &**it);
+        let table = catalog.table(&table.key.schema, &table.key.name).map(|it| &**it);
         RowCondition::bind(catalog, table, source).err().map(|error| error.message.clone())
     }
 }

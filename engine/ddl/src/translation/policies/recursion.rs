@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::FullName;
+
 use super::facts::DatabaseFacts;
 use super::visibility::is_for;
 use crate::model::table_parts::PolicyStatement;
-use crate::syntax::names::ObjectKey;
 use crate::translation::layout::TableLayout;
 
 /// The policies that PostgreSQL adds to a statement, each with its condition. `is_check` selects
@@ -53,7 +54,7 @@ pub(super) fn find_recursion<'s>(
     table: &TableLayout,
     role: &'s str,
     operation: &str,
-) -> Option<ObjectKey> {
+) -> Option<FullName> {
     RecursionSearch { facts, role, active: Vec::new(), finished: Vec::new() }
         .visit(table, operation)
 }
@@ -63,13 +64,13 @@ struct RecursionSearch<'s> {
     facts: &'s DatabaseFacts<'s>,
     role: &'s str,
     /// The tables whose policies are being applied.
-    active: Vec<ObjectKey>,
+    active: Vec<FullName>,
     /// The tables whose policies lead to no recursion.
-    finished: Vec<ObjectKey>,
+    finished: Vec<FullName>,
 }
 
 impl RecursionSearch<'_> {
-    fn visit(&mut self, table: &TableLayout, operation: &str) -> Option<ObjectKey> {
+    fn visit(&mut self, table: &TableLayout, operation: &str) -> Option<FullName> {
         if self.finished.contains(&table.key) {
             return None;
         }

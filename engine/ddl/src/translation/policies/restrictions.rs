@@ -55,7 +55,7 @@ pub(crate) fn restrict_access(
     } else {
         let custom_roles = facts.user_roles.iter().map(String::as_str);
         for role in CALLERS.into_iter().chain(custom_roles) {
-            if facts.may_use_schema(&table.key.0, role) {
+            if facts.may_use_schema(&table.key.schema, role) {
                 let role_failures = list_policy_failures(facts, table, &access, role);
                 if facts.has_interpreter() {
                     failures.extend(role_failures);
@@ -125,7 +125,7 @@ fn restrict_schema(table: &TableLayout, reason: String, advice: &str) -> AccessR
     AccessRestriction {
         operations: ROW_OPERATIONS.to_vec(),
         role: None,
-        subject: NoteSubject::Schema(table.key.0.clone()),
+        subject: NoteSubject::Schema(table.key.schema.clone()),
         reason,
         advice: advice.to_owned(),
         place: table.place.clone(),
@@ -139,7 +139,7 @@ fn restrict_unexposed_schema(
     table: &TableLayout,
     served_schemas: Option<&[String]>,
 ) -> Option<AccessRestriction> {
-    let name = &table.key.0;
+    let name = &table.key.schema;
     let is_served = served_schemas.is_none_or(|served| served.contains(name));
     // A built-in table, such as `storage.objects`, has no collection name and is exempt.
     if table.collection.is_empty() || facts.model.is_exposed(name) {

@@ -27,7 +27,7 @@ impl<'s> FilterTranslator<'s> {
         // At greater depth, an exact filter is safe only if neither is limited.
         let needs_all = self.is_exact() && self.depth > 0;
         let has_all = access.find_column_limit(role, "select").is_none()
-            && self.facts.may_use_schema(&table.key.0, role);
+            && self.facts.may_use_schema(&table.key.schema, role);
         if access.allows(role, "select") && (has_all || !needs_all) {
             return Ok(());
         }

@@ -115,8 +115,7 @@ impl<'p> LogicalConverter<'p> {
             PlanNode::Unit => {}
             // A scan with a `purpose` reads for a write or `FOR UPDATE`, which no filter expresses.
             PlanNode::Scan(scan) if scan.purpose.is_none() => {
-                let definition = &scan.table.definition;
-                let key = (definition.schema.clone(), definition.name.clone());
+                let key = scan.table.full_name();
                 query.tables.push(LogicalTable { id: scan.base, key });
             }
             PlanNode::Filter(input, conditions) => {

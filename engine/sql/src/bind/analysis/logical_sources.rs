@@ -12,12 +12,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::logical_form::LogicalConverter;
-use crate::base::{SqlResult, contain_panics};
+use crate::base::{FullName, SqlResult, contain_panics};
 use crate::bind::definitions::recorder::{NameRecorder, RecordedSource};
 use crate::bind::expr::casts::convert;
 use crate::bind::{QueryBinder, QueryOutput};
 use crate::catalog::names::{BoundNames, CatalogObject, NameForm, NameTarget};
-use crate::catalog::{ObjectKey, SqlCatalog, SqlFunction};
+use crate::catalog::{SqlCatalog, SqlFunction};
 use crate::plan::logical::{LogicalQuery, LogicalSource, OpaqueQuery, SourceUses, TypeRules};
 use crate::plan::patterns::is_call_of;
 use crate::plan::{BoundExpr, ByIdentity, CallInputs, ExprKind, PlanNode};
@@ -34,7 +34,7 @@ impl SqlCatalog {
     /// Binds a condition on the rows of `table`.
     pub fn bind_logical_condition(
         &self,
-        table: &ObjectKey,
+        table: &FullName,
         source: &str,
         rules: TypeRules,
     ) -> LogicalSource {
@@ -100,7 +100,7 @@ impl SqlCatalog {
                     uses.relations.entry(key.clone()).or_default();
                 }
                 Some(object @ CatalogObject::Function { key, .. }) => {
-                    let mut overloads = self.list_overloads(&key.0, &key.1).iter();
+                    let mut overloads = self.list_overloads(&key.schema, &key.name).iter();
                     let called = overloads.find(|it| self.identify_function(it) == *object);
                     uses.functions.extend(called.cloned());
                 }
@@ -115,7 +115,7 @@ impl SqlCatalog {
                 columns.insert(name.clone());
             }
         }
-        let calls = names.other_calls.iter().map(|(_, name)| name);
+        let calls = names.other_calls.iter().map(|FullName { name, .. }| name);
         uses.unknown_calls = calls.filter(|name| names.lacks(name)).cloned().collect();
         uses
     }

@@ -9,10 +9,10 @@ pub(super) mod recorder;
 use super::expr::casts::convert;
 use super::query::from::BoundFrom;
 use super::{NameScope, QueryBinder};
-use crate::base::{SqlResult, contain_panics, sqlstate};
+use crate::base::{FullName, SqlResult, contain_panics, sqlstate};
 use crate::catalog::names::{BoundNames, CatalogObject, NameForm};
 use crate::catalog::view::find_program;
-use crate::catalog::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
+use crate::catalog::{SearchPath, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
 use crate::plan::PlanNode;
 use crate::syntax::commands::definitions::{SqlStatement, parse_standalone};
 use crate::syntax::program::ProgramSyntax;
@@ -25,7 +25,7 @@ use recorder::{NameRecorder, RecordedSource};
 #[derive(Clone, Debug, Default)]
 pub struct ExpressionContext {
     /// The table whose row it reads.
-    pub table: Option<ObjectKey>,
+    pub table: Option<FullName>,
     /// The name that qualifies the columns of `table`, if it is not the table's own.
     pub table_alias: Option<String>,
     /// The type of `VALUE`, in the check of a domain.
@@ -171,7 +171,7 @@ impl SqlCatalog {
             Some(view) => &view.table,
             None => self.find_table(&syntax.table, None)?,
         };
-        let key = (table.definition.schema.clone(), table.definition.name.clone());
+        let key = table.full_name();
         let new_and_old = vec![SqlType::Row(table.row_type.clone()); 2];
         let no_program = ProgramSyntax::default();
         let mut binder = QueryBinder::new(self, None, &no_program, &new_and_old);
@@ -215,13 +215,13 @@ impl SqlCatalog {
 impl<'a> QueryBinder<'a> {
     /// Brings the row of the table `key` into scope. Some internal tables have policies but are not
     /// in the SQL catalog. For those, a placeholder accepts every column name.
-    pub(super) fn enter_own_table(&mut self, key: &ObjectKey) -> SqlResult<()> {
+    pub(super) fn enter_own_table(&mut self, key: &FullName) -> SqlResult<()> {
         let catalog = self.catalog;
-        let scope = if let Some(table) = catalog.table(&key.0, &key.1) {
-            NameScope::from_relation(self.allocate_table(table, &key.1)?)
+        let scope = if let Some(table) = catalog.table(&key.schema, &key.name) {
+            NameScope::from_relation(self.allocate_table(table, &key.name)?)
         } else {
-            let (_, mut scope) = self.bind_unknown_relation(&key.1)?;
-            scope.relations[0].view_schema = Some(key.0.clone());
+            let (_, mut scope) = self.bind_unknown_relation(&key.name)?;
+            scope.relations[0].view_schema = Some(key.schema.clone());
             scope
         };
         self.note_own_table(key);

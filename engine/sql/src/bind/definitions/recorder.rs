@@ -6,10 +6,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::base::{SourcePosition, SqlError, SqlResult};
+use crate::base::{FullName, SourcePosition, SqlError, SqlResult};
 use crate::bind::{BoundRelation, QueryBinder};
+use crate::catalog::SqlTable;
 use crate::catalog::names::{BoundNames, CatalogObject, NameForm, NameTarget, NameUse};
-use crate::catalog::{ObjectKey, SqlTable};
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::{ModifyAction, ModifySyntax, QualifiedName, SyntaxExpr, TypeSyntax};
 use crate::value::{RowType, SqlType, SqlValue};
@@ -34,7 +34,7 @@ struct RecordedItem {
     /// Its columns before an alias renames them.
     row_type: Arc<RowType>,
     /// The table, view or composite type that declares those columns.
-    key: Option<ObjectKey>,
+    key: Option<FullName>,
     /// Whether this is the table to which the policy or expression belongs.
     is_own_table: bool,
 }
@@ -148,7 +148,7 @@ impl QueryBinder<'_> {
     pub(in crate::bind) fn note_other_call(&mut self, name: &QualifiedName) {
         let Some(recorder) = &mut self.recorder else { return };
         let schema = name.schema.clone().unwrap_or_default();
-        recorder.names.other_calls.insert((schema, name.name.clone()));
+        recorder.names.other_calls.insert(FullName::new(schema, name.name.clone()));
     }
 
     /// Numbers a new item. `row_type` has its columns as they were declared.
@@ -172,7 +172,7 @@ impl QueryBinder<'_> {
 
     pub(in crate::bind) fn note_grouping_by_key(&mut self, table: &SqlTable) {
         if let Some(recorder) = &mut self.recorder {
-            let key = (table.definition.schema.clone(), table.definition.name.clone());
+            let key = table.full_name();
             recorder.names.grouped_by_key.insert(key);
         }
     }
@@ -184,7 +184,7 @@ impl QueryBinder<'_> {
     }
 
     /// Marks the latest item as the table `key`, to which the expression belongs.
-    pub(in crate::bind) fn note_own_table(&mut self, key: &ObjectKey) {
+    pub(in crate::bind) fn note_own_table(&mut self, key: &FullName) {
         if let Some(item) = self.recorder.as_mut().and_then(|recorder| recorder.items.last_mut()) {
             item.key = Some(key.clone());
             item.is_own_table = true;
@@ -242,7 +242,7 @@ impl QueryBinder<'_> {
         if self.recorder.is_none() {
             return;
         }
-        let key = (table.definition.schema.clone(), table.definition.name.clone());
+        let key = table.full_name();
         for column in table.definition.columns.iter().take(count) {
             let column = CatalogObject::column(&key, &column.name);
             self.note_object(column, NameForm::Implied, SourcePosition::default());

@@ -267,7 +267,7 @@ impl QueryBinder<'_> {
                 let value = self.bind_cast(operand, &domain.field_types[0])?;
                 self.call_built_in(
                     "aerodb_guards.check_domain",
-                    vec![value, text(&key.0), text(&key.1)],
+                    vec![value, text(&key.schema), text(&key.name)],
                 )
             }
             SyntaxExpr::Cast(operand, TypeSyntax::Array(element))
@@ -279,7 +279,7 @@ impl QueryBinder<'_> {
                 let array = self.bind_cast(operand, &domain.field_types[0].to_array())?;
                 self.call_built_in(
                     "aerodb_guards.check_elements",
-                    vec![array, text(&key.0), text(&key.1)],
+                    vec![array, text(&key.schema), text(&key.name)],
                 )
             }
             SyntaxExpr::Cast(operand, target) => match catalog.resolve_type(target, self.path) {

@@ -4,10 +4,9 @@
 //! `varchar`, `name` or `"char"`. Such values are all computed in their base type.
 
 use super::polymorphic::declare_placeholder;
-use crate::base::SqlResult;
 use crate::base::quoting::quote_name;
+use crate::base::{FullName, SqlResult};
 use crate::bind::QueryBinder;
-use crate::catalog::ObjectKey;
 use crate::catalog::names::quote_key;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::run::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
@@ -102,7 +101,8 @@ pub(in crate::bind) fn check_populated_domain(name: &str, call: BoundExpr) -> Bo
     let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
     let result = call.result.clone();
     let declared = call.declared.clone();
-    BoundExpr::new(kind, vec![call, text(&domain.0), text(&domain.1)], result).declared_as(declared)
+    BoundExpr::new(kind, vec![call, text(&domain.schema), text(&domain.name)], result)
+        .declared_as(declared)
 }
 
 /// Whether `expr` is a call of `pg_typeof`.
@@ -145,9 +145,10 @@ impl QueryBinder<'_> {
     }
 
     /// The name of a user-defined type, with its schema unless that is on the search path.
-    fn print_type_key(&self, key: &ObjectKey) -> String {
-        let is_visible = self.path.map_or(key.0 == "public", |path| path.contains(&key.0));
-        if is_visible { quote_name(&key.1) } else { quote_key(key) }
+    fn print_type_key(&self, key: &FullName) -> String {
+        let is_visible =
+            self.path.map_or(key.schema == "public", |path| path.contains(&key.schema));
+        if is_visible { quote_name(&key.name) } else { quote_key(key) }
     }
 
     fn print_type(&self, printed: &SqlType) -> String {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::row_locks::lift_row_locks;
 use super::system_columns::SystemColumn;
 use crate::base::limits::with_stack;
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{FullName, SqlResult, sqlstate};
 use crate::bind::definitions::recorder::RecordedSource;
 use crate::bind::expr::casts::{assign, unify};
 use crate::bind::expr::comparisons::compare;
@@ -384,7 +384,8 @@ impl QueryBinder<'_> {
         if self.view.depth > 0 || self.recorder.is_some() {
             return Ok(None);
         }
-        let Some((schema, _)) = self.catalog.find_readable_sequence(name, self.path) else {
+        let Some(FullName { schema, .. }) = self.catalog.find_readable_sequence(name, self.path)
+        else {
             return Ok(None);
         };
         let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);

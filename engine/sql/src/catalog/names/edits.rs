@@ -51,7 +51,7 @@ impl BoundNames {
     pub(crate) fn qualify(&self, source: &str) -> SqlResult<String> {
         let mut editor = SourceEditor::new(self, source)?;
         for used in &self.uses {
-            if let Some(object) = used.object.as_ref().filter(|it| it.key().0 != "public")
+            if let Some(object) = used.object.as_ref().filter(|it| it.key().schema != "public")
                 && editor.qualify_use(used, object).is_none()
             {
                 refuse!(format!("resolving this use of {object} by search_path"), "Qualify it.");

@@ -23,8 +23,7 @@ pub use objects::{CatalogObject, InputType, ObjectRename};
 pub use qualifiers::remove_column_schemas;
 pub use row_expressions::{RowReference, list_row_references};
 
-use crate::base::SourcePosition;
-use crate::catalog::ObjectKey;
+use crate::base::{FullName, SourcePosition};
 use crate::run::builtins::BuiltInFunction;
 use crate::value::SqlValue;
 
@@ -34,7 +33,7 @@ pub struct BoundNames {
     /// In the order in which the binder resolved them.
     pub(crate) uses: Vec<NameUse>,
     /// The relations and composite types whose columns are in scope, even if none is read.
-    pub(crate) row_sources: BTreeSet<ObjectKey>,
+    pub(crate) row_sources: BTreeSet<FullName>,
     /// The names that a later object could capture, and how to prevent that.
     pub(crate) pins: Vec<(SourcePosition, NamePin)>,
     /// The positions of the names from which an item of a select list takes its own name.
@@ -42,11 +41,11 @@ pub struct BoundNames {
     /// The names of the result columns, for the query of a view.
     pub(crate) outputs: Vec<String>,
     /// The built-in and unknown functions that it calls, as they are written.
-    pub(crate) other_calls: BTreeSet<ObjectKey>,
+    pub(crate) other_calls: BTreeSet<FullName>,
     /// Whether it uses more of the system catalog than `regclass` and `to_regclass`.
     pub needs_system_catalog: bool,
     /// The tables whose ungrouped columns it can read because it groups by their primary keys.
-    pub grouped_by_key: BTreeSet<ObjectKey>,
+    pub grouped_by_key: BTreeSet<FullName>,
     /// The string literals whose type is or contains `timestamptz`, `timetz` or `tstzrange`.
     pub instant_literals: Vec<(String, crate::value::SqlType)>,
 }
@@ -136,7 +135,10 @@ impl BoundNames {
     /// schemas, because a function in another schema can capture a call.
     pub fn list_object_names(&self) -> BTreeSet<&str> {
         let keys = self.dependencies().map(CatalogObject::key);
-        keys.chain(&self.row_sources).chain(&self.other_calls).map(|key| key.1.as_str()).collect()
+        keys.chain(&self.row_sources)
+            .chain(&self.other_calls)
+            .map(|key| key.name.as_str())
+            .collect()
     }
 
     /// Whether every name was resolved.
@@ -161,7 +163,7 @@ impl BoundNames {
     }
 
     /// The built-in and unknown functions that it calls. An unqualified one has the empty schema.
-    pub fn other_calls(&self) -> &BTreeSet<ObjectKey> {
+    pub fn other_calls(&self) -> &BTreeSet<FullName> {
         &self.other_calls
     }
 
@@ -195,6 +197,6 @@ impl BoundNames {
 }
 
 /// A name with its schema.
-pub fn quote_key((schema, name): &ObjectKey) -> String {
+pub fn quote_key(FullName { schema, name }: &FullName) -> String {
     format!("{}.{}", quote_name(schema), quote_name(name))
 }

@@ -2,33 +2,33 @@
 
 use std::fmt;
 
-use crate::catalog::ObjectKey;
+use crate::base::FullName;
 
 /// An object that a name or a literal refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CatalogObject {
     /// A table or a view, or its row type.
-    Relation(ObjectKey),
+    Relation(FullName),
     /// An enum, a domain or a composite type.
-    Type(ObjectKey),
+    Type(FullName),
     /// One overload of a user-defined function.
     Function {
         /// Its schema and name.
-        key: ObjectKey,
+        key: FullName,
         /// The types of its inputs.
         inputs: Vec<InputType>,
     },
     /// A column, or a field of a composite type.
     Column {
         /// The table, view or composite type.
-        relation: ObjectKey,
+        relation: FullName,
         /// The name of the column.
         name: String,
     },
     /// A value of an enum.
     Label {
         /// The enum.
-        enum_type: ObjectKey,
+        enum_type: FullName,
         /// The value.
         label: String,
     },
@@ -38,19 +38,19 @@ pub enum CatalogObject {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InputType {
     /// The type, or that of its elements. A built-in one is in `pg_catalog`.
-    pub element: ObjectKey,
+    pub element: FullName,
     /// Whether it is an array.
     pub is_array: bool,
 }
 
 impl CatalogObject {
     /// The column `name` of `relation`.
-    pub fn column(relation: &ObjectKey, name: &str) -> Self {
+    pub fn column(relation: &FullName, name: &str) -> Self {
         Self::Column { relation: relation.clone(), name: name.to_owned() }
     }
 
     /// Its schema and name. For a column or a label, those of the object that contains it.
-    pub fn key(&self) -> &ObjectKey {
+    pub fn key(&self) -> &FullName {
         match self {
             Self::Relation(key)
             | Self::Type(key)
@@ -64,7 +64,7 @@ impl CatalogObject {
     pub fn name(&self) -> &str {
         match self {
             Self::Column { name, .. } | Self::Label { label: name, .. } => name,
-            _ => &self.key().1,
+            _ => &self.key().name,
         }
     }
 
@@ -88,7 +88,7 @@ impl fmt::Display for CatalogObject {
             Self::Column { name, .. } => write!(f, "column {name} of ")?,
             Self::Label { label, .. } => write!(f, "label \"{label}\" of type ")?,
         }
-        let (schema, name) = self.key();
+        let FullName { schema, name } = self.key();
         if schema == "public" { f.write_str(name) } else { write!(f, "{schema}.{name}") }
     }
 }
@@ -104,7 +104,7 @@ pub struct ObjectRename {
 
 impl ObjectRename {
     /// Updates the key of a relation or a type.
-    pub fn follow_key(&self, key: &mut ObjectKey) {
+    pub fn follow_key(&self, key: &mut FullName) {
         if let CatalogObject::Relation(from) | CatalogObject::Type(from) = &self.from
             && key == from
         {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{FullName, SqlResult, sqlstate};
 use crate::catalog::{
     ColumnDefinition, DomainColumn, SearchPath, SqlCatalog, SqlFunction, SqlTable, TableDefinition,
     expand_search_path,
@@ -25,7 +25,7 @@ impl SqlCatalog {
         is_not_null: bool,
         checks: Vec<(String, String)>,
     ) -> SqlResult<()> {
-        let key = (schema.to_owned(), name.to_owned());
+        let key = FullName::new(schema, name);
         let mut declared = self.parse_declared_type(base)?.without_domain();
         let declared_types = vec![declared.clone()];
         declared.domain = Some(Arc::new(key.clone()));
@@ -133,11 +133,11 @@ impl SqlSession<'_> {
 
     pub(crate) fn check_named_domain(
         &mut self,
-        domain: &(String, String),
+        domain: &FullName,
         is_array: bool,
         value: &SqlValue,
     ) -> SqlResult<()> {
-        let (schema, name) = domain.clone();
+        let FullName { schema, name } = domain.clone();
         let named = TypeSyntax::Named(
             QualifiedName { schema: Some(schema), name },
             crate::base::SourcePosition::default(),

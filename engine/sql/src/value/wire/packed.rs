@@ -12,8 +12,8 @@ use std::io::Write;
 use std::sync::Arc;
 
 use super::reader::{ByteReader, report_invalid_format};
-use crate::base::SqlResult;
 use crate::base::limits::check_value_depth;
+use crate::base::{FullName, SqlResult};
 use crate::value::{
     DeclaredType, EnumType, ExactDecimal, JsonValue, RowType, SqlType, SqlValue, StringType,
     StructuredType, TextOrder, TimeInterval,
@@ -101,7 +101,7 @@ pub fn pack_parameter_types(types: &[SqlType], details: &[DeclaredType], output:
         packer.write_type(resolved);
         packer.write_declared_type(&declared);
         packer.output.push(u8::from(declared.domain.is_some()));
-        if let Some((schema, name)) = declared.domain.as_deref() {
+        if let Some(FullName { schema, name }) = declared.domain.as_deref() {
             packer.write_bytes(schema.as_bytes());
             packer.write_bytes(name.as_bytes());
             packer.output.push(u8::from(declared.is_domain_array));
@@ -117,7 +117,7 @@ pub fn unpack_parameter_types(bytes: &[u8]) -> SqlResult<(Vec<SqlType>, Vec<Decl
         if unpacker.reader.read_u8()? != 0 {
             let schema = unpacker.read_text()?.to_owned();
             let name = unpacker.read_text()?.to_owned();
-            declared.domain = Some(Arc::new((schema, name)));
+            declared.domain = Some(Arc::new(FullName { schema, name }));
             declared.is_domain_array = unpacker.reader.read_u8()? != 0;
         }
         Ok((resolved, declared))

@@ -6,6 +6,8 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
+use aerodb_ddl::FullName;
+
 use crate::SourceError;
 use crate::postgres::archive::block::{ArchiveBlock, BlockPlace};
 use crate::postgres::archive::entries::{
@@ -165,10 +167,11 @@ fn gather(
         ..DumpContent::default()
     };
     for entry in entries {
-        let table = (decode(&entry.schema), decode(&entry.name));
+        let table = FullName::new(decode(&entry.schema), decode(&entry.name));
         content.has_large_objects |= entry.kind == LARGE_OBJECTS;
         if entry.kind != "TABLE DATA" {
-            let place = format!("{name}: {} {}.{}", entry.kind.to_lowercase(), table.0, table.1);
+            let place =
+                format!("{name}: {} {}.{}", entry.kind.to_lowercase(), table.schema, table.name);
             let statements = split_statements(&decode(&entry.definition), &place);
             content.statements.extend(statements);
             continue;
@@ -176,7 +179,7 @@ fn gather(
         if !entry.has_rows {
             continue;
         }
-        let place = format!("{name}: {}.{}", table.0, table.1);
+        let place = format!("{name}: {}.{}", table.schema, table.name);
         let Some((lies, compression)) = find(&entry) else {
             return Err(truncated("the rows of the table are missing").at(place));
         };

@@ -8,6 +8,8 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
+use aerodb_ddl::FullName;
+
 use futures::StreamExt;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
@@ -108,7 +110,7 @@ pub(crate) fn read_database(url: &str) -> Result<DumpContent, SourceError> {
             first: 1,
             count: None,
         };
-        content.rows.insert((schema, table), vec![part]);
+        content.rows.insert(FullName::new(schema, table), vec![part]);
     }
     Ok(content)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_ddl::FullName;
 use aerodb_ddl::describe_custom_settings;
 
 use crate::postgres::SqlStatement;
@@ -16,7 +17,7 @@ pub(crate) struct DumpContent {
     /// Where the rows are.
     pub(crate) rows: TableRows,
     /// Tables with rows whose schema no statement names: it is the first one of `search_path`.
-    pub(crate) assumed: BTreeSet<(String, String)>,
+    pub(crate) assumed: BTreeSet<FullName>,
     /// The version of the server, such as `15.8`.
     pub(crate) server_version: Option<String>,
     /// When it was dumped, if the file says so.
@@ -41,9 +42,9 @@ impl DumpContent {
         let mut tables: Vec<_> = other.rows.into_iter().collect();
         tables.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         for (table, parts) in tables {
-            let subject = format!("table {}.{}", table.0, table.1);
+            let subject = format!("table {}.{}", table.schema, table.name);
             // Jobs are identified by their names, so it does not matter how many files have them.
-            let is_jobs = table.0 == "cron" && table.1 == "job";
+            let is_jobs = table.schema == "cron" && table.name == "job";
             let known = self.rows.entry(table).or_default();
             if has_rows(known) && has_rows(&parts) && !is_jobs {
                 let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
@@ -125,7 +126,7 @@ pub(crate) fn choose_database(
         databases.into_iter().for_each(|(_, content)| all.add(content));
         return Ok(all);
     }
-    let users = ("auth".to_owned(), "users".to_owned());
+    let users = FullName::new("auth", "users");
     let (mut found, without_tables): (Vec<_>, Vec<_>) =
         databases.into_iter().partition(|(_, content)| content.has_tables());
     if has_tables > 1 {

@@ -12,7 +12,7 @@ use crate::postgres::dump::settings::ScriptSettings;
 use crate::postgres::dump::{DumpContent, InputFile};
 use crate::postgres::rows::{RowFormat, RowPart, RowSource, read_line, skip_copy_rows};
 use crate::{NoteCause, NoteKind, PlanNote, SourceError};
-use aerodb_ddl::{InsertStart, RowTarget, StatementScanner, copy_target, insert_start};
+use aerodb_ddl::{FullName, InsertStart, RowTarget, StatementScanner, copy_target, insert_start};
 
 /// The longest statement other than rows: functions with whole programs in them have megabytes.
 const STATEMENT_BYTES_MAX: usize = 64 << 20;
@@ -29,7 +29,7 @@ pub(crate) struct ScriptReader {
     offset: u64,
     statement: OpenStatement,
     /// What the statement before inserted into: rows that follow each other are one part.
-    last_insert: Option<(RowTarget, (String, String))>,
+    last_insert: Option<(RowTarget, FullName)>,
     /// What belongs to the database that is defined.
     content: DumpContent,
     /// The name of this database, if the script has said one.
@@ -240,9 +240,9 @@ impl ScriptReader {
         format: RowFormat,
         first: u64,
         rows: u64,
-    ) -> (String, String) {
+    ) -> FullName {
         let schema = target.schema.as_ref().unwrap_or(&self.settings.default_schema);
-        let key = (schema.clone(), target.table.clone());
+        let key = FullName::new(schema, &target.table);
         if target.schema.is_none() {
             self.content.assumed.insert(key.clone());
         }

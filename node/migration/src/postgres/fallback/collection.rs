@@ -40,7 +40,7 @@ impl<'s> FieldDefinitions<'s> {
             fields.check(&check, &columns);
         }
         fields.about_key();
-        if table.collection != table.key.1 {
+        if table.collection != table.key.name {
             let text = format!("renamed to {}", table.collection);
             fields.notes.push(about(table, NoteKind::Differs, &text, "use this name in the app"));
         }
@@ -250,7 +250,7 @@ fn about(table: &SourceTable, kind: NoteKind, text: &str, advice: &str) -> PlanN
     PlanNote {
         kind,
         cause: NoteCause::Other,
-        subject: NoteSubject::Table(format!("{}.{}", table.key.0, table.key.1)),
+        subject: NoteSubject::Table(format!("{}.{}", table.key.schema, table.key.name)),
         place: table.place.clone(),
         text: text.to_owned(),
         advice: advice.to_owned(),

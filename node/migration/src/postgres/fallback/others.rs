@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use aerodb_ddl::expressions::type_text;
 use aerodb_ddl::{
-    RoutineResult, SourceDatabase, SourceRoutine, SourceTrigger, TriggerAction, free_name,
+    FullName, RoutineResult, SourceDatabase, SourceRoutine, SourceTrigger, TriggerAction, free_name,
 };
 use aerodb_sql::{MeteredDialect, QualifiedName};
 use serde_json::Value;
@@ -105,7 +105,7 @@ pub(super) fn add_code(source: &SourceDatabase, plan: &mut ProjectPlan) {
     }
 
     for view in source.list_views() {
-        let (schema, name) = view.key;
+        let FullName { schema, name } = view.key;
         if !is_app_schema(schema) || reported_locations.contains(&view.place) {
             continue;
         }
@@ -129,7 +129,7 @@ fn describe(kind: NoteKind, subject: String, (text, advice): NoteWording) -> Pla
 
 /// Adds a stored query to `plan`, and returns its note. Returns `None` if the name is unavailable.
 fn add_query(
-    (schema, name): &(String, String),
+    FullName { schema, name }: &FullName,
     query: Value,
     plan: &mut ProjectPlan,
 ) -> Option<PlanNote> {
@@ -150,7 +150,7 @@ fn add_function(
     policy_calls: &BTreeSet<QualifiedName>,
     plan: &mut ProjectPlan,
 ) -> Option<PlanNote> {
-    let (schema, name) = &function.name;
+    let FullName { schema, name } = &function.name;
     if schema != "public"
         || matches!(function.result, RoutineResult::Trigger | RoutineResult::EventTrigger)
     {
@@ -188,7 +188,7 @@ fn translate_function(source: &SourceDatabase, create: &CreateFunction) -> Optio
 }
 
 fn describe_trigger(source: &SourceDatabase, trigger: &SourceTrigger) -> Option<PlanNote> {
-    let SourceTrigger { name, table: (schema, table), .. } = trigger;
+    let SourceTrigger { name, table: FullName { schema, name: table }, .. } = trigger;
     let (subject, wording) = match trigger.action {
         TriggerAction::Also | TriggerAction::Notify => (format!("rule {name} on {table}"), RULE),
         TriggerAction::Function(_) if schema == "auth" => {

@@ -32,7 +32,7 @@ pub(super) fn stored_query(
     let table = source.list_app_tables().find(|it| it.key == table)?;
     let collection = &table.collection;
     let reader =
-        QueryTable { table, alias: alias.unwrap_or_else(|| table.key.1.clone()), arguments };
+        QueryTable { table, alias: alias.unwrap_or_else(|| table.key.name.clone()), arguments };
     let is_grouped = reader.is_grouped(select)?;
     let mut parameters: Vec<(String, String)> = Vec::new();
     let items =

@@ -1,5 +1,6 @@
 //! Parsing helpers for converting SQL checks, views and functions to schemas and stored queries.
 
+use aerodb_ddl::FullName;
 use aerodb_ddl::expressions::{bare, name_of, table_name, text_of};
 use aerodb_ddl::is_app_schema;
 use aerodb_sql::{BodySignature, MeteredDialect, OutlineKind, StatementOutline};
@@ -17,15 +18,15 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Returns `((schema, table), alias)` if `select` reads exactly one table, without joins.
-pub(super) fn only_table(select: &Select) -> Option<((String, String), Option<String>)> {
+/// Returns the name and alias if `select` reads exactly one table, without joins.
+pub(super) fn only_table(select: &Select) -> Option<(FullName, Option<String>)> {
     let [from] = &select.from[..] else { return None };
     if from.joins.is_empty() { read_plain_table(&from.relation) } else { None }
 }
 
-/// Returns `((schema, table), alias)` for a plain table. Returns `None` for a subquery, a function,
+/// Returns the name and alias for a plain table. Returns `None` for a subquery, a function,
 /// `TABLESAMPLE` or column aliases.
-fn read_plain_table(relation: &TableFactor) -> Option<((String, String), Option<String>)> {
+fn read_plain_table(relation: &TableFactor) -> Option<(FullName, Option<String>)> {
     let TableFactor::Table { name, alias, args: None, sample: None, .. } = relation else {
         return None;
     };
@@ -46,7 +47,7 @@ pub(super) struct QueryFunction {
 
 /// Extracts the query of a function in an app's schema, if its body has nothing else.
 pub(super) fn query_function(create: CreateFunction) -> Option<QueryFunction> {
-    let (schema, _) = table_name(&create.name);
+    let FullName { schema, .. } = table_name(&create.name);
     if !is_app_schema(&schema) {
         return None;
     }

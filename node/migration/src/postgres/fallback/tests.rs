@@ -270,7 +270,7 @@ fn notes_say_what_stands_in_the_place_of_code() {
 #[test]
 fn columns_say_what_documents_have() {
     let schema = read(include_str!("tests/project.sql"), SourceKind::Dump);
-    let table = schema.tables.iter().find(|table| table.key.1 == "todos").unwrap();
+    let table = schema.tables.iter().find(|table| table.key.name == "todos").unwrap();
     let kinds: Vec<_> = table.fields.iter().take(3).cloned().map(|it| (it.name, it.kind)).collect();
     let column = |name: &str, kind| (name.to_owned(), kind);
     assert_eq!(

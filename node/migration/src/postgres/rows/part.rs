@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io::{BufRead, Read};
 use std::sync::Arc;
 
-use aerodb_ddl::SourceTable;
+use aerodb_ddl::{FullName, SourceTable};
 use memchr::memmem;
 
 use crate::SourceError;
@@ -17,7 +17,7 @@ use crate::postgres::rows::{CopyReader, InsertReader, RowReader};
 const PIECE_BYTES: u64 = 1 << 18;
 
 /// The parts of each table, by schema and name.
-pub(crate) type TableRows = HashMap<(String, String), Vec<RowPart>>;
+pub(crate) type TableRows = HashMap<FullName, Vec<RowPart>>;
 
 /// Rows of one table that lie together.
 #[derive(Clone, Debug)]

@@ -145,7 +145,8 @@ pub(in crate::run::builtins) fn register(r: &mut FunctionRegistry) {
             return relation.map(|_| Null);
         }
         let name = c.session.catalog.find_serial_sequence((a[0].str(), a[1].str()), c.path)?;
-        let parts = name.map(|key| [key.0, key.1].map(|it| crate::base::quoting::quote_ident(&it)));
+        let parts =
+            name.map(|key| [key.schema, key.name].map(|it| crate::base::quoting::quote_ident(&it)));
         Ok(parts.map_or(SqlValue::Null, |parts| SqlValue::text(parts.join("."))))
     });
 

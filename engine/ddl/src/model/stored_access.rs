@@ -7,7 +7,8 @@ use aerodb_proto::{
     SqlColumnGrant, SqlDefaultPrivilege, SqlGrant, SqlRoleGrant, SqlSequenceDeclaration,
     SqlSharedDeclaration, SqlTableDeclaration, SqlViewSource,
 };
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::DefinitionModel;
 use super::grants::{FutureKind, GrantObject, GrantSet, GrantState, Privilege};

@@ -25,8 +25,6 @@ use crate::planning::{StoredCatalog, run_guarded};
 use crate::rendering::{quote_key, quote_name};
 use usage::{FollowedCalls, SchemaUsage, bind_relation};
 
-/// The roles of anonymous callers and of all users.
-
 /// An object that has a problem.
 #[derive(Clone, Debug, Default)]
 pub struct SchemaFinding {

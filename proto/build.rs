@@ -40,6 +40,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "SqlTableSchema.translation",
         "SqlDefinitions.declaration",
         "SqlDefinitions.file_translation",
+        "SqlDefinitions.login_access",
     ] {
         config = config.boxed(format!("aerodb.v1.{record}"));
     }

@@ -82,7 +82,7 @@ pub(super) async fn take(
         if is_limited && state.local()?.feature_level() < proto::FEATURE_LEVEL_8 {
             continue;
         }
-        let proto::Caller { key_id, client_key_id, session_id, external_claims, operates: _ } =
+        let proto::Caller { key_id, client_key_id, session_id, external_claims, .. } =
             caller.identity();
         let issuer = unverified_claims(secret).unwrap_or_default()["iss"].clone();
         let header = name.to_string();
@@ -129,8 +129,13 @@ pub(super) async fn restore(
             issuer,
             is_limited,
         } = credential.clone();
-        let caller =
-            proto::Caller { key_id, client_key_id, session_id, external_claims, operates: false };
+        let caller = proto::Caller {
+            key_id,
+            client_key_id,
+            session_id,
+            external_claims,
+            ..Default::default()
+        };
         let delegation = Delegation { caller, is_limited, issuer };
         let token = issue_token(state, &view, delegation, wall_ms_max).await?;
         let scheme = if name == header::AUTHORIZATION.as_str() { "Bearer " } else { "" };

@@ -5,12 +5,13 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use aerodb_api_core::audit::record_action;
-use aerodb_api_core::caller::{Caller, DatabaseLogin};
+use aerodb_api_core::caller::{Caller, DatabaseLogin, ScramVerifier};
 use aerodb_api_core::rate_limits::{BucketCost, LeakyBuckets};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::address::client_network;
 use aerodb_api_http::error::Problem;
 use aerodb_engine::StateView;
+use aerodb_engine::credential::list_login_roles;
 use aerodb_engine::view::api_key_id;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -41,6 +42,12 @@ pub(crate) fn find_local_key(state: &ApiState) -> Option<&str> {
     mode.keys.is_some().then_some(mode.service_key.as_str())
 }
 
+/// What a client must prove, and the caller that it then is.
+pub(crate) struct LoginCredential {
+    pub(crate) verifier: ScramVerifier,
+    pub(crate) caller: aerodb_proto::Caller,
+}
+
 /// Finds the login of `user`. On a local development node, `postgres` is the well-known login for
 /// clients on loopback.
 pub(crate) fn find_login(
@@ -48,15 +55,40 @@ pub(crate) fn find_login(
     view: &StateView,
     user: &str,
     address: IpAddr,
-) -> Result<Option<DatabaseLogin>, Problem> {
+) -> Result<Option<LoginCredential>, Problem> {
     static LOCAL_LOGIN: LazyLock<DatabaseLogin> =
         LazyLock::new(|| DatabaseLogin::new(LOCAL_CREDENTIAL, LOCAL_CREDENTIAL));
-    match find_local_key(state) {
+    let of_key = match find_local_key(state) {
         Some(key) if user == LOCAL_CREDENTIAL && address.is_loopback() => {
-            Ok(Some(DatabaseLogin { key_id: api_key_id(key), ..LOCAL_LOGIN.clone() }))
+            Some(DatabaseLogin { key_id: api_key_id(key), ..LOCAL_LOGIN.clone() })
         }
-        _ => DatabaseLogin::find(view, user),
+        _ => DatabaseLogin::find(view, user)?,
+    };
+    Ok(match of_key {
+        Some(login) => {
+            Some(LoginCredential { caller: login.to_caller(), verifier: login.verifier })
+        }
+        None => find_role_login(state, user),
+    })
+}
+
+/// Finds the password of the SQL role `user`, unless it has expired.
+fn find_role_login(state: &ApiState, user: &str) -> Option<LoginCredential> {
+    let catalog = state.catalog();
+    let role = list_login_roles(catalog.sql_definitions()).find(|role| role.name == user)?;
+    if role.valid_until_micros.is_some_and(|end| end / 1_000 < state.now_ms().cast_signed()) {
+        return None;
     }
+    let password = role.password.as_ref()?;
+    let caller = aerodb_proto::Caller { password_id: password.id.clone(), ..Default::default() };
+    Some(LoginCredential { verifier: ScramVerifier::parse(&password.verifier)?, caller })
+}
+
+/// Whether a login role has `CONNECT` on the database.
+pub(crate) fn can_connect(state: &ApiState, role: &str) -> bool {
+    let catalog = state.catalog();
+    let access = catalog.sql_definitions().and_then(|it| it.login_access.as_deref());
+    access.is_some_and(|access| access.roles.iter().any(|it| it.name == role && it.can_connect))
 }
 
 /// An event that a leaky bucket rate-limits. Buckets are measured in milliseconds: each event adds

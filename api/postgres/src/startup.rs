@@ -3,7 +3,7 @@
 //! 1. The client can negotiate TLS. It then sends its startup parameters, or a cancel request.
 //! 2. Client and server prove that they know the password. An unknown user goes through the same
 //!    steps, so that the responses do not reveal which logins exist.
-//! 3. The login's API key must still be valid, and becomes the caller of the session.
+//! 3. The login's API key or role must still be valid, and becomes the caller of the session.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::activity::{ActivityRegistry, ConnectionSignal, signal_connection};
 use crate::connection::AuthenticatedClient;
 use crate::limits::{RETRY_INTERVAL, STARTUP_LEADER_WAIT_MAX};
-use crate::logins::{DATABASE_NAME, THROTTLE_DELAY, find_login};
+use crate::logins::{DATABASE_NAME, THROTTLE_DELAY, can_connect, find_login};
 use crate::service::PostgresService;
 use crate::session::is_transient;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
@@ -78,8 +78,13 @@ impl ClientStartup<'_> {
                 (caller, None)
             }
         };
-        // A connection can set any claims and hold locks, so no other caller can have one.
-        if !caller.is_service() && !caller.is_read_only_key() {
+        if let Some(role) = caller.login_role() {
+            if !can_connect(self.state, role) {
+                let message = format!("permission denied for database \"{DATABASE_NAME}\"");
+                return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message).into());
+            }
+        } else if !caller.is_service() && !caller.is_read_only_key() {
+            // A connection can set any claims and hold locks, so no other caller can have one.
             return Err(refuse_client(
                 "a connection needs the rights of a service key or a read-only key",
             ));
@@ -167,7 +172,7 @@ impl ClientStartup<'_> {
         // for a key that is no longer valid.
         let view = state.local().map_err(report_unavailable)?;
         let identity =
-            login.and_then(|it| Identity::of(it.to_caller(), None, &view, state.clock()).ok());
+            login.and_then(|it| Identity::of(it.caller, None, &view, state.clock()).ok());
         let caller = identity
             .and_then(|it| Caller::authorized(Arc::new(it), RouteAccess::DATABASE_LOGIN).ok());
         let Some((signature, caller)) = signature.zip(caller) else {

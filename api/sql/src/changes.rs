@@ -1,9 +1,10 @@
 //! Turns planned definitions into one atomic catalog change. Indexes, references, policies and
 //! settings that SQL did not define are left as they are.
 
+use aerodb_api_core::caller::DatabaseLogin;
 use aerodb_ddl::{CollectionChange, DefinitionPlan, FullName, StoredCatalog};
 use aerodb_engine::StateView;
-use aerodb_engine::credential::USERS;
+use aerodb_engine::credential::{USERS, list_login_roles};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
@@ -50,6 +51,15 @@ pub(super) fn check_definitions(
     }
     if plan.definitions.is_none() {
         return Ok(());
+    }
+    for role in list_login_roles(plan.definitions.as_ref()) {
+        if DatabaseLogin::find(view, &role.name)?.is_some() {
+            let message = format!(
+                "an API key has the database user {:?}: revoke it, or choose another role name",
+                role.name
+            );
+            return Err(sql_problem(sqlstate::DUPLICATE_OBJECT, message));
+        }
     }
     let files = get_dependencies(state).queries.files(view)?;
     check_function_names(&stored::apply_plan(catalog, plan), view, files.keys())

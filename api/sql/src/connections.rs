@@ -126,7 +126,7 @@ impl TransactionDefinitions {
         }
         migrations::check_idle(&self.base)?;
 
-        let mut catalog = stored::read_catalog_for(&self.view, self.caller.login());
+        let mut catalog = stored::read_catalog_as(&self.view, Some(&self.caller));
         catalog.zone = zone.clone();
         let text =
             qualify_definition(&catalog, text, search_path).map_err(|it| convert_error(&it))?;
@@ -142,6 +142,9 @@ impl TransactionDefinitions {
         // `populated` lists the tables that may have rows. Uncommitted rows are invisible here, so
         // after a write that includes every table.
         let mut inputs = migrations::read_inputs(&self.state, &self.caller, &self.view)?;
+        if self.caller.login_role().is_some() {
+            inputs.blocks.buckets.clear();
+        }
         if self.has_written {
             inputs.populated.extend(catalog.collections.iter().map(|it| it.name.clone()));
         }
@@ -153,7 +156,7 @@ impl TransactionDefinitions {
             self.take_preview()?,
             &plan.steps,
             zone.clone(),
-            self.caller.login(),
+            Some(&self.caller),
         )?;
 
         let prefers_online = self.prefers_online(&plan)?;

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use aerodb_ddl::{
-    AccessSnapshot, DefinitionPlan, FullVacuum, ScriptStatement, StatementKind, StoredCatalog,
-    classify_script, list_early_restrictions, plan_statements, read_full_vacuum,
+    AccessSnapshot, DefinitionAuthor, DefinitionPlan, FullVacuum, ScriptStatement, StatementKind,
+    StoredCatalog, classify_script, list_early_restrictions, plan_statements, read_full_vacuum,
     split_mixed_statement, uses_buckets,
 };
 use aerodb_engine::StateView;
@@ -28,6 +28,9 @@ use aerodb_api_http::error::Problem;
 
 /// Statements in a script.
 pub(super) const STATEMENTS_MAX: usize = 5_000;
+/// A script with other commands could be a dump or a seed, so it cannot confirm a password.
+const ROLE_SETUP: [&str; 6] =
+    ["ALTER ROLE", "ALTER USER", "CREATE ROLE", "CREATE SCHEMA", "CREATE USER", "GRANT"];
 /// Transactions in a script. Each one that has definitions is planned against the whole catalog.
 const TRANSACTIONS_MAX: usize = 200;
 /// Statements that one audit entry lists.
@@ -73,6 +76,8 @@ pub(super) struct ScriptTransaction {
 
 /// A script whose statements parse and whose definitions can be planned.
 pub(super) struct CheckedScript {
+    /// Set if the script has only [`ROLE_SETUP`] statements.
+    author: Option<DefinitionAuthor>,
     pub(super) statements: Vec<OwnedStatement>,
     pub(super) transactions: Vec<ScriptTransaction>,
     /// The statements that end a transaction by withdrawing access that only later transactions
@@ -151,7 +156,10 @@ impl CheckedScript {
             .map_err(|failure| failure.into_problem(&statements))?;
         let closing = BTreeMap::new();
         let reopening = BTreeMap::new();
-        let mut script = Self { statements, transactions, closing, reopening, checked_plan: None };
+        let is_role_setup = statements.iter().all(|it| ROLE_SETUP.contains(&it.command.as_str()));
+        let author = is_role_setup.then(|| stored::identify_author(caller));
+        let mut script =
+            Self { statements, author, transactions, closing, reopening, checked_plan: None };
         let notices = script
             .parse_data_statements(is_read_only, view)
             .and_then(|()| script.plan_all_definitions(state, caller, view))
@@ -209,7 +217,8 @@ impl CheckedScript {
         for text in self.closing.get(&range.start).into_iter().flatten() {
             statements.push(ScriptStatement { text, ..first.clone() });
         }
-        plan_statements(stored, &statements).map_err(|failure| {
+        let authored = self.author.clone().map(|author| StoredCatalog { author, ..stored.clone() });
+        plan_statements(authored.as_ref().unwrap_or(stored), &statements).map_err(|failure| {
             let problem = convert_error(&failure.error);
             match failure.statement {
                 Some(index) => {

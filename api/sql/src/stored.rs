@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use aerodb_api_core::caller::{Caller, ScramVerifier};
 pub use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
-    CollectionChange, CopyOnWrite, DefinitionPlan, PlannerCache, StoredCatalog, StoredCollection,
-    render_definitions_file, render_table_file,
+    CollectionChange, CopyOnWrite, DefinitionAuthor, DefinitionPlan, PlannerCache, StoredCatalog,
+    StoredCollection, render_definitions_file, render_table_file,
 };
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::{StateView, levels};
@@ -48,10 +49,26 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         is_below_level_10: view.feature_level() < proto::FEATURE_LEVEL_10,
         is_below_level_11: view.feature_level() < proto::FEATURE_LEVEL_11,
         initial_grants: Default::default(),
+        author: DefinitionAuthor::Script,
         now_micros: view.time_ms().cast_signed() * 1_000,
         zone: Default::default(),
         cache: PLANNER_CACHE.clone(),
     }
+}
+
+/// The author of the statements that `caller` sends itself, rather than from a file.
+pub(super) fn identify_author(caller: &Caller) -> DefinitionAuthor {
+    match caller.login_role() {
+        Some(role) => DefinitionAuthor::Login(role.to_owned(), ScramVerifier::hash_password),
+        None if caller.is_owner() => DefinitionAuthor::Owner(ScramVerifier::hash_password),
+        None => DefinitionAuthor::Script,
+    }
+}
+
+/// Like [`read_catalog`], for the transaction of a connection's caller, if there is one.
+pub(super) fn read_catalog_as(view: &StateView, connection: Option<&Caller>) -> StoredCatalog {
+    let author = connection.map(identify_author).unwrap_or_default();
+    StoredCatalog { author, ..read_catalog_for(view, connection.and_then(Caller::login)) }
 }
 
 /// Like [`read_catalog`], for planning the statements of a connection's `login`, if there is one.

@@ -83,7 +83,7 @@ struct TransactionBuilder<'a> {
     /// The temporary column that the latest DDL step has added. It lasts until the next one.
     temporary: Option<&'a TemporaryColumn>,
     zone: SessionZone,
-    login: Option<&'a str>,
+    connection: Option<&'a Caller>,
 }
 
 impl<'a> TransactionBuilder<'a> {
@@ -92,12 +92,12 @@ impl<'a> TransactionBuilder<'a> {
         preview: CatalogPreview,
         steps: &'a [MigrationStep],
         zone: SessionZone,
-        login: Option<&'a str>,
+        connection: Option<&'a Caller>,
     ) -> Result<Self, Problem> {
         let mut planned = PlannedTransaction::default();
         planned.operation.catalog_revision = preview.view().catalog_revision();
         let mut builder =
-            Self { state, planned, preview, latest: None, temporary: None, zone, login };
+            Self { state, planned, preview, latest: None, temporary: None, zone, connection };
         steps.iter().try_for_each(|step| builder.add_step(step))?;
         Ok(builder)
     }
@@ -111,7 +111,7 @@ impl<'a> TransactionBuilder<'a> {
                     temporary: temporary.as_ref(),
                     former_temporary: std::mem::replace(&mut self.temporary, temporary.as_ref()),
                     zone: self.zone.clone(),
-                    login: self.login,
+                    connection: self.connection,
                 };
                 if definitions.is_empty() {
                     return Ok(());
@@ -283,9 +283,9 @@ impl PlannedTransaction {
         preview: CatalogPreview,
         steps: &[MigrationStep],
         zone: SessionZone,
-        login: Option<&str>,
+        connection: Option<&Caller>,
     ) -> Result<(Self, CatalogPreview), Problem> {
-        let mut builder = TransactionBuilder::build(state, preview, steps, zone, login)?;
+        let mut builder = TransactionBuilder::build(state, preview, steps, zone, connection)?;
         builder.preview_latest()?;
         Ok((builder.planned, builder.preview))
     }

@@ -37,6 +37,7 @@ pub use aerodb_engine::json as stored_json;
 pub use aerodb_sql::FullName;
 pub use commands::blocks::{BlockContext, RowSampler};
 pub use commands::buckets::MigrationBucket;
+pub use commands::ownership::DefinitionAuthor;
 pub use commands::script::{
     ScriptStatement, StatementKind, classify_script, split_mixed_statement,
 };

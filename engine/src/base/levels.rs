@@ -31,6 +31,9 @@ pub fn check_definitions(
     if definitions.is_some_and(|it| it.functions.iter().any(|function| function.owner.is_some())) {
         check(level, aerodb_proto::FEATURE_LEVEL_10, "A function that a custom role owns")?;
     }
+    if definitions.is_some_and(|it| it.login_access.is_some()) {
+        check(level, aerodb_proto::FEATURE_LEVEL_11, "A login role or an owner")?;
+    }
     if definitions.is_some_and(|it| !it.event_triggers.is_empty()) {
         check(level, aerodb_proto::FEATURE_LEVEL_10, "An event trigger")?;
     }

@@ -138,6 +138,9 @@ impl ActivityCatalog {
     /// Returns the rows of `pg_stat_activity`. Only owners see literals and row counts.
     fn describe_connections(&self, context: &SystemContext<'_, '_>) -> SqlResult<Vec<NamedValues>> {
         let mut connections = self.connections.get_or_init(|| self.fetch_connections()).clone();
+        if let Some(role) = self.viewer.caller.login_role() {
+            connections.retain(|connection| connection.user == role);
+        }
         if !self.has_owner_rights(context) {
             connections.iter_mut().for_each(ConnectionActivity::redact);
         }

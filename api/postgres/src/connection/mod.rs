@@ -113,8 +113,11 @@ impl<'a> ClientConnection<'a> {
             connected_ms: state.now_ms(),
             ..ConnectionActivity::default()
         };
-        let rights =
-            if client.caller.is_developer() { LoginRights::Full } else { LoginRights::ReadOnly };
+        let rights = if client.caller.can_run_transactions() {
+            LoginRights::Full
+        } else {
+            LoginRights::ReadOnly
+        };
         let entry = ActivityEntry::register(state, &service.metrics.connections, activity, rights)?;
         let viewer = ActivityViewer {
             state: state.clone(),
@@ -123,7 +126,7 @@ impl<'a> ClientConnection<'a> {
             runtime: tokio::runtime::Handle::current(),
         };
         let storage = service.open_storage(state, rights);
-        let parameter_defaults = parameter_defaults::list_parameter_defaults(state, &client.user);
+        let parameter_defaults = parameter_defaults::list_parameter_defaults(state, &client);
         let options = SessionOptions {
             state: state.clone(),
             caller: client.caller,

@@ -1,14 +1,29 @@
 //! The defaults that `ALTER DATABASE` and `ALTER ROLE` give to new connections.
 
 use aerodb_api_core::state::ApiState;
+use aerodb_engine::sql::quote_always;
 
-/// The names and values of the defaults of `login`. A later entry overrides an earlier one.
-pub(super) fn list_parameter_defaults(state: &ApiState, login: &str) -> Vec<(String, String)> {
+use super::AuthenticatedClient;
+
+/// The names and values of the defaults of `client`. A later entry overrides an earlier one.
+pub(super) fn list_parameter_defaults(
+    state: &ApiState,
+    client: &AuthenticatedClient,
+) -> Vec<(String, String)> {
     let catalog = state.catalog();
     let Some(definitions) = catalog.sql_definitions() else { return Vec::new() };
     let mut settings = Vec::new();
-    // `None` is the database. Every login also has the settings of `postgres`.
-    for role in [Some("all"), None, Some("postgres"), Some(login)] {
+    let login = client.user.as_str();
+    // `None` is the database. The login of a key also has the settings of `postgres`.
+    let mut roles = vec![Some("all"), None, Some("postgres"), Some(login)];
+    if client.caller.login_role().is_some() {
+        roles.retain(|role| *role != Some("postgres"));
+        // This is what `"$user"` means in the default path.
+        if definitions.schemas.iter().any(|usage| usage.schema == login) {
+            settings.push(("search_path".to_owned(), format!("{}, public", quote_always(login))));
+        }
+    }
+    for role in roles {
         for default in definitions.parameter_defaults.iter().filter(|it| it.role.as_deref() == role)
         {
             settings.push((default.name.clone(), default.value.clone()));

@@ -19,13 +19,15 @@ use super::errors::{build_hinted_error, is_transient, report_unknown_outcome};
 use super::interrupt::FailoverRetries;
 
 impl DatabaseSession {
-    /// Refuses DDL in a read-only transaction, and after `SET ROLE`: only the owner can run it.
+    /// Refuses DDL in a read-only transaction, and after `SET ROLE`.
     pub(super) fn authorize_definition(&self, tag: &str) -> SqlResult<()> {
         if self.is_read_only() {
             return Err(self.refuse_write(tag));
         }
         let settings = &self.variables.settings;
-        if let Some(role) = settings.assumed_role() {
+        if let Some(role) = settings.assumed_role()
+            && self.caller.login_role() != Some(role)
+        {
             let message = format!("permission denied for {tag} as role \"{role}\"");
             return Err(build_hinted_error(
                 sqlstate::INSUFFICIENT_PRIVILEGE,
@@ -44,17 +46,21 @@ impl DatabaseSession {
             let planned = self.plan_definition(text).await?;
             return self.stage_definition(planned).await;
         }
-        let has_level_11 = self.state.feature_level() >= FEATURE_LEVEL_11;
+        // Only the plans of transactions check what a login role owns.
+        let is_developer = self.caller.is_developer();
+        let can_run_online = is_developer && self.state.feature_level() >= FEATURE_LEVEL_11;
         let is_batched = self.read_rewrite_mode() == RewriteMode::Batched;
         let can_rewrite = matches!(tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER DOMAIN");
         let requests_online = is_batched && can_rewrite;
         // A `DO` block must stay atomic.
-        let may_fall_back = tag != "DO";
+        let may_fall_back = is_developer && tag != "DO";
         let mut retries = FailoverRetries::default();
         let notice_count = self.notices.len();
         loop {
             let mut result = match self.plan_definition(text).await {
-                Ok(planned) if has_level_11 && (requests_online || planned.prefers_online) => break,
+                Ok(planned) if can_run_online && (requests_online || planned.prefers_online) => {
+                    break;
+                }
                 Ok(planned) => self.stage_definition(planned).await,
                 Err(error) => Err(error),
             };
@@ -83,6 +89,14 @@ impl DatabaseSession {
     /// Runs a statement as a series of separate commands. A server error closes the connection,
     /// because the outcome is then unknown.
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
+        if !self.caller.is_developer() {
+            let message = "permission denied to run this statement as a login role";
+            return Err(build_hinted_error(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                message,
+                "Connect with a service key.",
+            ));
+        }
         let statement = OnlineStatement {
             text: text.to_owned(),
             search_path: self.search_path().unwrap_or_else(|| vec!["public".to_owned()]),

@@ -123,7 +123,7 @@ impl DatabaseSession {
         let holds_resources = self.leader.is_in_transaction() || self.transaction.view().is_some();
         let built_in = holds_resources.then_some(TRANSACTION_TIME_MAX);
         let configured = settings.read_timeout(TRANSACTION_TIMEOUT);
-        let (since, limit) = if !self.caller.is_developer() {
+        let (since, limit) = if !self.caller.can_run_transactions() {
             (start.instant, built_in.into_iter().chain(configured).min()?)
         } else if settings.keeps_built_in_limit(TRANSACTION_TIMEOUT) {
             // Only idle time counts, so that a long load can finish and then commit.

@@ -167,7 +167,7 @@ impl DatabaseSession {
             idle_timer: Box::pin(sleep_until(Instant::now())),
             is_closed: false,
         };
-        if session.caller.is_developer() {
+        if session.caller.can_run_transactions() {
             // The session enforces the limits, because its settings can change them at any time.
             session.leader.lift_time_limits();
         }

@@ -123,7 +123,7 @@ impl DatabaseSession {
     /// Starts listening to `channel` when the transaction commits.
     pub(super) async fn listen(&mut self, channel: &str) -> SqlResult<()> {
         // Payloads can come from tables that a read-only key cannot read.
-        if !self.caller.is_developer() {
+        if !self.caller.can_run_transactions() {
             return Err(self.refuse_write("LISTEN"));
         }
         let mut view = self.read_current().await?;

@@ -52,6 +52,7 @@ impl DatabaseSession {
     pub(super) fn can_run_inline(&self, query: &BoundQuery<'_>) -> bool {
         // After `SET ROLE`, row-level security policies can run arbitrary SQL.
         self.variables.settings.assumed_role().is_none()
+            && self.caller.login_role().is_none()
             && query.text.len() <= INLINE_SOURCE_BYTES_MAX
             && SqlValue::count_bytes(query.values) <= INLINE_VALUE_BYTES_MAX
     }

@@ -151,7 +151,7 @@ impl DatabaseSession {
         prepared: Option<&PreparedStatement>,
     ) -> SqlResult<QueryEffect> {
         let is_read_only = self.is_read_only();
-        let is_login_read_only = !self.caller.is_developer();
+        let is_login_read_only = !self.caller.can_run_transactions();
         if LEADER_VERBS.contains(&query.verb) {
             if is_login_read_only {
                 return Err(self.refuse_write(query.verb));
@@ -202,7 +202,7 @@ impl DatabaseSession {
 
     /// Whether the login can open a transaction on the leader, and reads the same snapshot there.
     fn can_read_on_leader(&self) -> bool {
-        self.caller.is_developer()
+        self.caller.can_run_transactions()
             && (self.isolation() == IsolationLevel::ReadCommitted || self.reads_on_leader())
     }
 
@@ -211,7 +211,7 @@ impl DatabaseSession {
         let mut savepoints = self.transaction.savepoints.iter();
         let was_writable =
             savepoints.any(|it| it.settings.get("transaction_read_only") != Some("on"));
-        self.caller.is_developer() && (was_writable || !self.is_read_only())
+        self.caller.can_run_transactions() && (was_writable || !self.is_read_only())
     }
 
     /// Runs a read on this node where possible, and every other statement on the leader.

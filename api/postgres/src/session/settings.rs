@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aerodb_engine::StateView;
 use aerodb_engine::view::InitialGrants;
 use aerodb_proto::SqlNotice;
 use aerodb_sql::base::sqlstate;
@@ -91,13 +92,12 @@ impl DatabaseSession {
     }
 
     /// Applies the settings of the startup message, and keeps the result as the values that `RESET`
-    /// restores. A read-only login (one without developer rights) defaults to read-only
-    /// transactions.
+    /// restores. A read-only login defaults to read-only transactions.
     pub(super) async fn apply_startup_settings(
         &mut self,
         parameters: Vec<(String, String)>,
     ) -> SqlResult<()> {
-        if !self.caller.is_developer() {
+        if !self.caller.can_run_transactions() {
             self.variables.settings.set(DEFAULT_READ_ONLY, Some("on"), SettingLifetime::Session)?;
             self.variables.settings.end_transaction();
         }
@@ -138,8 +138,15 @@ impl DatabaseSession {
         let value =
             change.value.as_deref().or_else(|| self.initial_settings.find_restoring_value(name));
         settings.set(name, value, change.lifetime)?;
-        if !self.caller.is_developer() && change.value.is_some() {
+        if !self.caller.can_run_transactions() && change.value.is_some() {
             check_read_only_login(name, &settings)?;
+        }
+        // If a login role is refused, this node may not have applied its latest membership yet.
+        if self.caller.login_role().is_some()
+            && self.authorize_setting(&*self.view()?, change, &settings).is_err()
+        {
+            let view = Box::pin(self.read_session_view()).await?;
+            self.authorize_setting(&view, change, &settings)?;
         }
         if settings.get(name) != self.variables.settings.get(name) {
             self.check_mode_change(name, &settings)?;
@@ -156,13 +163,32 @@ impl DatabaseSession {
         Ok(())
     }
 
+    /// Fails if a login role cannot make `change`, which has resulted in `settings`.
+    fn authorize_setting(
+        &self,
+        view: &StateView,
+        change: &SettingChange,
+        settings: &ConnectionSettings,
+    ) -> SqlResult<()> {
+        let Some(login) = self.caller.login_role() else { return Ok(()) };
+        let name = change.name.as_str();
+        let value = settings.get(name).unwrap_or_default();
+        if name == "session_authorization" && change.value.is_some() && value != login {
+            let message = "permission denied to set session authorization";
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message));
+        }
+        view.sql_schema().catalog().authorize_login_setting(login, name, value)
+    }
+
     /// Refuses queries with `row_security = off` under a role that policies apply to. Such a client
     /// expects an error instead of silently filtered rows.
     pub(super) fn check_row_security(&self) -> SqlResult<()> {
         let settings = &self.variables.settings;
-        if let Some(role) = settings.assumed_role()
+        if let Some(role) = settings.assumed_role().or(self.caller.login_role())
             && role != "service_role"
             && settings.get("row_security") == Some("off")
+            && (self.caller.login_role() != Some(role)
+                || self.view()?.is_subject_to_policies(role)?)
         {
             let message = format!("row_security = off is not supported for role \"{role}\"");
             let hint = "Run RESET row_security or RESET ROLE.";

@@ -254,14 +254,14 @@ impl DatabaseSession {
     }
 
     pub(super) fn is_read_only(&self) -> bool {
-        !self.caller.is_developer()
+        !self.caller.can_run_transactions()
             || self.variables.settings.get("transaction_read_only") == Some("on")
     }
 
     pub(super) fn refuse_write(&self, command: &str) -> SqlError {
         let message = format!("cannot execute {command} in a read-only transaction");
         let mut error = SqlError::new(sqlstate::READ_ONLY_SQL_TRANSACTION, message);
-        if !self.caller.is_developer() {
+        if !self.caller.can_run_transactions() {
             error.hint = Some("This login is read-only. Connect with a service key.".to_owned());
         }
         error

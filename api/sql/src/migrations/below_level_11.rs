@@ -151,7 +151,7 @@ impl MigrationRunner<'_> {
                 temporary: None,
                 former_temporary: None,
                 zone: Default::default(),
-                login: None,
+                connection: None,
             };
             changes::list_changes(&state, &snapshot, &step.plan(&snapshot)?)
         };

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_api_core::caller::Caller;
 use aerodb_ddl::{
     CollectionChange, DefinitionPlan, StoredCatalog, TemporaryColumn, classify_script,
     plan_statements,
@@ -192,8 +193,8 @@ pub(crate) struct DefinitionStep<'s> {
     /// The one that the previous definitions have added.
     pub(crate) former_temporary: Option<&'s TemporaryColumn>,
     pub(crate) zone: SessionZone,
-    /// The user name of the connection that has sent the statements.
-    pub(crate) login: Option<&'s str>,
+    /// The caller of the connection that has sent the statements.
+    pub(crate) connection: Option<&'s Caller>,
 }
 
 impl DefinitionStep<'_> {
@@ -202,8 +203,10 @@ impl DefinitionStep<'_> {
     }
 
     pub(crate) fn plan(&self, view: &StateView) -> Result<DefinitionPlan, Problem> {
-        let catalog =
-            StoredCatalog { zone: self.zone.clone(), ..stored::read_catalog_for(view, self.login) };
+        let catalog = StoredCatalog {
+            zone: self.zone.clone(),
+            ..stored::read_catalog_as(view, self.connection)
+        };
         let script = self.statements.join("\n;\n");
         let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
         let mut plan = plan_statements(&catalog, &statements)

@@ -14,6 +14,7 @@ use super::routines::SourceRoutine;
 use super::settings::{PreRequestFunction, SourceSettings};
 use super::tables::SourceTable;
 use super::triggers::SourceTrigger;
+use crate::commands::ownership::DefinitionAuthor;
 use crate::commands::reader::DefinitionReader;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::names::is_app_schema;
@@ -151,6 +152,7 @@ fn read_statements(
     let model = DefinitionModel { postgres_rules: settings.fails_closed, ..DefinitionModel::new() };
     let mut lenient = LenientReader::new(DefinitionReader::new(model));
     lenient.reader.is_below_level_10 = options.is_below_level_10;
+    lenient.reader.author = DefinitionAuthor::Import;
     lenient.has_foreign_rows = true;
     lenient.start_statement(0);
     if settings.has_all_grants || settings.has_no_default_grants {

@@ -98,6 +98,7 @@ impl DefinitionReader {
                 | AnnotationKind::SequenceMinimum
                 | AnnotationKind::TypePrivileges
                 | AnnotationKind::DatabasePrivileges
+                | AnnotationKind::Owner
         );
         let keeps_recorded = self.is_loading()
             || (self.is_reading_files
@@ -167,8 +168,11 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: &FullName,
     ) -> SqlResult<bool> {
+        // The source of a table with a custom owner includes this clause.
+        self.revalidates_all |= (cursor.is_at("force") || cursor.is_at("no force"))
+            && self.model.find_relation_owner(key).is_some();
         // `holder` is the part that gets the annotation, or `None` to remove it. `FORCE ROW LEVEL
-        // SECURITY` has no effect because the owner always bypasses policies, as in Supabase.
+        // SECURITY` affects only custom owners: `postgres` bypasses policies, as in Supabase.
         let (kind, holder) = if cursor.eat("force row level security") {
             (AnnotationKind::ForcedRowSecurity, Some(ObjectPart::WHOLE))
         } else if cursor.eat("no force row level security") {

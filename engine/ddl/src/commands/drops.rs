@@ -343,6 +343,7 @@ impl DefinitionReader {
         }
         types.iter().try_for_each(|key| self.drop_type(key, true, true))?;
         self.model.grants.forget_schema(name);
+        self.model.roles.edit_all(|role| role.grants.forget_schema(name));
         Ok(())
     }
 }

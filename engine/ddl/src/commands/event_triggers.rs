@@ -181,7 +181,7 @@ impl DefinitionReader {
     pub(super) fn apply_with_event_triggers(&mut self, text: &str) -> SqlResult<()> {
         let creation = self.read_table_creation(text);
         self.copied_parts.clear();
-        self.apply_plain(text)?;
+        self.apply_authorized(text)?;
         let Some(mut creation) = creation else { return Ok(()) };
         if self.firing_command.is_some() {
             return Err(refuse(
@@ -282,7 +282,8 @@ impl DefinitionReader {
 
     fn find_event_trigger_body(&mut self, key: &FullName) -> SqlResult<String> {
         let name = describe_key(key);
-        let overloads = self.compile()?.catalog().list_overloads(&key.schema, &key.name);
+        let (model, compiled) = self.compile_model()?;
+        let overloads = compiled.catalog().list_overloads(&key.schema, &key.name);
         let Some(function) = overloads.iter().find(|it| it.inputs().next().is_none()) else {
             let message = format!("function {name}() does not exist");
             let error = SqlError::new(sqlstate::UNDEFINED_FUNCTION, message);
@@ -292,7 +293,8 @@ impl DefinitionReader {
             let message = format!("function {name} must return type event_trigger");
             return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
         };
-        if let Some(role) = function.acting_role() {
+        let confined = function.owner().filter(|it| model.roles.get(it).is_confined());
+        if let Some(role) = function.acting_role().or(confined) {
             let what = format!("an event trigger that runs as the role {role}");
             return Err(refuse(&what, "Give its function to postgres."));
         }

@@ -6,12 +6,12 @@ use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::index_clauses::IndexClauses;
 use super::partition_bounds::render_condition;
-use super::reader::{DefinitionReader, read_owner};
+use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::partitions::{USE_PARENT, report_overlap};
 use crate::model::partitions::{BOUNDS_CHECK, PartitionBound, TablePartitioning};
 use crate::model::{
-    AnnotationKind, DefinitionModel, ModelCheck, ModelTable, ObjectPart, describe_key,
+    AnnotationKind, DefinitionModel, ModelCheck, ModelTable, ObjectName, ObjectPart, describe_key,
     report_duplicate_relation, report_missing_relation,
 };
 use crate::rendering::quote_key;
@@ -179,7 +179,7 @@ impl DefinitionReader {
         }
         let Some(parent) = self.model.find_parent(&key) else { return Ok(false) };
         if cursor.is_at("owner to") {
-            read_owner(cursor)?;
+            self.change_owner(cursor, &ObjectName::Relation(key.clone()))?;
         } else if cursor.eat("enable row level security") {
             self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::RowSecurity, Vec::new());
         } else if cursor.eat("disable row level security") {

@@ -33,9 +33,12 @@ pub(super) fn read_boolean(cursor: &mut StatementCursor<'_>, name: &str) -> SqlR
 /// Removes the grants to internal roles, and the default privileges of custom roles. Without the
 /// setting, they are skipped when definitions are loaded, so none may be stored.
 fn remove_dependent_grants(model: &mut DefinitionModel) {
+    let roles = model.roles.clone();
     model.edit_all_grants(|grants| {
         grants.remove_if(|grant| match grant.object {
-            GrantObject::Future { .. } => !API_ROLES.contains(&grant.role.as_str()),
+            GrantObject::Future { .. } => {
+                !API_ROLES.contains(&grant.role.as_str()) && !roles.get(&grant.role).is_confined()
+            }
             _ => is_internal_role(&grant.role),
         })
     });
@@ -66,12 +69,12 @@ impl DefinitionReader {
             read_boolean(cursor, POSTGRES_RULES)?
         };
         // Without the setting, a custom role can be a member only of `authenticated`.
-        let other_membership = self
-            .model
-            .roles
-            .list_memberships()
-            .into_iter()
-            .find(|(role, member)| *role != "authenticated" && !is_internal_role(member));
+        let other_membership =
+            self.model.roles.list_memberships().into_iter().find(|(role, member)| {
+                *role != "authenticated"
+                    && !is_internal_role(member)
+                    && !self.model.roles.get(member).is_confined()
+            });
         if let Some((role, member)) = other_membership
             && !is_on
         {

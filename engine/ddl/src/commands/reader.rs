@@ -15,13 +15,14 @@ use aerodb_sql::{FullName, SessionZone, SqlError, SqlResult, is_tuning_setting};
 
 use super::database_settings::read_setting_name;
 use super::dependencies::SharedDependencies;
+use super::ownership::DefinitionAuthor;
 use super::script::{clears_search_path, find_definition_block, shift_error};
 use crate::derivation::{CatalogDerivation, ModelCompilation};
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::{
-    CopyOnWrite, DefinitionModel, ModelIndex, ModelTable, StatementOrigin, describe_key, is_key,
-    report_missing_relation,
+    CopyOnWrite, DefinitionModel, ModelIndex, ModelTable, ObjectName, StatementOrigin,
+    describe_key, is_key, report_missing_relation,
 };
 use crate::syntax::current_path::capture_current_path;
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
@@ -92,6 +93,7 @@ pub(crate) struct DefinitionReader {
     /// The cluster can have nodes that do not store which default privileges were declared.
     pub(crate) is_below_level_11: bool,
     pub(crate) initial_grants: InitialGrants,
+    pub(crate) author: DefinitionAuthor,
     /// The columns of each stored primary key that stays the document ID even if a project file
     /// declares it `DEFERRABLE`. Earlier releases ignored that clause.
     pub(crate) kept_keys: BTreeMap<FullName, Vec<String>>,
@@ -131,6 +133,7 @@ impl DefinitionReader {
             is_below_level_10: false,
             is_below_level_11: false,
             initial_grants: InitialGrants::All,
+            author: DefinitionAuthor::Script,
             kept_keys: BTreeMap::new(),
             stored_indexes: BTreeMap::new(),
             zone: SessionZone::default(),
@@ -356,7 +359,8 @@ impl DefinitionReader {
             Some("sequence") => self.create_sequence(cursor),
             Some("schema") => self.create_schema(cursor),
             Some("extension") => self.accept_extension(cursor),
-            Some("role" | "user") => self.create_role(cursor),
+            Some("role") => self.create_role(cursor),
+            Some("user") => self.create_user(cursor),
             Some("event trigger") => self.create_event_trigger(cursor),
             Some("publication") => self.create_publication(cursor),
             Some("statistics") => self.create_statistics(cursor),
@@ -404,8 +408,9 @@ impl DefinitionReader {
             Some("extension") => self.alter_extension(cursor),
             Some("default privileges") => self.alter_default_privileges(cursor),
             Some("schema") => {
-                self.require_known_schema(&cursor.read_name()?)?;
-                read_owner(cursor)
+                let name = cursor.read_name()?;
+                self.require_known_schema(&name)?;
+                self.change_owner(cursor, &ObjectName::Schema(name))
             }
             Some(_) => self.alter_publication(cursor),
             None => Err(refuse_object(cursor)),
@@ -414,14 +419,21 @@ impl DefinitionReader {
 
     fn create_schema(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let is_optional = cursor.eat("if not exists");
-        let name = cursor.read_name()?;
-        if cursor.eat("authorization") {
-            read_owner_role(cursor)?;
-        }
+        // Without a name, the schema has that of its owner.
+        let mut ahead = *cursor;
+        let name = if ahead.eat("authorization") {
+            self.read_role_name(&mut ahead)?
+        } else {
+            cursor.read_name()?
+        };
+        let owner = if cursor.eat("authorization") { self.read_new_owner(cursor)? } else { None };
         // `DROP SCHEMA public` only empties it, possibly in an earlier statement of a connection.
         let was_dropped = name == "public" && std::mem::take(&mut self.is_public_dropped);
         let has_tables = self.model.tables.keys().any(|FullName { schema, .. }| *schema == name);
         if was_dropped || (name == "public" && !has_tables && !is_optional) {
+            if owner.is_some() {
+                self.set_owner(&ObjectName::Schema(name), owner.as_deref());
+            }
             return Ok(());
         }
         if name != TEMPORARY_SCHEMA && self.require_known_schema(&name).is_ok() {
@@ -431,7 +443,8 @@ impl DefinitionReader {
             );
             return self.fail_unless(is_optional, error);
         }
-        self.model.schemas.insert(name);
+        self.model.schemas.insert(name.clone());
+        self.set_owner(&ObjectName::Schema(name), owner.as_deref());
         Ok(())
     }
 
@@ -554,8 +567,8 @@ pub(crate) fn read_owner(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     read_owner_role(cursor)
 }
 
-/// Accepts only the database owner. Another one would gain privileges and bypass policies.
-fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+/// Accepts only the database owner.
+pub(super) fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     let start = *cursor;
     let role = cursor.read_name()?;
     let owners =
@@ -565,7 +578,7 @@ fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     }
     Err(start.locate(refuse(
         &format!("the owner {role}"),
-        "Only functions can have another owner than postgres.",
+        "A role from CREATE ROLE can own schemas, relations, types and functions.",
     )))
 }
 

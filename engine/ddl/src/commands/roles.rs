@@ -5,6 +5,7 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::connection_objects::is_at_exposure;
 use super::grants::read_roles;
+use super::ownership::deny;
 use super::reader::DefinitionReader;
 use crate::model::API_ROLES;
 use crate::model::grants::GrantObject;
@@ -20,6 +21,17 @@ const CREATED_ROLES_MAX: usize = 1_000;
 const MEMBERSHIPS_MAX: usize = 1_000;
 
 impl DefinitionReader {
+    /// `CREATE USER` implies `LOGIN`.
+    pub(super) fn create_user(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let mut options = *cursor;
+        let name = options.read_name()?;
+        self.create_role(cursor)?;
+        if !options.tokens.0.iter().any(|token| token.is("nologin")) {
+            self.allow_login(&name);
+        }
+        Ok(())
+    }
+
     pub(crate) fn create_role(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let name = cursor.read_name()?;
         if is_built_in(&name) || self.model.roles.contains(&name) {
@@ -31,13 +43,17 @@ impl DefinitionReader {
         if self.model.roles.names().count() >= CREATED_ROLES_MAX {
             return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
         }
-        self.read_role_options(cursor, &name)?;
         self.model.roles.edit(&name, |role| role.is_created = true);
-        Ok(())
+        self.read_role_options(cursor, &name).inspect_err(|_| {
+            self.model.roles.remove(&name);
+        })
     }
 
     pub(super) fn alter_role(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let name = cursor.read_name()?;
+        let name = self.read_role_name(cursor)?;
+        if self.author.login().is_some_and(|login| login != name) {
+            return Err(deny("to alter another role"));
+        }
         if cursor.eat("in database") {
             cursor.read_name()?;
         }
@@ -57,23 +73,21 @@ impl DefinitionReader {
     }
 
     fn read_role_options(&mut self, cursor: &mut StatementCursor<'_>, name: &str) -> SqlResult<()> {
-        const INERT: [&str; 9] = [
+        const INERT: [&str; 7] = [
             "with",
-            "nologin",
             "nosuperuser",
             "createdb",
             "nocreatedb",
             "createrole",
             "nocreaterole",
             "noreplication",
-            "password null",
         ];
+        self.is_stale = true;
         while !cursor.is_done() {
-            if cursor.eat_any(&["encrypted password", "valid until"]).is_some()
-                || !cursor.is_at("password null") && cursor.eat("password")
-            {
-                cursor.read_string()?;
-            } else if let Some(option) = cursor.eat_any(&["inherit", "noinherit"]) {
+            if self.read_login_option(cursor, name)? {
+                continue;
+            }
+            if let Some(option) = cursor.eat_any(&["inherit", "noinherit"]) {
                 if !is_built_in(name) {
                     self.model.roles.edit(name, |role| role.inherits = option == "inherit");
                 }
@@ -89,12 +103,10 @@ impl DefinitionReader {
             } else if !is_built_in(name) && cursor.eat("bypassrls") {
                 self.model.roles.edit(name, |role| role.bypasses_policies = true);
                 let message = format!(
-                    "BYPASSRLS has no effect on {name}, except in the functions that it owns"
+                    "BYPASSRLS has no effect on {name}, except in its connections and functions"
                 );
                 self.notify("warning", message);
-            } else if cursor.eat("connection limit") {
-                cursor.read_integer()?;
-            } else if let Some(option) = cursor.eat_any(&["login", "replication", "bypassrls"]) {
+            } else if let Some(option) = cursor.eat_any(&["replication", "bypassrls"]) {
                 self.notify(
                     "warning",
                     format!("{} has no effect on {name}", option.to_uppercase()),
@@ -118,12 +130,17 @@ impl DefinitionReader {
             let owns_function =
                 self.model.functions.iter().any(|it| it.owner.as_ref() == Some(&name));
             let has_defaults = self.list_default_grantees().contains(&name);
-            if user.is_some() || owns_function || has_defaults || is_built_in(&name) {
+            let is_owner = self.model.list_owners().iter().any(|(_, owner)| *owner == name);
+            if user.is_some() || owns_function || is_owner || has_defaults || is_built_in(&name) {
                 let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
                 return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
             // A later role of the same name must not inherit privileges.
             self.model.edit_all_grants(|grants| grants.remove_if(|grant| grant.role == name));
+            self.forget_database_privileges(&name);
+            for function in self.model.functions.iter_mut() {
+                function.grantees.retain(|role| *role != name);
+            }
             self.is_stale = true;
             if !self.model.roles.remove(&name) {
                 let error = SqlError::new(
@@ -189,7 +206,7 @@ impl DefinitionReader {
         }
         // Without `aerodb.postgres_rules`, every custom role is a member of `authenticated` only.
         let is_implied = is_granted && role == "authenticated";
-        if !has_rules && !is_implied {
+        if !has_rules && !is_implied && !self.model.roles.get(member).is_confined() {
             return Err(refuse("this role membership", "Turn aerodb.postgres_rules on."));
         }
         self.model.roles.change_membership(role, member, is_granted);

@@ -243,7 +243,8 @@ impl DefinitionReader {
         let mut ahead = *cursor;
         ahead.expect("owner to")?;
         // `None` stands for the database owner. `read_owner` refuses all names but its aliases.
-        let owner = Some(ahead.read_name()?).filter(|name| self.model.roles.contains(name));
+        let owner =
+            Some(self.read_role_name(&mut ahead)?).filter(|name| self.model.roles.contains(name));
         if owner.is_some() {
             *cursor = ahead;
         } else {

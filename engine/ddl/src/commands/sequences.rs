@@ -14,7 +14,7 @@ use super::sequence_options::{
     BoundOption, SequenceHistory, SequenceOptions, SequenceType, is_type_maximum,
 };
 use super::tables::USE_COLLECTION_API;
-use crate::model::grants::GrantSet;
+use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
 use crate::model::{
     AnnotationKind, DefinitionModel, ElementType, ModelSequence, ObjectName, ObjectPart,
     ValueSource, report_duplicate_relation, report_missing_relation,
@@ -273,6 +273,11 @@ impl DefinitionReader {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
         }
         sequence.grants = self.list_initial_sequence_grants(&key.schema);
+        if let Some((table, _)) = &sequence.owner
+            && let Some(owner) = self.model.find_relation_owner(table)
+        {
+            sequence.grants.grant(GrantObject::Relation, SEQUENCE_PRIVILEGES.map(|it| (owner, it)));
+        }
         self.remove_implied_bounds(&mut sequence);
         self.model.sequences.insert(key.clone(), sequence);
         if self.is_strict() {

@@ -68,6 +68,7 @@ impl DefinitionReader {
                 included.extend((verb == "including").then_some(option));
             }
         }
+        self.authorize_reading(&from)?;
         let source = if from == *key { None } else { self.model.tables.get(&from) };
         let source = source.ok_or_else(|| report_missing_relation(&from))?.clone();
         self.spend(source.columns.len() + source.indexes.len())?;

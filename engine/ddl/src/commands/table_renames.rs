@@ -7,7 +7,7 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
-use super::reader::{DefinitionReader, read_owner};
+use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::records::is_id_counter;
 use crate::model::{
@@ -103,7 +103,7 @@ impl DefinitionReader {
         key: &FullName,
     ) -> SqlResult<()> {
         if !cursor.eat("rename to") {
-            return read_owner(cursor);
+            return self.change_owner(cursor, &ObjectName::Relation(key.clone()));
         }
         self.rename_sequence(key, FullName::new(key.schema.clone(), cursor.read_name()?))
     }
@@ -169,7 +169,7 @@ impl DefinitionReader {
             return cursor.take_group().map(drop);
         }
         if !cursor.eat("rename to") {
-            return read_owner(cursor);
+            return self.change_owner(cursor, &ObjectName::Relation(key.clone()));
         }
         let to = FullName::new(key.schema.clone(), cursor.read_name()?);
         if self.model.has_relation(&to) {

@@ -8,15 +8,15 @@ use aerodb_sql::{CodeFacts, CodeFeature, FullName, SqlError, SqlResult};
 use super::annotations::OptionChange;
 use super::dependencies::DefinitionKind;
 use super::postgres_rules::read_storage_parameters;
-use super::reader::{DefinitionReader, read_owner};
+use super::reader::DefinitionReader;
 use super::type_changes::read_new_key;
 use crate::derivation::records::describe_column;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::names::is_app_schema;
 use crate::model::{
-    AnnotationKind, ColumnType, ElementType, ModelColumn, ModelTable, ObjectPart, PartKind,
-    TableDeclaration, ValueSource, describe_key, imply_collection, report_duplicate_relation,
-    report_missing_relation,
+    AnnotationKind, ColumnType, ElementType, ModelColumn, ModelTable, ObjectName, ObjectPart,
+    PartKind, TableDeclaration, ValueSource, describe_key, imply_collection,
+    report_duplicate_relation, report_missing_relation,
 };
 use crate::rendering::settings::COLLECTION;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
@@ -436,7 +436,7 @@ impl DefinitionReader {
             return self.set_rows_aside(key);
         }
         if cursor.is_at("owner to") {
-            return read_owner(cursor);
+            return self.change_owner(cursor, &ObjectName::Relation(key.clone()));
         }
         // Built-in tables cannot change, but adding a column that already exists changes nothing.
         let mut ahead = *cursor;

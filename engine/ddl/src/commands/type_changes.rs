@@ -4,9 +4,9 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
-use super::reader::{DefinitionReader, read_owner};
+use super::reader::DefinitionReader;
 use super::types::report_duplicate_label;
-use crate::model::{DefinitionModel, ElementType, ModelColumn};
+use crate::model::{DefinitionModel, ElementType, ModelColumn, ObjectName};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::tokens::tokenize;
 
@@ -60,7 +60,7 @@ impl DefinitionReader {
             return self.retire_label(key, &cursor.read_string()?);
         }
         if !self.model.enums.contains_key(key) || !cursor.eat("rename value") {
-            return read_owner(cursor);
+            return self.change_owner(cursor, &ObjectName::Type(key.clone()));
         }
         let from = cursor.read_string()?;
         cursor.expect("to")?;

@@ -6,13 +6,14 @@ use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::annotations::OptionChange;
-use super::reader::{DefinitionReader, read_owner};
+use super::reader::DefinitionReader;
 use super::script::shift_error;
 use super::type_changes::read_new_key;
 use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::roles::SERVICE_ROLE;
 use crate::model::{
-    AnnotationKind, ObjectPart, describe_key, report_duplicate_relation, report_missing_relation,
+    AnnotationKind, ObjectName, ObjectPart, describe_key, report_duplicate_relation,
+    report_missing_relation,
 };
 use crate::rendering::{quote_key, quote_name};
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
@@ -253,7 +254,7 @@ impl DefinitionReader {
             });
             *column = to;
         } else {
-            return read_owner(cursor);
+            return self.change_owner(cursor, &ObjectName::Relation(key.clone()));
         }
         let store = |reader: &mut Self| {
             reader.model.views.remove(key);

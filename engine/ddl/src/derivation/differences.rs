@@ -131,6 +131,7 @@ pub(super) fn has_same_code(before: &DefinitionModel, after: &DefinitionModel) -
         && before.service_triggers == after.service_triggers
         && native.all(|name| list_triggers(before, name) == list_triggers(after, name))
         && before.describe_owner_roles() == after.describe_owner_roles()
+        && before.describe_login_access() == after.describe_login_access()
 }
 
 /// The names of the changed views, sequences, types and functions, which policies can use.

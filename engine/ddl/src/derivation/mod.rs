@@ -11,6 +11,7 @@ mod compilation;
 mod differences;
 pub(crate) mod foreign_keys;
 pub(crate) mod index_forms;
+mod login_access;
 mod names;
 mod native_table;
 pub(crate) mod owner_roles;

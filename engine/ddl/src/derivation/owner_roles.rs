@@ -83,8 +83,10 @@ fn find_granted_columns(
 impl DefinitionModel {
     /// Describes each custom role that owns a function.
     pub(super) fn describe_owner_roles(&self) -> Vec<SqlOwnerRole> {
-        let owners: BTreeSet<_> =
+        let mut owners: BTreeSet<_> =
             self.functions.iter().filter_map(|it| it.owner.as_deref()).collect();
+        // The rights of these roles are derived at their first use instead.
+        owners.retain(|role| !self.roles.get(role).is_confined());
         // A function can only read files.
         owners.into_iter().map(|role| self.describe_role_rights(role, &["select"])).collect()
     }
@@ -101,9 +103,13 @@ impl DefinitionModel {
         let schemas: BTreeSet<_> =
             usage.map(|(schema, _)| schema).chain([EXTENSIONS_SCHEMA]).collect();
         let mut grants = Vec::new();
+        let mut owned_collections = Vec::new();
         for (key, table) in
             self.tables.iter().filter(|(key, _)| schemas.contains(key.schema.as_str()))
         {
+            let is_owned = self.find_relation_owner(key).is_some_and(|it| grantees.contains(it));
+            owned_collections.extend(is_owned.then(|| table.name_collection(key)));
+            let is_exempt = is_owned && !self.is_row_security_forced(key);
             for operation in ROW_OPERATIONS {
                 let Some(columns) = find_granted_columns(table, operation, &grantees) else {
                     continue;
@@ -111,7 +117,7 @@ impl DefinitionModel {
                 // An insert also needs the privilege on the sequence that generates the table's
                 // IDs.
                 if operation == "insert"
-                    && self.postgres_rules
+                    && (self.postgres_rules || self.roles.get(role).can_log_in)
                     && !self.can_use_id_counter(key, &grantees)
                 {
                     continue;
@@ -122,7 +128,7 @@ impl DefinitionModel {
                     columns,
                     ..SqlOwnerGrant::default()
                 };
-                if is_subject_to_policies && table.has_row_security {
+                if is_subject_to_policies && table.has_row_security && !is_exempt {
                     restrict_rows(&mut grant, &table.policies, &grantees);
                 }
                 grants.push(grant);
@@ -149,7 +155,7 @@ impl DefinitionModel {
             grants.push(grant);
         }
         let grantees = grantees.into_iter().map(str::to_owned).collect();
-        SqlOwnerRole { name: role.to_owned(), grantees, grants }
+        SqlOwnerRole { name: role.to_owned(), grantees, grants, owned_collections }
     }
 }
 

@@ -104,6 +104,7 @@ pub(crate) fn describe_definitions(
         client_rules: Vec::new(),
         auth_grants: Vec::new(),
         owner_roles: model.describe_owner_roles(),
+        login_access: model.describe_login_access(),
         event_triggers: model.event_triggers.clone(),
         sequence_usage: Vec::new(),
         unavailable: Default::default(),

@@ -1,5 +1,6 @@
 //! Which roles can call `nextval`, `currval` and `setval` on each sequence. Without the setting
-//! `aerodb.postgres_rules`, every role can use a sequence unless it is granted to [`BACKEND_ROLE`].
+//! `aerodb.postgres_rules`, every role can use a sequence unless it is granted to [`BACKEND_ROLE`]
+//! or has a custom owner. A login role always needs a grant.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +27,10 @@ impl DefinitionModel {
         let mut records = Vec::new();
         for (key, sequence) in &self.sequences {
             let grants = &sequence.grants;
-            if !self.postgres_rules && grants.list_roles().all(|role| role != BACKEND_ROLE) {
+            if !self.postgres_rules
+                && grants.list_roles().all(|role| role != BACKEND_ROLE)
+                && self.find_relation_owner(key).is_none()
+            {
                 continue;
             }
             let owner = sequence.owner.as_ref();
@@ -55,6 +59,37 @@ impl DefinitionModel {
                     function: function.to_owned(),
                     grantees,
                     is_denied_to_service,
+                });
+            }
+        }
+        records
+    }
+
+    /// Like [`Self::describe_sequence_usage`], with the explicit grants that a login role needs.
+    pub(super) fn describe_login_sequences(&self) -> Vec<SqlSequenceUsage> {
+        let mut records = Vec::new();
+        for (key, sequence) in &self.sequences {
+            let identity_table = sequence.owner.as_ref().and_then(|(table, column)| {
+                let table = self.tables.get(table)?;
+                matches!(table.find_column(column)?.source, ValueSource::Identity { .. })
+                    .then_some(table)
+            });
+            for (function, privileges) in FUNCTIONS {
+                let mut grants: Vec<_> = sequence
+                    .grants
+                    .iter()
+                    .filter(|it| privileges.contains(&it.privilege))
+                    .collect();
+                // Whoever can insert a row can generate its identity.
+                if let (Some(table), "nextval") = (identity_table, function) {
+                    grants.extend(table.grants.iter().filter(|it| it.privilege == "insert"));
+                }
+                let roles: BTreeSet<_> = grants.into_iter().map(|it| it.role.clone()).collect();
+                records.push(SqlSequenceUsage {
+                    sequence: format!("{}.{}", key.schema, key.name),
+                    function: function.to_owned(),
+                    grantees: roles.into_iter().filter(|role| role != BACKEND_ROLE).collect(),
+                    is_denied_to_service: false,
                 });
             }
         }

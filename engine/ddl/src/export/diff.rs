@@ -258,7 +258,15 @@ impl CatalogPair<'_> {
                     (true, false) => " nobypassrls",
                     _ => "",
                 };
-                Some(vec![format!("alter role {} {option}{bypass}", quote_name(&key.name))])
+                let login = match (
+                    self.old.roles.get(&key.name).can_log_in,
+                    self.new.roles.get(&key.name).can_log_in,
+                ) {
+                    (false, true) => " login",
+                    (true, false) => " nologin",
+                    _ => "",
+                };
+                Some(vec![format!("alter role {} {option}{bypass}{login}", quote_name(&key.name))])
             }
             ObjectKind::Sequence => self.new.sequences.get(key).map(|it| {
                 let name = quote_key(key);

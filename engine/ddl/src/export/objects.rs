@@ -145,9 +145,10 @@ fn add_roles_and_schemas(model: &DefinitionModel, objects: &mut Vec<SchemaObject
         let name = quote_name(role);
         let option = if model.roles.get(role).inherits { "" } else { " noinherit" };
         let bypass = if model.roles.get(role).bypasses_policies { " bypassrls" } else { "" };
+        let login = if model.roles.get(role).can_log_in { " login" } else { "" };
         objects.push(SchemaObject::new(
             (ObjectKind::Role, &name_global(role), ""),
-            format!("create role {name}{option}{bypass}"),
+            format!("create role {name}{option}{bypass}{login}"),
             format!("drop role {name}"),
         ));
     }

@@ -48,7 +48,8 @@ pub(super) fn render_roles(model: &DefinitionModel, names: &BTreeSet<String>) ->
     let render = |name: &String| {
         let option = if model.roles.get(name).inherits { "" } else { "noinherit" };
         let bypass = if model.roles.get(name).bypasses_policies { " bypassrls" } else { "" };
-        format!("call pg_temp.create_role({}, '{option}{bypass}')", quote_string(name))
+        let login = if model.roles.get(name).can_log_in { " login" } else { "" };
+        format!("call pg_temp.create_role({}, '{option}{bypass}{login}')", quote_string(name))
     };
     names.iter().map(render).collect()
 }

@@ -11,7 +11,8 @@ use crate::derivation::service_policies::list_channel_denials;
 use crate::model::grants::{FutureKind, GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES};
 use crate::model::roles::{BUILT_IN_MARK, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
-use crate::model::{API_ROLES, DefinitionModel};
+use crate::model::{API_ROLES, DefinitionModel, ObjectName};
+use crate::rendering::access::{render_owner, render_role_defaults};
 use crate::rendering::{list_names, quote_key, quote_name, render_default_revocations};
 use crate::syntax::trigger_events::TriggerEvents;
 use crate::syntax::triggers::TriggerParts;
@@ -146,6 +147,31 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         ));
     }
     add_storage_privileges(model, objects);
+    add_owners(model, objects);
+}
+
+fn add_owners(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
+    for (object, owner) in model.list_owners() {
+        let key = match object {
+            ObjectName::Schema(name) => name_global(name),
+            ObjectName::Relation(key) | ObjectName::Type(key) => key.clone(),
+            _ => continue,
+        };
+        let Some((create, drop)) =
+            render_owner(model, object, owner).zip(render_owner(model, object, "postgres"))
+        else {
+            continue;
+        };
+        objects.push(SchemaObject::new((ObjectKind::Privileges, &key, "owner"), create, drop));
+        if model.is_row_security_forced(&key) {
+            let name = quote_key(&key);
+            objects.push(SchemaObject::new(
+                (ObjectKind::Privileges, &key, "forced policies"),
+                format!("alter table {name} force row level security"),
+                format!("alter table {name} no force row level security"),
+            ));
+        }
+    }
 }
 
 /// Adds the privileges on `storage.objects` and its schema that differ from the initial ones.
@@ -212,6 +238,7 @@ pub(super) fn render_default_privileges(model: &DefinitionModel) -> Vec<String> 
         statements.push(format!("{head} in schema public grant all on {kind} to service_role"));
     }
     statements.extend(render_default_revocations(model));
+    statements.extend(render_role_defaults(model));
     if !model.grants.has(GrantObject::future(FutureKind::Functions, ""), "public", "execute") {
         statements.push(format!("{head} revoke execute on functions from public"));
     }

@@ -184,6 +184,7 @@ impl MigrationPlanner<'_, '_> {
         }
         let key = find_restarted(model, &restart)?;
         let sequence = model.sequences.get(key).ok_or_else(|| report_missing_relation(key))?;
+        self.catalog.author.require_owner(model, key)?;
         let value = restart.value.unwrap_or(sequence.start);
         check_restart(model, key, value)?;
         self.push_restart(key, value, statement.position);
@@ -203,6 +204,7 @@ impl MigrationPlanner<'_, '_> {
     ) -> SqlResult<()> {
         let TruncateStatement { tables: mut pending, restarts_identity } =
             read_truncation(model, statement.text)?;
+        pending.iter().try_for_each(|key| self.catalog.author.require_owner(model, key))?;
         while !pending.is_empty() {
             let key = self.take_next_table(model, &mut pending, statement.position);
             let table = self.require_truncatable(model, &key)?;

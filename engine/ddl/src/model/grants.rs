@@ -1,8 +1,8 @@
 //! The privileges of roles, as a set of [`Grant`]s.
 //!
 //! Like PostgreSQL's access control lists, the set is partitioned by record, so that grants follow
-//! their object through renames and drops. Each relation holds those on itself and its columns, and
-//! the model holds the rest.
+//! their object through renames and drops. Each relation holds those on itself and its columns,
+//! each role those on the objects that it will create, and the model holds the rest.
 
 use std::collections::BTreeMap;
 
@@ -156,8 +156,16 @@ impl GrantSet {
 
     /// The schema and role of each grant of `USAGE`.
     pub(crate) fn list_usage(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.iter().filter_map(|grant| match &grant.object {
-            GrantObject::Schema(schema) if grant.privilege == "usage" => {
+        self.list_on_schemas("usage")
+    }
+
+    /// The schema and role of each grant of `privilege`.
+    pub(crate) fn list_on_schemas(
+        &self,
+        privilege: Privilege,
+    ) -> impl Iterator<Item = (&str, &str)> {
+        self.iter().filter_map(move |grant| match &grant.object {
+            GrantObject::Schema(schema) if grant.privilege == privilege => {
                 Some((schema.as_str(), grant.role.as_str()))
             }
             _ => None,
@@ -334,6 +342,11 @@ impl GrantSet {
         defaults
             .sort_by_key(|it| (it.kind == FutureKind::Sequences, it.schema, it.role, it.privilege));
         defaults
+    }
+
+    /// Whether the defaults of a custom role withhold `EXECUTE` from `public`.
+    pub(crate) fn has_private_functions(&self) -> bool {
+        self.is_revoked(GrantObject::future(FutureKind::Functions, ""), "public", "execute")
     }
 
     /// The default privileges that are in force.

@@ -29,6 +29,7 @@ mod key_order;
 pub(crate) mod materialized_views;
 pub(crate) mod names;
 mod objects;
+mod owners;
 pub(crate) mod partitions;
 pub(crate) mod plan;
 pub(crate) mod publications;

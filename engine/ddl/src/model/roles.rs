@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_proto::SqlPassword;
+
 use super::API_ROLES;
+use super::grants::GrantSet;
 
 pub(crate) const SERVICE_ROLE: &str = "service_role";
 /// The built-in roles of an app's users.
@@ -51,11 +54,36 @@ pub(crate) struct Role {
     pub(crate) bypasses_policies: bool,
     /// The roles of which it is a direct member.
     pub(crate) groups: BTreeSet<String>,
+    /// `LOGIN`, which also needs a `password`.
+    pub(crate) can_log_in: bool,
+    pub(crate) password: Option<SqlPassword>,
+    /// When the password expires, in microseconds since 1970.
+    pub(crate) valid_until_micros: Option<i64>,
+    /// Whether a login has run definitions with its privileges. This outlasts `NOLOGIN`.
+    pub(crate) has_login_code: bool,
+    /// The default privileges of the objects that it creates.
+    pub(crate) grants: GrantSet,
+}
+
+impl Role {
+    /// Whether its code must never run with more rights than its own.
+    pub(crate) fn is_confined(&self) -> bool {
+        self.can_log_in || self.has_login_code
+    }
 }
 
 /// A role that no statement has changed.
-static PLAIN_ROLE: Role =
-    Role { is_created: false, inherits: true, bypasses_policies: false, groups: BTreeSet::new() };
+static PLAIN_ROLE: Role = Role {
+    is_created: false,
+    inherits: true,
+    bypasses_policies: false,
+    groups: BTreeSet::new(),
+    can_log_in: false,
+    password: None,
+    valid_until_micros: None,
+    has_login_code: false,
+    grants: GrantSet::EMPTY,
+};
 
 /// The roles that differ from [`PLAIN_ROLE`], by name.
 #[derive(Clone, Debug, PartialEq)]
@@ -105,7 +133,10 @@ impl RoleSet {
 
     /// Removes a role with its memberships. Returns whether it had been created.
     pub(crate) fn remove(&mut self, name: &str) -> bool {
-        self.edit_all(|role| role.groups.retain(|group| group != name));
+        self.edit_all(|role| {
+            role.groups.remove(name);
+            role.grants.remove_if(|grant| grant.role == name);
+        });
         self.0.remove(name).is_some_and(|role| role.is_created)
     }
 
@@ -117,6 +148,18 @@ impl RoleSet {
                 role.groups.remove(group);
             }
         });
+    }
+
+    /// `name`, and the roles of which it is a direct or indirect member.
+    pub(crate) fn list_all_groups<'s>(&'s self, name: &'s str) -> BTreeSet<&'s str> {
+        let mut groups = BTreeSet::new();
+        let mut pending = vec![name];
+        while let Some(name) = pending.pop() {
+            if groups.insert(name) {
+                pending.extend(self.get(name).groups.iter().map(String::as_str));
+            }
+        }
+        groups
     }
 
     /// Pairs of a role and one of its members, except for [`AUTHENTICATOR`].

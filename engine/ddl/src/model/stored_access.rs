@@ -4,8 +4,8 @@
 //! versions read and write the same records.
 
 use aerodb_proto::{
-    SqlColumnGrant, SqlDefaultPrivilege, SqlGrant, SqlRoleGrant, SqlSequenceDeclaration,
-    SqlSharedDeclaration, SqlTableDeclaration, SqlViewSource,
+    SqlColumnGrant, SqlDefaultPrivilege, SqlGrant, SqlRoleDetails, SqlRoleGrant,
+    SqlSequenceDeclaration, SqlSharedDeclaration, SqlTableDeclaration, SqlViewSource,
 };
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
@@ -161,6 +161,9 @@ impl GrantSet {
         for SqlRoleGrant { object, grantee } in &record.schema_usage {
             grants.grant(GrantObject::schema(object), [(grantee, "usage")]);
         }
+        for SqlRoleGrant { object, grantee } in &record.schema_creators {
+            grants.grant(GrantObject::schema(object), [(grantee, "create")]);
+        }
         if record.is_public_revoked_from_service {
             grants.set(GrantObject::schema("public"), SERVICE_ROLE, "usage", GrantState::Revoked);
         }
@@ -224,8 +227,50 @@ impl GrantSet {
     }
 }
 
+/// The attributes of `role` that need feature level 11, unless it has none.
+fn encode_details(name: &str, role: &Role) -> Option<SqlRoleDetails> {
+    let mut defaults = SqlSharedDeclaration::default();
+    role.grants.encode_defaults(&mut defaults);
+    let details = SqlRoleDetails {
+        name: String::new(),
+        can_log_in: role.can_log_in,
+        password: role.password.clone(),
+        valid_until_micros: role.valid_until_micros,
+        has_login_code: role.has_login_code,
+        default_privileges: defaults.default_privileges,
+        sequence_defaults: defaults.sequence_defaults,
+        has_private_functions: role.grants.has_private_functions(),
+    };
+    (details != SqlRoleDetails::default())
+        .then(|| SqlRoleDetails { name: name.to_owned(), ..details })
+}
+
 impl RoleSet {
-    pub(crate) fn of_shared(record: &SqlSharedDeclaration) -> Self {
+    fn decode_details(&mut self, details: &SqlRoleDetails) -> SqlResult<()> {
+        let mut grants = GrantSet::of_shared(&SqlSharedDeclaration {
+            default_privileges: details.default_privileges.clone(),
+            sequence_defaults: details.sequence_defaults.clone(),
+            ..SqlSharedDeclaration::default()
+        })?;
+        if details.has_private_functions {
+            grants.set(
+                GrantObject::future(FutureKind::Functions, ""),
+                "public",
+                "execute",
+                GrantState::Revoked,
+            );
+        }
+        self.edit(&details.name, |role| {
+            role.can_log_in = details.can_log_in;
+            role.password.clone_from(&details.password);
+            role.valid_until_micros = details.valid_until_micros;
+            role.has_login_code = details.has_login_code;
+            role.grants = grants;
+        });
+        Ok(())
+    }
+
+    pub(crate) fn of_shared(record: &SqlSharedDeclaration) -> SqlResult<Self> {
         let mut roles = Self::default();
         for name in &record.roles {
             roles.edit(name, |role| role.is_created = true);
@@ -245,7 +290,8 @@ impl RoleSet {
         for name in &record.revoked_roles {
             roles.change_membership(name, AUTHENTICATOR, false);
         }
-        roles
+        record.role_details.iter().try_for_each(|details| roles.decode_details(details))?;
+        Ok(roles)
     }
 }
 
@@ -261,6 +307,11 @@ impl DefinitionModel {
             memberships: roles.list_memberships().into_iter().map(encode_role_grant).collect(),
             assumable_roles: encode_strings(roles.list_assumable()),
             revoked_roles: encode_strings(roles.list_revoked()),
+            role_details: roles
+                .names()
+                .filter_map(|it| encode_details(it, roles.get(it)))
+                .collect(),
+            schema_creators: grants.list_on_schemas("create").map(encode_role_grant).collect(),
             schema_usage: grants.list_usage().map(encode_role_grant).collect(),
             is_public_revoked_from_service: self.is_usage_revoked("public", SERVICE_ROLE),
             file_grants: encode_grants(grants.list(GrantObject::Files)),

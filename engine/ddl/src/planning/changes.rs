@@ -36,7 +36,7 @@ use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::{SERVICE_ROLE, is_server_role};
 use crate::model::table_parts::ConstraintTiming;
-use crate::model::{API_ROLES, ModelTable, StatementOrigin, describe_key};
+use crate::model::{API_ROLES, DefinitionModel, ModelTable, StatementOrigin, describe_key};
 use crate::rendering::{quote_key, render_definitions, render_table};
 use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::system_catalog::refuse_catalog_uses;
@@ -124,7 +124,7 @@ pub(crate) fn plan_changes(
         let known = if change.before.is_some() && !change.is_recreated { known } else { None };
         let known = known.map(|(key, it)| (it, old.model.is_exposed(&key.schema)));
         let current = (table, model.is_exposed(&key.schema));
-        notices.extend(list_table_notices(key, known, current, model.postgres_rules));
+        notices.extend(list_table_notices(key, known, current, model));
         collections.push(change);
     }
     // Collections that SQL did not create, of which only the triggers can change.
@@ -557,13 +557,18 @@ pub(super) fn list_table_notices(
     key: &FullName,
     old: Option<(&ModelTable, bool)>,
     new: (&ModelTable, bool),
-    has_postgres_rules: bool,
+    model: &DefinitionModel,
 ) -> Vec<(&'static str, String)> {
     let name = describe_key(key);
+    let has_postgres_rules = model.postgres_rules;
+    let is_client = |role: &str| {
+        let is_backend =
+            model.roles.get(role).is_confined() || model.find_relation_owner(key) == Some(role);
+        !is_server_role(role) && (!is_backend || model.list_client_roles().contains(role))
+    };
     let list = |(table, is_exposed): (&ModelTable, bool)| {
         let mut notices = Vec::new();
-        let roles: BTreeSet<_> =
-            table.grants.list_roles().filter(|role| !is_server_role(role)).collect();
+        let roles: BTreeSet<_> = table.grants.list_roles().filter(|role| is_client(role)).collect();
         let (roles, others): (Vec<_>, Vec<_>) =
             roles.into_iter().partition(|role| has_postgres_rules || API_ROLES.contains(role));
         if let Some(role) = others.first()
@@ -603,7 +608,9 @@ pub(super) fn list_table_notices(
 /// Warns when custom roles come to exist without PostgreSQL's rules.
 fn add_role_notice(old: &StoredState<'_>, reader: &mut DefinitionReader) {
     let is_affected = |role: &String| old.model.postgres_rules || !old.model.roles.contains(role);
-    if !reader.model.postgres_rules && reader.model.roles.names().any(is_affected) {
+    if !reader.model.postgres_rules
+        && reader.model.roles.select(|role| role.is_created && !role.can_log_in).any(is_affected)
+    {
         let message = "without aerodb.postgres_rules, users with a custom role also have the \
                        privileges and policies of authenticated";
         reader.notify("warning", message.to_owned());

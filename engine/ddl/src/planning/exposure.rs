@@ -28,7 +28,7 @@ impl CatalogExposure {
             let FullName { schema, .. } = key;
             let old_version = None;
             let new_version = (table, model.is_exposed(schema));
-            list_table_notices(key, old_version, new_version, model.postgres_rules)
+            list_table_notices(key, old_version, new_version, model)
         });
         notices.filter(|(level, _)| *level == "warning").map(|(_, message)| message).collect()
     }

@@ -30,6 +30,7 @@ use aerodb_proto::{
 };
 use aerodb_sql::{SessionZone, SqlError, contain_panics};
 
+use crate::commands::ownership::DefinitionAuthor;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::model::CopyOnWrite;
@@ -58,6 +59,8 @@ pub struct StoredCatalog {
     pub is_below_level_11: bool,
     /// The default privileges that apply to the objects that statements create.
     pub initial_grants: InitialGrants,
+    /// Who has sent the statements.
+    pub author: DefinitionAuthor,
     /// The time that existing rows get in an added column with the default `now()`, in microseconds
     /// since 1970.
     pub now_micros: i64,
@@ -231,6 +234,7 @@ fn plan_replacement(
                 reader.model.inherit_key_order(Some(&old.model));
                 reader.model.lenient_helpers.clone_from(&old.model.lenient_helpers);
                 reader.model.inherit_stored(&old.model, origins);
+                reader.model.inherit_logins(&old.model);
                 if revert_origins.is_none() {
                     reader.model.record_new_sequence_types(&old.model);
                 }
@@ -269,7 +273,14 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
     let definitions =
         plan.definitions.clone().map_or_else(|| stored.definitions.clone(), CopyOnWrite::from);
     let zone = stored.zone.clone();
-    StoredCatalog { definitions, collections, zone, cache: stored.cache.clone(), ..*stored }
+    StoredCatalog {
+        definitions,
+        collections,
+        zone,
+        cache: stored.cache.clone(),
+        author: stored.author.clone(),
+        ..*stored
+    }
 }
 
 fn apply_statements<'s>(

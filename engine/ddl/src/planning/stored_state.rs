@@ -268,6 +268,7 @@ impl<'s> StoredState<'s> {
         reader.is_below_level_10 = self.stored.is_below_level_10;
         reader.is_below_level_11 = self.stored.is_below_level_11;
         reader.initial_grants = self.stored.initial_grants;
+        reader.author = self.stored.author.clone();
         reader
     }
 }

@@ -2,10 +2,10 @@
 
 use aerodb_sql::FullName;
 
-use super::{quote_key, quote_name};
-use crate::model::grants::{FutureKind, GrantObject, GrantSet};
+use super::{quote_key, quote_name, render_default_action};
+use crate::model::grants::{FutureKind, GrantObject, GrantSet, GrantState};
 use crate::model::roles::SERVICE_ROLE;
-use crate::model::{DefinitionModel, ModelSequence};
+use crate::model::{DefinitionModel, ModelSequence, ObjectName};
 
 impl ModelSequence {
     /// The statements that give the sequence exactly its privileges. They start with `REVOKE ALL`,
@@ -57,6 +57,17 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
     for role in model.roles.select(|role| role.bypasses_policies) {
         statements.push(format!("alter role {} bypassrls", quote_name(role)));
     }
+    for role in model.roles.select(|role| role.can_log_in) {
+        statements.push(format!("alter role {} login", quote_name(role)));
+    }
+    for (schema, role) in model.grants.list_on_schemas("create") {
+        statements.push(format!(
+            "grant create on schema {} to {}",
+            quote_name(schema),
+            quote_name(role)
+        ));
+    }
+    statements.extend(render_role_defaults(model));
     for (role, member) in model.roles.list_memberships() {
         statements.push(format!("grant {} to {}", quote_name(role), quote_name(member)));
     }
@@ -88,4 +99,39 @@ impl GrantSet {
         });
         statements.collect()
     }
+}
+
+/// The statements that define the default privileges of the objects that custom roles create.
+pub(crate) fn render_role_defaults(model: &DefinitionModel) -> Vec<String> {
+    let mut statements = Vec::new();
+    for creator in model.roles.names() {
+        for default in model.roles.get(creator).grants.list_default_entries() {
+            let verb = if default.state == GrantState::Revoked { "revoke" } else { "grant" };
+            let action = render_default_action(verb, default);
+            statements
+                .push(format!("alter default privileges for role {}{action}", quote_name(creator)));
+        }
+    }
+    statements
+}
+
+/// The statement that gives a schema, relation or type to `owner`.
+pub(crate) fn render_owner(
+    model: &DefinitionModel,
+    object: &ObjectName,
+    owner: &str,
+) -> Option<String> {
+    let (keyword, name) = match object {
+        ObjectName::Schema(name) => ("schema", quote_name(name)),
+        ObjectName::Type(key) if model.domains.contains_key(key) => ("domain", quote_key(key)),
+        ObjectName::Type(key) => ("type", quote_key(key)),
+        ObjectName::Relation(key) if model.tables.contains_key(key) => ("table", quote_key(key)),
+        ObjectName::Relation(key) if model.views.contains_key(key) => ("view", quote_key(key)),
+        // The sequence of a column follows its table.
+        ObjectName::Relation(key) if model.sequences.get(key)?.owner.is_none() => {
+            ("sequence", quote_key(key))
+        }
+        _ => return None,
+    };
+    Some(format!("alter {keyword} {name} owner to {}", quote_name(owner)))
 }

@@ -2,7 +2,7 @@
 //! Applying that SQL must give the same model again, so privileges are first revoked and then
 //! granted explicitly, whatever the default privileges are.
 
-mod access;
+pub(crate) mod access;
 mod comments;
 pub(crate) mod partitions;
 pub(crate) mod settings;
@@ -23,7 +23,7 @@ use crate::model::roles::SERVICE_ROLE;
 use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 use crate::model::{
     API_ROLES, ColumnType, DefinitionModel, ElementType, FORM_CLASSES, IndexKey, ModelCheck,
-    ModelColumn, ModelIndex, ModelTable, ValueSource,
+    ModelColumn, ModelIndex, ModelTable, ObjectName, ValueSource,
 };
 use crate::syntax::signatures::find_signature;
 use crate::syntax::triggers::{TriggerParts, render_switch};
@@ -210,6 +210,12 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
     let defaults = model.list_default_revocations(FutureKind::Tables, &key.schema);
     statements.extend(render_service_revocations(&name, &defaults, &table.grants));
     statements.extend(table.grants.render_columns(key));
+    if let Some(owner) = model.find_relation_owner(key) {
+        statements.extend(access::render_owner(model, &ObjectName::Relation(key.clone()), owner));
+        if model.is_row_security_forced(key) {
+            statements.push(format!("alter table {name} force row level security"));
+        }
+    }
     if table.has_row_security {
         statements.push(format!("alter table {name} enable row level security"));
     }
@@ -438,6 +444,11 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
         statements.push(format!("create sequence {}{}", quote_key(key), render_steps(model, key)));
         statements.extend(sequence.render_grants(model, key));
     }
+    for (object, owner) in model.list_owners() {
+        if !matches!(object, ObjectName::Relation(key) if model.tables.contains_key(key)) {
+            statements.extend(access::render_owner(model, object, owner));
+        }
+    }
     statements.extend(model.file_policies.iter().map(|it| render_policy(it, "storage.objects")));
     for (key, policies) in &model.service_policies {
         statements.extend(policies.iter().map(|it| render_policy(it, &quote_key(key))));
@@ -470,6 +481,11 @@ pub(crate) fn render_custom_defaults(model: &DefinitionModel, verb: &str) -> Vec
 }
 
 fn render_default(verb: &str, default: DefaultGrant<'_>) -> String {
+    format!("alter default privileges{}", render_default_action(verb, default))
+}
+
+/// What follows the creator in `ALTER DEFAULT PRIVILEGES`.
+fn render_default_action(verb: &str, default: DefaultGrant<'_>) -> String {
     let DefaultGrant { kind, schema, role, privilege, .. } = default;
     let objects = kind.keyword();
     let scope = match schema {
@@ -478,7 +494,7 @@ fn render_default(verb: &str, default: DefaultGrant<'_>) -> String {
     };
     let preposition = if verb == "grant" { "to" } else { "from" };
     let role = quote_name(role);
-    format!("alter default privileges{scope} {verb} {privilege} on {objects} {preposition} {role}")
+    format!("{scope} {verb} {privilege} on {objects} {preposition} {role}")
 }
 
 pub(crate) fn render_check_option(view: &aerodb_proto::SqlViewSource) -> &'static str {

@@ -14,7 +14,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use aerodb_sql::catalog::system::{SourceAccess, SystemContext, SystemFunction};
+use aerodb_sql::catalog::system::{SystemContext, SystemFunction};
 use aerodb_sql::print::{DefinitionPrinter, TextStyle};
 use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue};
 
@@ -23,7 +23,7 @@ use super::objects::SearchPath;
 use super::printing::{CatalogPrinter, VisibleSchema};
 use super::row_set::CatalogCell;
 use super::snapshot::CatalogSnapshot;
-use super::source_access::{authorize_source, redact_value};
+use super::source_access::{authorize_source, can_read_literals, redact_value};
 
 /// The fixed cost of a call.
 const CALL_STEPS: usize = 32;
@@ -195,5 +195,6 @@ pub(super) fn call_function(
         context.report_inexact_definition(&deviation)?;
     }
     let Some(column) = function.source_column else { return Ok(value) };
-    Ok(if access == SourceAccess::Full { value } else { redact_value(column, &value) })
+    let is_readable = arguments.first().is_some_and(|it| can_read_literals(catalog, context, it));
+    Ok(if is_readable { value } else { redact_value(column, &value) })
 }

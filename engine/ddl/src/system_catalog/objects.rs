@@ -33,7 +33,7 @@ pub(super) use namespaces::{
     OWNER, SearchPath, find_bundled_version, find_event_trigger_oid, find_extension_version,
     find_publication_oid, list_search_schemas, print_name,
 };
-pub(super) use privileges::{Grant, PRIVILEGE_LETTERS, is_superuser, print_acl};
+pub(super) use privileges::{Grant, PRIVILEGE_LETTERS, is_superuser, print_acl, print_owned_acl};
 pub(super) use relations::{RelationEntry, RelationKind};
 pub(super) use routine_headers::{ParameterMode, RoutineHeader};
 pub(super) use routines::{RoutineEntry, name_internal_function};

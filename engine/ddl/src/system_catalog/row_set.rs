@@ -72,6 +72,8 @@ pub(super) fn build_vector<T: Into<CatalogCell>>(items: impl IntoIterator<Item =
 pub(crate) enum RowSubject {
     Unrestricted,
     OwnerOnly,
+    /// An object that the role must own.
+    Owned(Oid),
     /// The role to which the row grants a privilege.
     Grantee(Oid),
     Relation(Oid),

@@ -24,7 +24,7 @@ use super::printing::REDACTED_MARK;
 use super::row_set::{CatalogRow, RowSet};
 use super::rows::{build_rows, build_settings};
 use super::snapshot::CatalogSnapshot;
-use super::source_access::{authorize_source, redact_value};
+use super::source_access::{authorize_source, can_read_literals, redact_value};
 use crate::syntax::cursor::refuse;
 
 /// The cost of checking a client's privileges on the subject of a row. A *step* is the unit in
@@ -252,7 +252,9 @@ pub(super) fn read_page(
             continue;
         }
         // `information_schema` shows an unprivileged role only the objects that it can use.
-        if access == SourceAccess::Denied && relation.schema == INFORMATION_SCHEMA {
+        if matches!(access, SourceAccess::Denied | SourceAccess::Owned)
+            && relation.schema == INFORMATION_SCHEMA
+        {
             context.meter().spend(VISIBILITY_STEPS)?;
             if !catalog.can_see(context.role(), row.subject) {
                 continue;
@@ -284,7 +286,8 @@ fn copy_row(
         if column.is_source && !value.is_null() && ROW_FILTERS.contains(&column.name) {
             authorize_source(context.source_access(), column.name)?;
         }
-        let is_redacted = column.is_source && context.source_access() != SourceAccess::Full;
+        let subject = if column.is_printed { value } else { &row.values[0] };
+        let is_redacted = column.is_source && !can_read_literals(catalog, context, subject);
         values[position] = if is_redacted && column.is_printed && !value.is_null() {
             // The value is only a reference, which the query later expands into SQL. The mark tells
             // that expansion to hide the literals.

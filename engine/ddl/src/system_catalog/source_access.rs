@@ -2,9 +2,11 @@
 
 use aerodb_sql::base::redaction::{RedactedValues, redact_literals};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::SourceAccess;
+use aerodb_sql::catalog::system::{SourceAccess, SystemContext};
 use aerodb_sql::{SqlError, SqlResult, SqlValue};
 
+use super::printing::TextReference;
+use super::snapshot::CatalogSnapshot;
 use crate::syntax::cursor::advise;
 
 /// The name of the columns that have comments.
@@ -18,6 +20,26 @@ pub(super) fn authorize_source(access: SourceAccess, subject: &str) -> SqlResult
     let message = format!("permission denied for {subject}, which shows definitions or comments");
     let error = SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message);
     Err(advise(error, "Select other columns, or read it in a security definer function."))
+}
+
+/// Whether the caller can read the literals and comments of the object that `subject` identifies,
+/// as an OID or a [`TextReference`].
+pub(super) fn can_read_literals(
+    catalog: &CatalogSnapshot,
+    context: &SystemContext<'_, '_>,
+    subject: &SqlValue,
+) -> bool {
+    match context.source_access() {
+        SourceAccess::Full => true,
+        SourceAccess::Denied | SourceAccess::Redacted => false,
+        SourceAccess::Owned => {
+            let oid = match subject {
+                SqlValue::Text(text) => TextReference::parse(text).map(|it| it.object),
+                other => other.as_oid(),
+            };
+            oid.is_some_and(|oid| catalog.is_owned_by(context.role(), oid))
+        }
+    }
 }
 
 /// Removes everything that can be a secret from a value of the source column `column`.

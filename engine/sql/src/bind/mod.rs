@@ -144,7 +144,7 @@ struct QueryBinder<'a> {
     slot_count: usize,
     buffer_count: usize,
     node_count: usize,
-    view: query::view::ViewContext,
+    view: query::view::ViewContext<'a>,
     views: Vec<ViewUse>,
     /// The schemas that qualify calls and need `USAGE`. Calls in views need none.
     called_schemas: Vec<String>,

@@ -11,6 +11,7 @@ mod define;
 pub(crate) mod expression_keys;
 mod function;
 mod identity;
+pub mod logins;
 pub(crate) mod long_names;
 mod lookup;
 pub mod names;
@@ -95,6 +96,8 @@ pub struct SqlCatalog {
     default_owner: Option<String>,
     /// The roles that `CREATE ROLE` has defined.
     pub created_roles: BTreeSet<String>,
+    /// The login roles and the owners of objects.
+    pub logins: Arc<logins::LoginCatalog>,
     /// The roles with `USAGE`, by schema. A schema without an entry is open to every role.
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The lowercase names of the settings whose database-wide values are unknown.

@@ -107,6 +107,8 @@ pub enum SourceAccess {
     Denied,
     /// The text without literals and comments.
     Redacted,
+    /// Everything of the objects that its role owns, and the rest as with `Redacted`.
+    Owned,
     /// Everything.
     Full,
 }
@@ -142,6 +144,10 @@ impl SystemContext<'_, '_> {
     pub fn source_access(&self) -> SourceAccess {
         if self.session.has_owner_rights() {
             SourceAccess::Full
+        } else if self.session.confinement.login.is_some()
+            && self.session.confinement.authors.is_empty()
+        {
+            SourceAccess::Owned
         } else if self.session.host.can_list_definitions() {
             SourceAccess::Redacted
         } else {

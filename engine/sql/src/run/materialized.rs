@@ -44,7 +44,7 @@ impl SqlSession<'_> {
         else {
             bail!(sqlstate::WRONG_OBJECT_TYPE, "\"{}\" is not a materialized view", name.name);
         };
-        if !self.has_owner_rights() {
+        if !self.owns_table(table) {
             bail!(
                 sqlstate::INSUFFICIENT_PRIVILEGE,
                 "must be owner of materialized view {}",
@@ -64,14 +64,16 @@ impl SqlSession<'_> {
         if was_populated != Some(options.has_data) {
             self.host.set_populated(table, options.has_data)?;
         }
+        let author = self.find_table_author(table);
         let table = quote_relation(&table.definition.schema, &table.definition.name);
         let query = quote_relation(MATERIALIZED_SCHEMA, query);
         let was_refreshing = std::mem::replace(&mut self.is_refreshing, true);
-        let result = self.run_generated(&format!("delete from {table}")).and_then(|()| {
+        let result = self.run_as_author(author, |session| {
+            session.run_generated(&format!("delete from {table}"))?;
             if !options.has_data {
                 return Ok(());
             }
-            self.run_generated(&format!("insert into {table} select * from {query}"))
+            session.run_generated(&format!("insert into {table} select * from {query}"))
         });
         self.is_refreshing = was_refreshing;
         result

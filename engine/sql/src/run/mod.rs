@@ -33,6 +33,7 @@ pub use self::session::SqlSession;
 pub(crate) use self::program::path_owner::PathOwner;
 use crate::base::{SqlResult, sqlstate};
 use crate::bind::bind_in_context;
+use crate::catalog::logins::ConfinedRole;
 use crate::catalog::{ProgramCache, SearchPath};
 use crate::plan::host::QueryResult;
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};
@@ -240,6 +241,9 @@ impl SqlSession<'_> {
         }
         if !query.field_uses.is_empty() {
             self.host.authorize_fields(&query.field_uses)?;
+            if !self.list_authors().is_empty() {
+                self.authorize_authors(&query.field_uses)?;
+            }
         }
         self.authorize_views(&query.views)?;
         if !self.is_in_stored_expression {
@@ -440,6 +444,7 @@ impl SqlSession<'_> {
     /// Evaluates a check, default, generated column or trigger condition.
     fn evaluate_standalone(
         &mut self,
+        author: Option<Arc<ConfinedRole>>,
         program: &ProgramSyntax,
         values: &[SqlValue],
         types: &[SqlType],
@@ -449,7 +454,8 @@ impl SqlSession<'_> {
         let context =
             QueryContext { program, cache: &cache, path: None, values, types, is_stable: true };
         let was_stored = std::mem::replace(&mut self.is_in_stored_expression, true);
-        let value = self.evaluate(&context, 0).and_then(|(value, source)| {
+        let value = self.run_as_author(author, |session| session.evaluate(&context, 0));
+        let value = value.and_then(|(value, source)| {
             // Cast strings in UTC, so that a default such as `'2024-01-01'` does not depend on the
             // session's time zone.
             let zone = (source == SqlType::Text).then(crate::value::SessionZone::default);

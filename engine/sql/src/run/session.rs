@@ -36,6 +36,7 @@ pub struct SqlSession<'a> {
     pub(crate) is_in_rpc: bool,
     /// Whether `set_config` may change the role and the JWT claims.
     pub(crate) can_change_identity: bool,
+    pub(crate) confinement: super::program::authors::Confinement,
     /// Whether `REFRESH MATERIALIZED VIEW` is running.
     pub(crate) is_refreshing: bool,
     /// Counts all writes, so that a statement notices those of its triggers.
@@ -107,6 +108,7 @@ impl<'a> SqlSession<'a> {
             is_in_script: false,
             is_in_rpc: false,
             can_change_identity: false,
+            confinement: Default::default(),
             is_refreshing: false,
             write_count: 0,
             effect_count: 0,
@@ -303,6 +305,7 @@ impl<'a> SqlSession<'a> {
         for _ in 0..std::mem::take(&mut self.open_savepoints) {
             self.host.close_savepoint(false);
         }
+        self.confinement.authors.clear();
         self.set_definer(false);
         self.path_owner = None;
         self.call_stack.clear();

@@ -171,6 +171,7 @@ impl SqlSession<'_> {
             }
             return Err(report_duplicate());
         }
+        self.refuse_other_authors("create a temporary table")?;
         let result = syntax.query.map(|id| self.run_query(context, id, usize::MAX)).transpose()?;
         let (selected, rows) = result.map(|(result, ..)| (result.row_type, result.rows)).unzip();
         let definition = self.catalog.define_temporary(
@@ -281,7 +282,7 @@ impl SqlSession<'_> {
     /// Refuses a caller without the owner's rights, and what the host's truncation would skip.
     fn check_truncation(&mut self, table: &SqlTable, syntax: &TruncateSyntax) -> SqlResult<()> {
         let name = &table.definition.name;
-        if !self.has_owner_rights() {
+        if !self.owns_table(table) {
             refuse!(
                 format!("TRUNCATE of {name} with the caller's rights"),
                 "Use DELETE, or a security definer function."

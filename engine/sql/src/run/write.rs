@@ -219,7 +219,9 @@ impl SqlSession<'_> {
                     row[at] = self.draw_serial_key(table)?;
                 }
                 (_, Some(default)) if needs_default(at) => {
-                    row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?
+                    let author = self.find_table_author(table);
+                    row[at] =
+                        self.evaluate_standalone(author, default, &[], &[], &column.column_type)?
                 }
                 _ => {}
             }
@@ -252,7 +254,8 @@ impl SqlSession<'_> {
         let row_type = SqlType::Row(change.table.row_type.clone());
         let (values, types) =
             ([change.new.clone(), change.old.clone()], [row_type.clone(), row_type]);
-        Ok(self.evaluate_standalone(condition, &values, &types, &SqlType::Bool)?.is_true())
+        let author = self.find_table_author(&change.table);
+        Ok(self.evaluate_standalone(author, condition, &values, &types, &SqlType::Bool)?.is_true())
     }
 
     /// Runs a trigger, and returns the row that it returned.
@@ -268,7 +271,10 @@ impl SqlSession<'_> {
                 let function = self.catalog.find_trigger_function(key).ok_or_else(|| {
                     error!(sqlstate::UNDEFINED_FUNCTION, "function {}() does not exist", key.name)
                 })?;
-                self.call_trigger(function, trigger, change, transitions)
+                let author = self.find_table_author(&change.table);
+                self.run_as_author(author, |it| {
+                    it.call_trigger(function, trigger, change, transitions)
+                })
             }
             TriggerAction::SetTextVector(columns) => {
                 self.update_text_vector(trigger, columns, &change.table, &change.new)
@@ -435,7 +441,8 @@ impl SqlSession<'_> {
             return Err(error.with_table(&table.definition.schema, name));
         }
         for (constraint, check) in &table.checks {
-            if self.evaluate_standalone(check, row, &table.field_types, &SqlType::Bool)?
+            let author = self.find_table_author(table);
+            if self.evaluate_standalone(author, check, row, &table.field_types, &SqlType::Bool)?
                 == SqlValue::Bool(false)
             {
                 let error = error!(

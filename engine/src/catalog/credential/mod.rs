@@ -77,6 +77,9 @@ pub enum Principal {
     User(SessionUser),
     /// An API key that is restricted to certain collections and operations.
     Scoped(KeyScope),
+    /// The connection of the SQL role with this name. It has no rights itself: each of its SQL
+    /// sessions starts by switching to that role.
+    Login(Arc<str>),
     /// The service key: it may do everything.
     Service,
 }
@@ -176,6 +179,8 @@ pub enum CredentialError {
     Key,
     /// The session has expired or was revoked.
     Session,
+    /// The SQL role was dropped, has lost `LOGIN`, or was given another password.
+    Login,
     /// The user is banned.
     Banned,
     /// The issuer of a third-party JWT is not trusted.
@@ -195,6 +200,7 @@ impl CredentialError {
     pub fn code(self) -> &'static str {
         match self {
             Self::Key
+            | Self::Login
             | Self::Issuer
             | Self::Audience
             | Self::Subject
@@ -211,6 +217,7 @@ impl CredentialError {
             Self::Key => "the API key is invalid, expired or revoked",
             Self::Session => "the session has expired or was revoked: sign in again",
             Self::Banned => "the user is banned",
+            Self::Login => "the role can no longer log in with this password",
             Self::Issuer => "invalid third-party token: its issuer is not trusted",
             Self::Audience => "invalid third-party token: it names none of the accepted audiences",
             Self::Subject => {
@@ -257,7 +264,7 @@ impl Principal {
         match self {
             Self::Service => Some(OperatorRole::Owner),
             Self::User(user) => user.operator,
-            Self::Anonymous | Self::Scoped(_) => None,
+            Self::Anonymous | Self::Scoped(_) | Self::Login(_) => None,
         }
     }
 
@@ -271,6 +278,16 @@ impl Principal {
         matches!(self.operator(), Some(OperatorRole::Owner | OperatorRole::Developer))
     }
 
+    /// The SQL role that has logged in with its password.
+    pub fn login_role(&self) -> Option<&str> {
+        if let Self::Login(role) = self { Some(role) } else { None }
+    }
+
+    /// Whether the caller can send SQL statements that write, in transactions of any size.
+    pub fn can_run_transactions(&self) -> bool {
+        self.is_developer() || matches!(self, Self::Login(_))
+    }
+
     /// Whether the caller has a read-only key. The leader refuses all of its commands.
     pub fn is_read_only_key(&self) -> bool {
         matches!(self, Self::Scoped(scope) if scope.is_read_only_key)
@@ -281,7 +298,7 @@ impl Principal {
         match self {
             Self::Anonymous => true,
             Self::User(user) => user.operator.is_none(),
-            Self::Scoped(_) | Self::Service => false,
+            Self::Scoped(_) | Self::Login(_) | Self::Service => false,
         }
     }
 
@@ -321,15 +338,31 @@ fn members(names: &[&str]) -> MemberNames {
     members
 }
 
-/// Authenticates `caller` by the first credential that it has: service key, third-party claims,
-/// client key or session. `find` reads a stored document by collection name and ID.
+/// The SQL roles that have `LOGIN` and a password.
+pub fn list_login_roles(
+    definitions: Option<&proto::SqlDefinitions>,
+) -> impl Iterator<Item = &proto::SqlRoleDetails> {
+    let shared = definitions.and_then(|definitions| definitions.declaration.as_deref());
+    let roles = shared.into_iter().flat_map(|shared| &shared.role_details);
+    roles.filter(|role| role.can_log_in && role.password.is_some())
+}
+
+/// Authenticates `caller` by the first credential that it has: service key, a role's password,
+/// third-party claims, client key or session. `find` reads a document by collection name and ID.
 pub(crate) fn identify<E: From<Error>>(
     caller: &proto::Caller,
     now_ms: u64,
-    has_postgres_rules: bool,
+    definitions: Option<&proto::SqlDefinitions>,
     find: impl Fn(&str, &str) -> Result<Option<Bytes>, E>,
 ) -> Result<Result<Principal, CredentialError>, E> {
-    let proto::Caller { key_id, session_id, client_key_id, external_claims, operates: _ } = caller;
+    let proto::Caller {
+        key_id,
+        session_id,
+        client_key_id,
+        external_claims,
+        password_id,
+        operates: _,
+    } = caller;
     if !key_id.is_empty() {
         return Ok(match find(SERVICE_KEYS.name, key_id)? {
             None => Err(CredentialError::Key),
@@ -338,7 +371,15 @@ pub(crate) fn identify<E: From<Error>>(
             Some(_) => assumed::assume_claims(external_claims),
         });
     }
+    if !password_id.is_empty() {
+        let role = list_login_roles(definitions)
+            .find(|role| role.password.as_ref().is_some_and(|it| it.id == *password_id));
+        return Ok(role
+            .map(|it| Principal::Login(it.name.as_str().into()))
+            .ok_or(CredentialError::Login));
+    }
     if !external_claims.is_empty() {
+        let has_postgres_rules = definitions.is_some_and(|it| it.postgres_rules);
         return third_party::identify_third_party(external_claims, has_postgres_rules, find);
     }
     if !client_key_id.is_empty() {
@@ -498,7 +539,7 @@ mod tests {
             };
             Ok(Some(Bytes::copy_from_slice(found.as_bytes())))
         };
-        identify(caller, 1_000, false, find).unwrap()
+        identify(caller, 1_000, None, find).unwrap()
     }
 
     #[test]

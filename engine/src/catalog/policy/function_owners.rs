@@ -20,7 +20,6 @@ use super::irregular_claims::ClaimReads;
 use super::{CollectionPolicies, ParsedPolicy};
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal, SecondFactor, SessionUser};
-use crate::catalog::sql::SqlSchema;
 use crate::document::date_time::InCollection;
 use crate::document::json::Value;
 
@@ -51,7 +50,7 @@ pub struct FunctionOwner {
 
 impl PartialEq for OwnerRole {
     fn eq(&self, other: &Self) -> bool {
-        self.stored == other.stored
+        std::ptr::eq(self, other) || self.stored == other.stored
     }
 }
 
@@ -67,6 +66,19 @@ fn build_template(condition: &str) -> Value {
 impl OwnerRole {
     pub(crate) fn new(stored: SqlOwnerRole) -> Self {
         Self { stored, policies: Mutex::default(), claim_reads: Mutex::default() }
+    }
+
+    /// The same role with full access to the tables that it owns, and none to any other.
+    pub(crate) fn restrict_to_owned(&self) -> Self {
+        let mut grants = Vec::new();
+        for collection in &self.stored.owned_collections {
+            grants.extend(AccessOperation::ALL.map(|operation| SqlOwnerGrant {
+                collection: collection.clone(),
+                operation: operation.name().to_owned(),
+                ..SqlOwnerGrant::default()
+            }));
+        }
+        Self::new(SqlOwnerRole { grants, ..self.stored.clone() })
     }
 
     /// Its privilege for `operation` on `collection`, if it has one.
@@ -119,11 +131,15 @@ impl OwnerRole {
 impl Principal {
     /// The principal of a function that `role` owns and `caller` calls.
     pub(crate) fn of_function_owner(
-        schema: &SqlSchema,
+        catalog: &Catalog,
         role: &str,
         caller: &SqlCaller,
     ) -> SqlResult<Self> {
-        let Some(known) = schema.find_owner_role(role) else {
+        let compiled = catalog.compile_sql();
+        if compiled.schema.catalog().logins.roles.contains_key(role) {
+            return Ok(Self::of_custom_role(compiled.load_role(role)?, caller.clone()));
+        }
+        let Some(known) = compiled.schema.find_owner_role(role) else {
             let message = format!("role \"{role}\" does not exist");
             return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message));
         };

@@ -567,7 +567,7 @@ pub(crate) fn has_role(principal: &Principal, role: &str) -> bool {
         Principal::User(user) if user.is_assumed_anon() => role == ANON,
         Principal::User(user) if role == AUTHENTICATED_ONLY => find_custom_role(user).is_none(),
         Principal::User(user) => role == AUTHENTICATED || role == user.role,
-        Principal::Scoped(_) | Principal::Service => false,
+        Principal::Scoped(_) | Principal::Login(_) | Principal::Service => false,
     }
 }
 

@@ -7,6 +7,7 @@ mod cron_jobs;
 pub(crate) mod errors;
 mod index_entries;
 pub(crate) mod input;
+mod logins;
 pub(crate) mod migration_history;
 pub(crate) mod named_types;
 pub(crate) mod packed_rows;

@@ -221,6 +221,9 @@ impl SqlSchema {
         }
         let created = definitions.declaration.iter().flat_map(|shared| &shared.roles);
         self.catalog.created_roles = created.cloned().collect();
+        if let Some(access) = &definitions.login_access {
+            self.catalog.logins = Arc::new(super::logins::compile_logins(access));
+        }
         for role in &definitions.owner_roles {
             self.owner_roles.insert(role.name.clone(), Arc::new(OwnerRole::new(role.clone())));
         }

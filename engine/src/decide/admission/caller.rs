@@ -60,7 +60,7 @@ pub(in crate::decide) fn check(
         let Some(collection) = collection else { return Ok::<_, Error>(None) };
         Ok(overlay.document(collection, id)?.map(|document| document.body.into_json()))
     };
-    Ok(match identify(caller, now_ms, overlay.catalog().has_postgres_rules(), find)? {
+    Ok(match identify(caller, now_ms, overlay.catalog().sql_definitions(), find)? {
         Err(invalid) => Err(refusal(invalid.code(), invalid.detail())),
         Ok(principal) if principal.is_owner() || inspects_sequence(command) => Ok(Some(principal)),
         Ok(principal) if principal.is_read_only_key() => {
@@ -130,7 +130,7 @@ fn accesses_only_documents(caller: &proto::Caller, command: &Command) -> bool {
     }
 }
 
-/// Whether a scoped key, or an operator who is not an owner, may run the command.
+/// Whether a scoped key, a login role, or an operator who is not an owner, may run the command.
 fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) -> bool {
     let Some(op) = &command.op else { return false };
     let may = |collection: &str, operations: &[AccessOperation]| {
@@ -155,8 +155,8 @@ fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) 
         | Op::ChangePolicies(_)
         | Op::CreateSnapshot(_)
         | Op::BeginRestore(_)
-        | Op::CommitTransaction(_)
         | Op::RestoreDocuments(_) => principal.is_developer(),
+        Op::CommitTransaction(_) => principal.can_run_transactions(),
         Op::Insert(insert) => may(&insert.collection, &[AccessOperation::Insert]),
         Op::Upsert(insert) => may(&insert.collection, upsert),
         Op::Put(put) => may(&put.collection, upsert),
@@ -190,10 +190,13 @@ fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) 
             }
         }),
         // Grants, and the caller's rights on each table, are checked while the SQL runs.
-        Op::RunSql(run) => run.call.is_some() || run.is_generated || principal.is_developer(),
+        Op::RunSql(run) => {
+            run.call.is_some() || run.is_generated || principal.can_run_transactions()
+        }
         Op::ChangeCatalog(change) => principal.is_developer() && is_sql_change(change),
+        // The planner has checked that a login role owns what its definitions change.
         Op::SqlTransaction(transaction) => {
-            principal.is_developer()
+            principal.can_run_transactions()
                 && transaction.steps.iter().all(|step| match &step.action {
                     Some(StepAction::Define(change)) => is_sql_change(change),
                     Some(StepAction::Run(_)) => true,

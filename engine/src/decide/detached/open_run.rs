@@ -121,7 +121,7 @@ impl StepContext {
     fn choose_transaction_limits(&mut self) {
         let overlay = &mut self.decider.overlay;
         overlay.spill.is_allowed = overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
-            && self.principal.as_ref().is_some_and(Principal::is_developer);
+            && self.principal.as_ref().is_some_and(Principal::can_run_transactions);
         if let Some(state) = &mut overlay.detached {
             state.sql_limits = if overlay.spill.is_allowed {
                 state.view.allow_spilling(SqlLimits::STREAMING)
@@ -208,7 +208,7 @@ impl OpenRun {
         // A scheduled job has no principal.
         decider.overlay.spill.can_plan_clears = matches!(command.op, Some(Op::RunSql(_)))
             && decider.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
-            && principal.is_none_or(Principal::is_developer);
+            && principal.is_none_or(Principal::can_run_transactions);
         let meter = WorkMeter::with_limit(decider.limits.command_steps_max);
         let evaluated = decider.evaluate(command, principal, &meter, (stamp.time_ms, *now_ms));
         decider.report_sql(command, principal, &meter);

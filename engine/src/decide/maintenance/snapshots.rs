@@ -281,6 +281,7 @@ fn stage_safety_snapshot(
     let covered = covered.into_iter().map(SnapshotCollection::of).collect();
     let made_by = match writer.principal {
         Some(Principal::User(user)) => format!("user {}", user.id),
+        Some(Principal::Login(role)) => format!("role {role}"),
         Some(Principal::Anonymous) => "anonymous".to_owned(),
         Some(Principal::Scoped(_) | Principal::Service) => "a key".to_owned(),
         None => String::new(),

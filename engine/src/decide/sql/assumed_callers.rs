@@ -3,11 +3,12 @@
 
 use std::cell::OnceCell;
 
+use aerodb_proto::SqlOwnerGrant;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult};
 
 use super::host::OverlayHost;
-use crate::catalog::credential::Principal;
+use crate::catalog::credential::{AccessOperation, Principal};
 use crate::decide::access::guard::PolicyGuard;
 use crate::query::sql::assume_role;
 
@@ -24,6 +25,21 @@ pub(super) struct AssumedCallers<'w> {
 }
 
 impl OverlayHost<'_, '_> {
+    /// The login role that has sent the statements.
+    pub(super) fn login_role(&self) -> Option<&str> {
+        self.assumed?.original?.login_role()
+    }
+
+    /// The privilege that the current role of a login has for `operation` on `collection`.
+    pub(super) fn find_login_grant(
+        &self,
+        collection: &str,
+        operation: AccessOperation,
+    ) -> Option<&SqlOwnerGrant> {
+        self.login_role()?;
+        self.writer.principal?.function_owner()?.role.find_grant(collection, operation)
+    }
+
     /// Continues as the `wanted` role and claims, or as the original caller for `None`.
     pub(super) fn switch_caller(&mut self, wanted: Option<&SqlCaller>) -> SqlResult<()> {
         let deny =
@@ -31,7 +47,15 @@ impl OverlayHost<'_, '_> {
         let slots = self.assumed.ok_or_else(deny)?;
         let (mut principal, mut guard) = (slots.original, None);
         if let Some(wanted) = wanted {
-            let requested = assume_role(self.writer.overlay.catalog(), wanted)?;
+            let catalog = self.writer.overlay.catalog();
+            let requested = match self.login_role() {
+                // A rewrite must fail instead of missing the rows that policies hide.
+                Some(login) if self.writer.overlay.sql.is_internal_step => {
+                    let role = catalog.compile_sql().load_role(login)?.restrict_to_owned();
+                    Principal::of_custom_role(role.into(), wanted.clone())
+                }
+                login => assume_role(catalog, wanted, login)?,
+            };
             // Reuse this caller's slot, or take the first empty one.
             let at = slots.callers.iter().position(|it| it.get().is_none_or(|it| *it == requested));
             let at = at.ok_or_else(|| {

@@ -77,6 +77,8 @@ pub(super) struct OverlaySql {
     trace: Option<Box<SqlTrace>>,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
+    /// The running statements were generated to rewrite or validate rows for a definition.
+    is_internal_step: bool,
     /// Whether an interactive transaction belongs to a connection or to a script.
     pub(super) transaction_mode: proto::SqlTransactionMode,
     /// The command has updated or deleted a row that contains a NUL character.
@@ -292,12 +294,14 @@ fn is_read_only(principal: &Principal, schema: &SqlSchema) -> bool {
     use AccessOperation::{Delete, Insert, Update};
     let can_write =
         |name: &str| [Insert, Update, Delete].into_iter().any(|it| principal.may(it, name));
-    !principal.is_bound_by_policies() && !schema.tables().any(|table| can_write(&table.collection))
+    !principal.is_bound_by_policies()
+        && principal.login_role().is_none()
+        && !schema.tables().any(|table| can_write(&table.collection))
 }
 
-/// Whether `request` has statements that an owner or a developer wrote.
+/// Whether `request` has statements that an owner, a developer or a login role wrote.
 fn is_script(request: &RunSql, principal: &Principal) -> bool {
-    principal.is_developer() && request.call.is_none() && !request.is_generated
+    principal.can_run_transactions() && request.call.is_none() && !request.is_generated
 }
 
 /// Stages the writes of `request` and returns its results.

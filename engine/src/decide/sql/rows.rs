@@ -356,8 +356,12 @@ impl OverlayHost<'_, '_> {
         Ok(id.into_uuid().to_string())
     }
 
-    /// Whether the caller can read every collection.
-    pub(super) fn is_privileged(&self) -> bool {
+    /// Whether the caller can read all rows and columns of the collection with this ID.
+    pub(super) fn is_privileged(&self, collection: u32) -> bool {
+        let table = self.schema.table(collection);
+        let grant =
+            table.and_then(|it| self.find_login_grant(&it.collection, AccessOperation::Select));
         self.writer.principal.is_some_and(Principal::is_developer)
+            || grant.is_some_and(|grant| grant.columns.is_empty() && grant.using.is_empty())
     }
 }

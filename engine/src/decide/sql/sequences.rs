@@ -10,6 +10,7 @@ use aerodb_sql::{SequenceRow, SqlError};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::base::hash_maps::DocKey;
+use crate::catalog::credential::AccessOperation;
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::base::error::DecideError;
 use crate::decide::locks::DrawKind;
@@ -98,7 +99,10 @@ impl OverlayHost<'_, '_> {
     ) -> Result<i64, HostError> {
         // Allow only definers and privileged callers. The counter's sequence name is derived from
         // its table, so the grants of a renamed sequence would not apply to it.
-        if !self.is_definer && !self.principal().is_some_and(|it| it.is_developer()) {
+        if !self.is_definer
+            && !self.principal().is_some_and(|it| it.is_developer())
+            && self.find_login_grant(collection, AccessOperation::Insert).is_none()
+        {
             let message = format!("permission denied for sequence {name}");
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message).into());
         }

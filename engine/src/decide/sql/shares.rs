@@ -55,6 +55,7 @@ pub(in crate::decide) fn rate_limit_key<'a>(
         (Some(Principal::User(user)), _) => &user.id,
         (Some(Principal::Service), Some(caller)) => &caller.key_id,
         (Some(Principal::Scoped(_)), Some(caller)) => &caller.client_key_id,
+        (Some(Principal::Login(_)), Some(caller)) => &caller.password_id,
         // These names cannot collide with a user or key, because no document ID starts with `_`.
         (Some(_), _) => "_anonymous",
         (None, _) if is_direct_sql_call => "_cron",

@@ -82,10 +82,12 @@ impl StatementSteps {
         let mut internal = step.is_internal.then(|| self.session.without_identity());
         let session = internal.as_mut().unwrap_or(&mut self.session);
         writer.overlay.sql.skips_triggers = step.skips_triggers;
+        writer.overlay.sql.is_internal_step = step.is_internal;
         writer.overlay.locks.sequences.is_transactional = step.is_internal;
         let results =
             run_request(writer, &request, principal, &mut self.notices, bytes_max, Some(session));
         writer.overlay.sql.skips_triggers = false;
+        writer.overlay.sql.is_internal_step = false;
         writer.overlay.locks.sequences.is_transactional = false;
         if let Some(internal) = &mut internal {
             self.session.take_triggers_from(internal);

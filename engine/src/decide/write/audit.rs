@@ -348,6 +348,7 @@ fn describe_actor(writer: &OverlayWriter<'_>) -> String {
         (Some(Principal::User(user)), _) => format!("user {}", user.id),
         (Some(Principal::Service), Some(caller)) => caller.key_id.clone(),
         (Some(Principal::Scoped(_)), Some(caller)) => caller.client_key_id.clone(),
+        (Some(Principal::Login(role)), _) => format!("role {role}"),
         (Some(_), _) => "anonymous".to_owned(),
         (None, _) => "system".to_owned(),
     }

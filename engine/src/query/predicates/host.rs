@@ -338,8 +338,9 @@ impl RoleHost for LookupHost<'_> {
     }
 
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
-        let assume =
-            |role: &str| Principal::of_function_owner(&self.scope.schema, role, self.caller());
+        let assume = |role: &str| {
+            Principal::of_function_owner(self.run.scans.catalog(), role, self.caller())
+        };
         self.owner = role.map(assume).transpose()?;
         Ok(())
     }

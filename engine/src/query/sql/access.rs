@@ -53,6 +53,9 @@ fn build_caller(who: &Principal) -> SqlCaller {
         Principal::Anonymous => ANON,
         Principal::Scoped(_) => SCOPED_KEY_ROLE,
         Principal::Service => SERVICE_ROLE,
+        Principal::Login(role) => {
+            return SqlCaller { role: role.to_string(), claims: None, is_owner: false };
+        }
         // Naming a user's role after a built-in one must not confer its grants.
         Principal::User(user) => match user.role.as_str() {
             "" | ANON | SERVICE_ROLE | OWNER_ROLE | SCOPED_KEY_ROLE | AUTH_SERVICE_ROLE
@@ -80,8 +83,17 @@ fn build_caller(who: &Principal) -> SqlCaller {
     }
 }
 
-/// The caller after `SET ROLE`. The interpreter has checked the role.
-pub(crate) fn assume_role(catalog: &Catalog, requested: &SqlCaller) -> SqlResult<Principal> {
+/// The caller after `SET ROLE`. The interpreter has checked the role. `login` is the login role
+/// of the session, if it has one.
+pub(crate) fn assume_role(
+    catalog: &Catalog,
+    requested: &SqlCaller,
+    login: Option<&str>,
+) -> SqlResult<Principal> {
+    if login == Some(requested.role.as_str()) {
+        let role = catalog.compile_sql().load_role(&requested.role)?;
+        return Ok(Principal::of_custom_role(role, requested.clone()));
+    }
     let mut members = match &requested.claims {
         Some(JsonValue::Object(members)) => members.to_vec(),
         _ => Vec::new(),
@@ -124,7 +136,7 @@ pub(crate) fn assume_role(catalog: &Catalog, requested: &SqlCaller) -> SqlResult
 /// # Errors
 /// `42501` for scoped keys, and for operators who cannot write documents.
 pub fn authorize_definer(who: &Principal) -> SqlResult<()> {
-    if who.is_bound_by_policies() || who.is_developer() {
+    if who.is_bound_by_policies() || who.can_run_transactions() {
         return Ok(());
     }
     let message = "scoped keys and read-only operators cannot call security definer functions";

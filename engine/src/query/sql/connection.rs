@@ -228,7 +228,7 @@ impl ConnectionStatement<'_> {
         let source_bytes = self.run.statements.first().map_or(0, String::len) as u64;
         let steps = session.meter().steps() + source_bytes * PARSE_STEPS_PER_BYTE;
         super::trace_session(session.meter());
-        let has_failed = result.is_err() && self.who.is_developer();
+        let has_failed = result.is_err() && self.who.can_run_transactions();
         let lasting_changes = has_failed.then(|| {
             let lasting = session.save_lasting_state();
             Box::new(self.list_changes(&lasting, &lasting.settings))
@@ -272,7 +272,7 @@ impl ConnectionStatement<'_> {
 
         let (mut state, context) = session.suspend_connection()?;
         // A read-only login must not see what a `SECURITY DEFINER` function has left behind.
-        if !self.who.is_developer() {
+        if !self.who.can_run_transactions() {
             state.temporary_tables = SavedTables::default();
         }
         let mut result_bytes = result.rows.len();
@@ -344,7 +344,9 @@ impl ConnectionStatement<'_> {
 
     /// Gives `session` the `state` of the connection.
     fn resume(&self, session: &mut SqlSession<'_>, state: ConnectionState) -> SqlResult<()> {
-        if self.who.is_developer() {
+        if let Some(role) = self.who.login_role() {
+            session.log_in(role)?;
+        } else if self.who.is_developer() {
             session.allow_identity_changes();
         } else if !self.who.is_read_only_key() {
             let message = "only service keys and read-only keys can run SQL on a connection";
@@ -431,7 +433,7 @@ impl ConnectionStatement<'_> {
         session.set_is_copy(self.run.copy_positions.contains(&0));
         let returned = if let StatementMode::Step(transaction) = mode
             && self.call.accepts_result_parts
-            && self.who.is_developer()
+            && self.who.can_run_transactions()
         {
             let mut writer = PartWriter {
                 spool: &mut transaction.parameter_parts,

@@ -194,8 +194,10 @@ pub(crate) fn execute_with_state(
             check_row_counts(run.expects_one_row, run.affected_rows_max, row_count, row_count)
                 .map(|()| results)
         }
-        None if who.is_developer() || who.is_read_only_key() => {
-            if who.is_developer() {
+        None if who.can_run_transactions() || who.is_read_only_key() => {
+            if let Some(role) = who.login_role() {
+                execution.session.log_in(role)?;
+            } else if who.is_developer() {
                 execution.session.allow_identity_changes();
             }
             let results = match state {

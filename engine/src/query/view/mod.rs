@@ -328,7 +328,7 @@ impl StateView {
         caller: &proto::Caller,
         now_ms: u64,
     ) -> Result<Result<Principal, CredentialError>, QueryError> {
-        identify(caller, now_ms, self.catalog.has_postgres_rules(), |collection, id| {
+        identify(caller, now_ms, self.catalog.sql_definitions(), |collection, id| {
             let collection = match collection == SERVICE_KEYS.name {
                 true => Some(API_KEYS),
                 false => self.catalog.get(collection).map(|found| found.id),

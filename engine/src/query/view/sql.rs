@@ -110,6 +110,15 @@ impl StateView {
         self.catalog.get(crate::catalog::sql::SQL_COLLECTION).cloned()
     }
 
+    /// Whether policies limit any privilege of the custom role `name`.
+    ///
+    /// # Errors
+    /// If the stored definitions are invalid.
+    pub fn is_subject_to_policies(&self, name: &str) -> SqlResult<bool> {
+        let role = self.catalog.compile_sql().load_role(name)?;
+        Ok(role.stored.grants.iter().any(|grant| !grant.using.is_empty()))
+    }
+
     /// See [`Catalog::has_sql_behavior`].
     pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
         self.catalog.has_sql_behavior(collection, operation)
@@ -173,11 +182,12 @@ impl StateView {
     /// The limits of a read by `who`. Service keys, read-only keys and admins are limited only by
     /// disk space and by the deadline of their request.
     pub fn choose_read_limits(&self, who: &Principal) -> SqlLimits {
-        let limits = if who.operator().is_some() || who.is_read_only_key() {
-            self.allow_spilling(SqlLimits::timed(self.limits.query_bytes_max))
-        } else {
-            SqlLimits::READING
-        };
+        let limits =
+            if who.operator().is_some() || who.is_read_only_key() || who.login_role().is_some() {
+                self.allow_spilling(SqlLimits::timed(self.limits.query_bytes_max))
+            } else {
+                SqlLimits::READING
+            };
         // Allow one row, so that a write fails as read-only (`25006`) instead of exceeding a limit.
         SqlLimits { written_rows_max: 1, ..limits }
     }
@@ -682,10 +692,12 @@ impl RoleHost for ReadingHost<'_> {
 
     fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
         let code = aerodb_sql::base::sqlstate::INSUFFICIENT_PRIVILEGE;
-        if caller.is_some() && !self.context.who.is_developer() {
+        if caller.is_some() && !self.context.who.can_run_transactions() {
             return Err(SqlError::new(code, "permission denied to set role"));
         }
-        self.assumed = caller.map(|it| sql::assume_role(&self.view.catalog, it)).transpose()?;
+        let login = self.context.who.login_role();
+        self.assumed =
+            caller.map(|it| sql::assume_role(&self.view.catalog, it, login)).transpose()?;
         self.caller = sql::describe_caller(self.assumed.as_ref().unwrap_or(self.context.who));
         self.policies.clear();
         Ok(())
@@ -704,7 +716,8 @@ impl RoleHost for ReadingHost<'_> {
     }
 
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
-        let assume = |role: &str| Principal::of_function_owner(self.schema, role, self.caller());
+        let assume =
+            |role: &str| Principal::of_function_owner(&self.view.catalog, role, self.caller());
         self.owner = role.map(assume).transpose()?;
         Ok(())
     }

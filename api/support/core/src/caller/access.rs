@@ -43,7 +43,7 @@ impl RouteAccess {
         without_leader: false,
     };
 
-    /// Allows service keys and read-only keys, which can be database logins.
+    /// Allows the callers that can open a connection: service keys, read-only keys and login roles.
     pub const DATABASE_LOGIN: Self =
         Self { anonymous: false, user: false, scoped: false, read_only_key: true, ..Self::OPEN };
 
@@ -54,6 +54,7 @@ impl RouteAccess {
             Principal::Scoped(_) if who.is_read_only_key() => self.read_only_key,
             Principal::Scoped(_) => self.scoped,
             Principal::User(user) => self.user || self.admits(user),
+            Principal::Login(_) => self == Self::DATABASE_LOGIN,
             Principal::Service => true,
         };
         match (admitted, who) {

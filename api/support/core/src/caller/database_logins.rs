@@ -5,6 +5,8 @@ use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::view::api_key_id;
 use aerodb_proto as proto;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -19,6 +21,8 @@ pub const DATABASE_LOGINS: SystemCollection =
 /// PostgreSQL's default, which is also the least that some drivers accept.
 const SCRAM_ITERATIONS: usize = 4_096;
 const SALT_BYTES: usize = 16;
+/// The start of a verifier in PostgreSQL's format.
+const SCRAM_PREFIX: &str = "SCRAM-SHA-256$";
 /// PostgreSQL's limit for identifiers.
 const USER_BYTES_MAX: usize = 63;
 /// Supabase's internal roles that cannot use an app's tables without a grant.
@@ -93,8 +97,8 @@ impl DatabaseLogin {
 /// A SCRAM-SHA-256 verifier (RFC 5802).
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ScramVerifier {
-    /// It is derived from the user name, so it does not reveal whether a login exists. Passwords
-    /// have 256 random bits, so they need no random salt.
+    /// A role's salt is random. That of a key is derived from the user name, so it does not reveal
+    /// whether the login exists; keys have 256 random bits.
     pub salt: Vec<u8>,
     /// The number of PBKDF2 rounds.
     pub iterations: usize,
@@ -117,7 +121,36 @@ impl ScramVerifier {
 
     /// A verifier for `password`, which must be ASCII.
     pub fn new(user: &str, password: &str) -> Self {
-        let Self { salt, iterations, .. } = Self::for_unknown_user(user);
+        Self::derive(Self::for_unknown_user(user).salt, password)
+    }
+
+    /// Reads a verifier in PostgreSQL's format.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (parameters, keys) = text.strip_prefix(SCRAM_PREFIX)?.split_once('$')?;
+        let (iterations, salt) = parameters.split_once(':')?;
+        let (stored_key, server_key) = keys.split_once(':')?;
+        Some(Self {
+            salt: STANDARD.decode(salt).ok()?,
+            iterations: iterations.parse().ok().filter(|count: &usize| *count > 0)?,
+            stored_key: STANDARD.decode(stored_key).ok()?.try_into().ok()?,
+            server_key: STANDARD.decode(server_key).ok()?.try_into().ok()?,
+        })
+    }
+
+    /// The stored form of a role's `password`, which the client may have hashed already.
+    pub fn hash_password(password: &str) -> proto::SqlPassword {
+        let Self { salt, iterations, stored_key, server_key } = Self::parse(password)
+            .unwrap_or_else(|| Self::derive(rand::random::<[u8; SALT_BYTES]>().to_vec(), password));
+        let salt = STANDARD.encode(salt);
+        let keys = [stored_key, server_key].map(|key| STANDARD.encode(key)).join(":");
+        proto::SqlPassword {
+            id: format!("{:032x}", rand::random::<u128>()),
+            verifier: format!("{SCRAM_PREFIX}{iterations}:{salt}${keys}"),
+        }
+    }
+
+    fn derive(salt: Vec<u8>, password: &str) -> Self {
+        let iterations = SCRAM_ITERATIONS;
 
         // PBKDF2 with HMAC-SHA-256, for a single output block.
         let mut round = sign(password.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()[..]].concat());

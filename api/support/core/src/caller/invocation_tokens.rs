@@ -46,8 +46,7 @@ pub struct InvocationGrant {
 impl InvocationGrant {
     /// Grants the permissions of `caller`, optionally limited to those of a developer.
     pub fn new(caller: proto::Caller, is_limited_to_developer: bool, until_ms: u64) -> Self {
-        let proto::Caller { key_id, client_key_id, session_id, external_claims, operates: _ } =
-            caller;
+        let proto::Caller { key_id, client_key_id, session_id, external_claims, .. } = caller;
         Self {
             key_id,
             client_key_id,
@@ -61,8 +60,13 @@ impl InvocationGrant {
     /// Resolves the grant in `view`. It is valid only as long as the caller's key or session is.
     pub(crate) fn identify(&self, state: &ApiState, view: &StateView) -> Result<Identity, Problem> {
         let Self { key_id, client_key_id, session_id, external_claims, .. } = self.clone();
-        let caller =
-            proto::Caller { key_id, client_key_id, session_id, external_claims, operates: false };
+        let caller = proto::Caller {
+            key_id,
+            client_key_id,
+            session_id,
+            external_claims,
+            ..Default::default()
+        };
         let identity = Identity::of(caller, Some(self.until_ms), view, state.clock())?;
         let limit = self.is_limited_to_developer.then_some(RightsLimit::Developer);
         Ok(Identity { limit, is_invocation: true, ..identity })

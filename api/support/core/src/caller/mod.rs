@@ -119,6 +119,7 @@ impl Identity {
             Principal::Service => identity.key_id.as_str().into(),
             Principal::Scoped(_) => identity.client_key_id.as_str().into(),
             Principal::User(user) => format!("user {}", user.id).into(),
+            Principal::Login(role) => format!("role {role}").into(),
             Principal::Anonymous => "anonymous".into(),
         };
         Ok(Self {
@@ -259,6 +260,7 @@ impl Caller {
             Principal::Anonymous => "anon",
             Principal::User(user) => &user.role,
             Principal::Scoped(_) => "scoped",
+            Principal::Login(_) => "login",
             Principal::Service => "service_role",
         }
     }
@@ -300,6 +302,16 @@ impl Caller {
         self.known.who.is_developer()
     }
 
+    /// The SQL role that has logged in with its password.
+    pub fn login_role(&self) -> Option<&str> {
+        self.known.who.login_role()
+    }
+
+    /// Whether it can send SQL statements that write.
+    pub fn can_run_transactions(&self) -> bool {
+        self.known.who.can_run_transactions()
+    }
+
     /// Whether this is a read-only key.
     pub fn is_read_only_key(&self) -> bool {
         self.known.who.is_read_only_key()
@@ -321,7 +333,7 @@ impl Caller {
         let is_of_app = match who {
             Principal::User(_) => !self.is_operator_account(),
             Principal::Anonymous => true,
-            Principal::Scoped(_) | Principal::Service => false,
+            Principal::Scoped(_) | Principal::Login(_) | Principal::Service => false,
         };
         is_of_app && !is_invocation
     }
@@ -355,7 +367,7 @@ impl Caller {
     /// The key for per-caller quotas. Service keys have no quota.
     pub(crate) fn quota_key(&self) -> Option<Cow<'_, str>> {
         match self.known.who {
-            Principal::Service => None,
+            Principal::Service | Principal::Login(_) => None,
             Principal::Anonymous => Some(self.network?.to_string().into()),
             Principal::User(_) | Principal::Scoped(_) => Some(self.id().into()),
         }
@@ -426,7 +438,9 @@ impl Caller {
     pub(crate) fn budget_caller(&self) -> BudgetCaller {
         match self.known.who {
             Principal::Anonymous => BudgetCaller::Network(self.network),
-            Principal::Service => BudgetCaller::Service(self.known.id.clone()),
+            Principal::Service | Principal::Login(_) => {
+                BudgetCaller::Service(self.known.id.clone())
+            }
             Principal::User(_) | Principal::Scoped(_) => {
                 BudgetCaller::Client(self.known.id.clone())
             }
@@ -461,7 +475,7 @@ impl Caller {
                 );
                 Problem::new(Code::Forbidden, detail)
             }
-            Principal::Scoped(_) | Principal::Service => {
+            Principal::Scoped(_) | Principal::Login(_) | Principal::Service => {
                 let detail = format!(
                     "this API key is not allowed to {operation} documents in {collection:?}"
                 );

@@ -153,6 +153,12 @@ impl<'h> BlockHost<'h> {
         reader: &'h mut DefinitionReader,
         context: Option<&'h mut BlockContext>,
     ) -> Self {
+        let login = reader.author.login();
+        let caller = SqlCaller {
+            role: login.unwrap_or("postgres").to_owned(),
+            claims: None,
+            is_owner: login.is_none(),
+        };
         Self {
             reader,
             context,
@@ -168,7 +174,7 @@ impl<'h> BlockHost<'h> {
             assumed_scans: BTreeSet::new(),
             is_volatile: Cell::new(false),
             inexact_definition: None,
-            caller: SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true },
+            caller,
         }
     }
 
@@ -195,7 +201,11 @@ impl<'h> BlockHost<'h> {
 
     fn open_session<'s>(&'s mut self, catalog: &'s SqlCatalog) -> SqlSession<'s> {
         let zone = self.reader.zone.clone();
+        let author = self.reader.author.clone();
         let mut session = SqlSession::new(catalog, self, BLOCK_LIMITS);
+        if let Some(login) = author.login() {
+            session.confine_to(login);
+        }
         session.set_zone(zone);
         session
     }

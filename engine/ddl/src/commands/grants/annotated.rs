@@ -1,4 +1,5 @@
-//! Privileges on types and on the database, which are recorded but not enforced.
+//! Privileges on types and on the database. Only `CONNECT` and `CREATE` are enforced, for login
+//! roles.
 
 use std::collections::BTreeSet;
 
@@ -54,6 +55,15 @@ impl DefinitionReader {
         }
         let initial = DATABASE_PRIVILEGES.list_initial();
         self.annotate_privileges(&ObjectName::of_database(), &DATABASE_PRIVILEGES, initial, change)
+    }
+
+    /// Removes the privileges of a role that is dropped.
+    pub(in crate::commands) fn forget_database_privileges(&mut self, role: &str) {
+        let database = ObjectName::of_database();
+        let kind = DATABASE_PRIVILEGES.kind;
+        let Some(mut entries) = self.find_annotated(&database, kind) else { return };
+        entries.retain(|entry| entry.split_once(' ').is_none_or(|(_, holder)| holder != role));
+        self.annotate_object(&database, ObjectPart::WHOLE, kind, Some(Vec::from_iter(entries)));
     }
 
     pub(super) fn change_type_privileges(

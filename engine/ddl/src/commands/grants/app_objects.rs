@@ -146,6 +146,14 @@ impl DefinitionReader {
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         self.spend(schemas.len() * change.roles.len())?;
+        if change.includes("create") && self.stores_owners() {
+            for (_, schema) in schemas {
+                // Dumps grant it to `public` and the API's roles, which must not open it to logins.
+                let roles = change.roles.iter().filter(|role| self.model.roles.contains(role));
+                let entries: Vec<_> = roles.map(|role| (role, "create")).collect();
+                self.model.grants.change(GrantObject::schema(schema), entries, change.is_granted);
+            }
+        }
         if !change.includes("usage") {
             return Ok(());
         }

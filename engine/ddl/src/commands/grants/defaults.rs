@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::SqlResult;
 
-use super::change::{PrivilegeChange, read_roles};
+use super::change::PrivilegeChange;
 use crate::commands::reader::DefinitionReader;
 use crate::model::API_ROLES;
 use crate::model::grants::{
-    FutureKind, GrantObject, GrantState, SEQUENCE_PRIVILEGES, is_built_in_default,
+    FutureKind, GrantObject, GrantState, Privilege, SEQUENCE_PRIVILEGES, is_built_in_default,
 };
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::roles::{BUILT_IN_MARK, SERVICE_ROLE, is_internal_role};
@@ -16,6 +16,20 @@ use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::cursor::StatementCursor;
 
 impl FutureKind {
+    /// The roles and privileges that `change` names for such objects in `schema`.
+    fn list_entries(self, schema: &str, change: &PrivilegeChange) -> Vec<(String, Privilege)> {
+        match self {
+            Self::Tables => {
+                [change.list_table_grants(), change.list_service_grants(schema)].concat()
+            }
+            Self::Sequences => change.list_sequence_grants(),
+            Self::Functions if change.includes("execute") => {
+                change.roles.iter().map(|role| (role.clone(), "execute")).collect()
+            }
+            Self::Functions | Self::Types => Vec::new(),
+        }
+    }
+
     fn read(cursor: &mut StatementCursor<'_>) -> SqlResult<Self> {
         match cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]) {
             Some("tables") => Ok(Self::Tables),
@@ -39,22 +53,13 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<()> {
         let mut schemas = vec![String::new()];
-        let mut applies = true;
+        let mut creators = vec![self.author.login().unwrap_or("postgres").to_owned()];
         while let Some(option) = cursor.eat_any(&["for role", "for user", "in schema"]) {
             if option == "in schema" {
                 schemas = cursor.read_list(StatementCursor::read_name)?;
                 schemas.iter().try_for_each(|schema| self.require_known_schema(schema))?;
             } else {
-                // No other role creates objects.
-                let creators = read_roles(cursor)?;
-                applies = creators.iter().any(|role| role == "postgres");
-                for role in creators.iter().filter(|role| !is_internal_role(role)) {
-                    let message = format!(
-                        "default privileges FOR ROLE {role} have no effect; only postgres creates \
-                         objects"
-                    );
-                    self.notify("warning", message);
-                }
+                creators = cursor.read_list(|cursor| self.read_role_name(cursor))?;
             }
         }
         let is_granted = cursor.eat("grant");
@@ -68,7 +73,10 @@ impl DefinitionReader {
         if !is_granted && change.names("service_role") && !self.model.postgres_rules {
             self.warn_of_service_role();
         }
-        if !applies {
+        for creator in creators.iter().filter(|role| !is_internal_role(role)) {
+            self.change_role_defaults(creator, objects, &schemas, &change)?;
+        }
+        if creators.iter().all(|role| role != "postgres") {
             schemas.clear();
         }
         for schema in schemas.extract_if(.., |schema| !is_app_schema(schema)) {
@@ -78,7 +86,9 @@ impl DefinitionReader {
             if !schemas.is_empty() {
                 self.warn_of_omitted_roles(&change);
             }
-            self.remove_unstored_grantees(&mut change);
+            if creators.iter().any(|role| is_internal_role(role)) {
+                self.remove_unstored_grantees(&mut change);
+            }
         }
         if objects == FutureKind::Sequences {
             self.warn_of_unenforced(&change);
@@ -86,20 +96,11 @@ impl DefinitionReader {
         let is_built_in = is_granted && cursor.text.contains(BUILT_IN_MARK);
         let is_declared = is_granted && !is_built_in && !self.is_below_level_11;
         for schema in &schemas {
-            let entries = match objects {
-                FutureKind::Tables => {
-                    [change.list_table_grants(), change.list_service_grants(schema)].concat()
-                }
-                FutureKind::Sequences => change.list_sequence_grants(),
-                FutureKind::Functions if change.includes("execute") => {
-                    change.roles.iter().map(|role| (role.clone(), "execute")).collect()
-                }
-                FutureKind::Functions => continue,
-                FutureKind::Types => {
-                    self.change_type_defaults(schema, &change)?;
-                    continue;
-                }
-            };
+            if objects == FutureKind::Types {
+                self.change_type_defaults(schema, &change)?;
+                continue;
+            }
+            let entries = objects.list_entries(schema, &change);
             self.spend(entries.len())?;
             let object = GrantObject::future(objects, schema);
             for (role, privilege) in entries {
@@ -112,6 +113,36 @@ impl DefinitionReader {
             if self.model.postgres_rules {
                 self.change_service_defaults(objects, schema, &change);
             }
+        }
+        Ok(())
+    }
+
+    /// Changes the default privileges of the objects that the custom role `creator` creates.
+    fn change_role_defaults(
+        &mut self,
+        creator: &str,
+        kind: FutureKind,
+        schemas: &[String],
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        if !self.stores_owners() || !self.model.roles.contains(creator) || kind == FutureKind::Types
+        {
+            self.notify(
+                "warning",
+                format!("these default privileges FOR ROLE {creator} have no effect"),
+            );
+            return Ok(());
+        }
+        for schema in schemas {
+            let object = GrantObject::future(kind, schema);
+            let entries = kind.list_entries(schema, change);
+            self.spend(entries.len())?;
+            self.model.roles.edit(creator, |role| {
+                role.grants.change(object.clone(), entries, change.is_granted);
+                if kind == FutureKind::Functions && schema.is_empty() && change.names("public") {
+                    role.grants.change_implied(object, "public", &["execute"], change.is_granted);
+                }
+            });
         }
         Ok(())
     }
@@ -168,7 +199,11 @@ impl DefinitionReader {
         if self.stores_all_grantees() {
             return;
         }
-        for role in change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str())) {
+        let is_unstored = |role: &mut String| {
+            !API_ROLES.contains(&role.as_str()) && !self.model.roles.get(role).is_confined()
+        };
+        let unstored: Vec<_> = change.roles.extract_if(.., is_unstored).collect();
+        for role in unstored {
             if change.is_granted {
                 let message = format!(
                     "default privileges for {role} have no effect without aerodb.postgres_rules \

@@ -20,7 +20,7 @@ impl DefinitionReader {
 
     /// The grants that a sequence in `schema` starts with.
     pub(in crate::commands) fn list_initial_sequence_grants(&self, schema: &str) -> GrantSet {
-        let has_rules = self.model.postgres_rules;
+        let has_rules = self.model.postgres_rules || self.author.login().is_some();
         if self.is_loading() || (!has_rules && self.initial_grants == InitialGrants::All) {
             return GrantSet::of_open_sequence();
         }
@@ -40,6 +40,16 @@ impl DefinitionReader {
         schema: &str,
     ) -> GrantSet {
         let mut grants = GrantSet::EMPTY;
+        if let Some(login) = self.author.login() {
+            let own = &self.model.roles.get(login).grants;
+            let defaults =
+                own.list_defaults().filter(|it| it.kind == kind && it.applies_in(schema));
+            grants.grant(GrantObject::Relation, defaults.map(|it| (it.role, it.privilege)));
+            if kind == FutureKind::Functions && !own.has_private_functions() {
+                grants.grant(GrantObject::Relation, [(BACKEND_ROLE, "execute")]);
+            }
+            return grants;
+        }
         let defaults = self.model.grants.list_defaults();
         for default in defaults.filter(|it| it.kind == kind && it.applies_in(schema)) {
             let DefaultGrant { role, privilege, .. } = default;

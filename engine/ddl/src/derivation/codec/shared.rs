@@ -99,7 +99,7 @@ pub(crate) fn decode_shared(
     Ok(DefinitionModel {
         schemas: schemas.iter().cloned().collect(),
         extensions: extensions.iter().cloned().collect(),
-        roles: RoleSet::of_shared(record),
+        roles: RoleSet::of_shared(record)?,
         grants: GrantSet::of_shared(record)?,
         lenient_helpers: lenient_helpers.iter().cloned().collect(),
         publication: decode_publication(publication.clone().unwrap_or_default())?,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_sql::FullName;
 use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 
 use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
@@ -11,6 +12,7 @@ use crate::model::grants::{FutureKind, GrantObject, GrantSet, SEQUENCE_PRIVILEGE
 use crate::model::roles::{AUTHENTICATOR, CLIENT_ROLES, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, is_key};
+use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::RowSubject;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -49,6 +51,11 @@ fn grant_all(roles: &[&str], privileges: &[&'static str]) -> BTreeSet<Grant> {
 
 /// An access control list, with items such as `anon=r/postgres`.
 pub(crate) fn print_acl(grants: &BTreeSet<Grant>) -> Vec<String> {
+    print_owned_acl(OWNER, grants)
+}
+
+/// Like [`print_acl`], for an object of `owner`, who is the grantor of all its privileges.
+pub(crate) fn print_owned_acl(owner: &str, grants: &BTreeSet<Grant>) -> Vec<String> {
     let mut letters: BTreeMap<&str, String> = BTreeMap::new();
     for (privilege, letter) in PRIVILEGE_LETTERS {
         for (role, _) in grants.iter().filter(|(_, granted)| *granted == privilege) {
@@ -57,10 +64,10 @@ pub(crate) fn print_acl(grants: &BTreeSet<Grant>) -> Vec<String> {
     }
     let mut items: Vec<_> = letters.into_iter().collect();
     // `PUBLIC` comes first, then the owner, then the other roles by name.
-    items.sort_by_key(|(role, _)| (*role != "public", *role != OWNER));
+    items.sort_by_key(|(role, _)| (*role != "public", *role != owner));
     let print = |(role, letters): (&str, String)| {
         let grantee = if role == "public" { String::new() } else { quote_name(role) };
-        format!("{grantee}={letters}/{OWNER}")
+        format!("{grantee}={letters}/{}", quote_name(owner))
     };
     items.into_iter().map(print).collect()
 }
@@ -74,6 +81,32 @@ fn apply_recorded(grants: &mut BTreeSet<Grant>, recorded: &GrantSet, object: Gra
 }
 
 impl CatalogSnapshot {
+    pub(crate) fn find_schema_owner(&self, schema: &str) -> &str {
+        self.model.find_owner(&ObjectName::Schema(schema.to_owned())).unwrap_or(OWNER)
+    }
+
+    /// The owner of the relation or type `key`.
+    pub(crate) fn find_named_owner(&self, key: &FullName) -> &str {
+        let is_type = self.model.has_type(key) && !self.model.has_relation(key);
+        let object =
+            if is_type { ObjectName::Type(key.clone()) } else { ObjectName::Relation(key.clone()) };
+        self.model.find_owner(&object).unwrap_or(OWNER)
+    }
+
+    /// Whether `role` owns the object with this OID. If several objects share it, it must own all.
+    pub(crate) fn is_owned_by(&self, role: &str, oid: Oid) -> bool {
+        let owners = [
+            self.relations().get(oid).map(|it| self.find_relation_owner(it)),
+            self.routines().get(oid).map(|it| it.owner()),
+            self.types().get(oid).map(|it| self.find_named_owner(&it.key)),
+            self.constraints().get(&oid).map(|it| self.find_named_owner(&it.parent)),
+            self.triggers().get(&oid).map(|it| self.find_named_owner(&it.table)),
+            self.find_schema_name(oid).map(|it| self.find_schema_owner(it)),
+        ];
+        let owners: BTreeSet<&str> = owners.into_iter().flatten().collect();
+        !owners.is_empty() && owners.is_subset(&self.model.list_grantees(role))
+    }
+
     /// Returns the grants on a whole relation, including implicit ones such as those of the owner.
     pub(crate) fn list_relation_grants(&self, relation: &RelationEntry) -> BTreeSet<Grant> {
         let key = &relation.key;
@@ -88,12 +121,17 @@ impl CatalogSnapshot {
                 if relation.kind.is_table() { &TABLE_PRIVILEGES } else { &SEQUENCE_PRIVILEGES };
             return grant_all(&[owner.as_str()], privileges);
         }
+        // The model records those privileges of a custom owner that can be revoked.
+        let owner = self.find_relation_owner(relation);
+        let implied: &[&str] =
+            if owner == OWNER { &[OWNER, SERVICE_ROLE] } else { &[SERVICE_ROLE] };
         if let Some(sequence) = self.model.sequences.get(key) {
-            let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &SEQUENCE_PRIVILEGES);
+            let mut grants = grant_all(implied, &SEQUENCE_PRIVILEGES);
             apply_recorded(&mut grants, &sequence.grants, GrantObject::Relation);
             return grants;
         }
-        let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &TABLE_PRIVILEGES);
+        let mut grants = grant_all(implied, &TABLE_PRIVILEGES);
+        grants.extend(grant_all(&[owner], &["truncate", "references", "trigger"]));
         if let Some(table) = self.find_table(relation) {
             // Outside `public`, the service key needs a grant.
             if relation.schema() != "public" {
@@ -160,7 +198,9 @@ impl CatalogSnapshot {
         }
         let mut grants = grant_all(&roles, &["usage"]);
         apply_recorded(&mut grants, &self.model.grants, GrantObject::schema(schema));
-        grants.extend(grant_all(&[OWNER], &["usage", "create"]));
+        if self.find_schema_owner(schema) == OWNER {
+            grants.extend(grant_all(&[OWNER], &["usage", "create"]));
+        }
         grants
     }
 
@@ -244,6 +284,7 @@ impl CatalogSnapshot {
                     .any(|it| self.find_role_oid(it) == oid);
             }
             RowSubject::OwnerOnly => None,
+            RowSubject::Owned(oid) => return self.is_owned_by(role, oid),
             RowSubject::Relation(oid) => {
                 self.relations().get(oid).map(|it| self.list_covering_grants(it, None))
             }

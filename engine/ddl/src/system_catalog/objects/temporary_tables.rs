@@ -12,7 +12,7 @@ use aerodb_sql::catalog::system::{
 use aerodb_sql::{ColumnSource, FullName, IndexKind, SqlResult};
 
 use super::indexes::describe_compiled_index;
-use super::namespaces::{OWNER, SearchPath, list_search_schemas};
+use super::namespaces::{SearchPath, list_search_schemas};
 use super::relations::RelationEntry;
 use crate::model::grants::GrantSet;
 use crate::model::{
@@ -160,9 +160,11 @@ impl CatalogSnapshot {
         if self.migration_tables().contains(key) { LISTED_TEMPORARY_SCHEMA } else { &key.schema }
     }
 
-    /// The role that owns `relation`. Only a temporary one can belong to a role other than `OWNER`.
+    /// The role that owns `relation`. An index or partition has the owner of its table.
     pub(crate) fn find_relation_owner(&self, relation: &RelationEntry) -> &str {
-        self.temporary_owners.get(&self.find_root(relation).key).map_or(OWNER, String::as_str)
+        let key = &self.find_root(self.find_root(relation)).key;
+        let temporary = self.temporary_owners.get(key).map(String::as_str);
+        temporary.unwrap_or_else(|| self.find_named_owner(key))
     }
 
     /// The schemas in which a relation is looked up. `pg_temp` is first unless `path` names it.

@@ -43,7 +43,7 @@ pub(crate) enum TextKind {
 #[derive(Clone, Copy)]
 pub(crate) struct TextReference {
     kind: TextKind,
-    object: Oid,
+    pub(crate) object: Oid,
     /// The number of a column, the position of a parameter, or the OID of a policy or publication.
     part: u32,
 }

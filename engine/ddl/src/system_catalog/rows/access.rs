@@ -11,8 +11,8 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 const COLUMN_PRIVILEGES: [&str; 4] = ["insert", "references", "select", "update"];
 
 /// As in Supabase, `authenticator` is the login role of the API, which switches to client roles.
-fn can_log_in(role: &str) -> bool {
-    is_superuser(role) || role == "authenticator"
+fn can_log_in(catalog: &CatalogSnapshot, role: &str) -> bool {
+    is_superuser(role) || role == "authenticator" || catalog.model.roles.get(role).can_log_in
 }
 
 /// Fills `pg_roles`.
@@ -27,7 +27,7 @@ pub(super) fn add_roles(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             rolsuper: is_superuser(name),
             rolinherit: catalog.model.roles.get(name).inherits,
             rolcreaterole: is_superuser(name),
-            rolcanlogin: can_log_in(name),
+            rolcanlogin: can_log_in(catalog, name),
             rolbypassrls: is_superuser(name) || is_bypassing,
         });
     }
@@ -48,7 +48,7 @@ pub(super) fn add_role_attributes(catalog: &CatalogSnapshot, rows: &mut RowSet) 
 
 /// Fills `pg_user`.
 pub(super) fn add_users(catalog: &CatalogSnapshot, rows: &mut RowSet) {
-    for (name, oid) in catalog.roles().iter().filter(|(name, _)| can_log_in(name)) {
+    for (name, oid) in catalog.roles().iter().filter(|(name, _)| can_log_in(catalog, name)) {
         add_row!(rows, {
             usename: name,
             usesysid: *oid,

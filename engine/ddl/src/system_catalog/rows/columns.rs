@@ -4,7 +4,7 @@ use super::relations::is_updatable;
 use super::sequences::describe_sequence;
 use super::types::set_type_columns;
 use crate::model::{AnnotationKind, ObjectPart, PartKind, ValueSource};
-use crate::system_catalog::objects::{RelationEntry, RelationKind, print_acl};
+use crate::system_catalog::objects::{RelationEntry, RelationKind, print_owned_acl};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -49,6 +49,7 @@ pub(super) fn add_attributes(
             ValueSource::Identity { .. } => "d",
             _ => "",
         };
+        let grants = catalog.list_column_grants(relation, Some(&column.name));
         add_row!(rows, {
             attrelid: relation.oid,
             attname: &column.name,
@@ -68,7 +69,7 @@ pub(super) fn add_attributes(
             attislocal: !relation.is_partition(),
             attinhcount: i32::from(relation.is_partition()),
             attcollation: catalog.find_collation_oid(column),
-            attacl: print_acl(&catalog.list_column_grants(relation, Some(&column.name))),
+            attacl: print_owned_acl(catalog.find_relation_owner(relation), &grants),
         });
     }
 }

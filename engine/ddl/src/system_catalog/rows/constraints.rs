@@ -184,7 +184,7 @@ pub(super) fn add_used_columns(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    rows.subject = RowSubject::OwnerOnly;
+    rows.subject = RowSubject::Owned(relation.oid);
     for constraint in list_standard(catalog, relation) {
         let (table, columns) = match &constraint.kind {
             ConstraintKind::Foreign(key) => (&key.table, key.referred.clone()),
@@ -203,7 +203,7 @@ pub(super) fn add_used_tables(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    rows.subject = RowSubject::OwnerOnly;
+    rows.subject = RowSubject::Owned(relation.oid);
     for constraint in list_standard(catalog, relation) {
         match &constraint.kind {
             ConstraintKind::Key { .. } => add_named(catalog, &constraint, &relation.key, rows),
@@ -237,8 +237,8 @@ pub(super) fn add_references(
 
 /// Fills `information_schema.check_constraints`.
 pub(super) fn add_checks(catalog: &CatalogSnapshot, rows: &mut RowSet) {
-    rows.subject = RowSubject::OwnerOnly;
     for constraint in catalog.constraints().values() {
+        rows.subject = RowSubject::Owned(constraint.oid);
         if matches!(constraint.kind, ConstraintKind::Check(_)) {
             add_row!(rows, {
                 constraint_schema: catalog.find_listed_schema(&constraint.parent),
@@ -248,6 +248,7 @@ pub(super) fn add_checks(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         }
     }
     for relation in catalog.relations().iter() {
+        rows.subject = RowSubject::Owned(relation.oid);
         for (name, number) in list_not_null_checks(catalog, relation) {
             add_row!(rows, {
                 constraint_schema: relation.schema(),

@@ -7,7 +7,7 @@ use crate::model::{AnnotationKind, ObjectName};
 use crate::system_catalog::declarations::find_class_oid;
 use crate::system_catalog::objects::{
     RelationEntry, derive_oid, find_bundled_version, find_extension_oid, find_extension_version,
-    find_publication_oid, print_acl,
+    find_publication_oid, print_acl, print_owned_acl,
 };
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -22,8 +22,10 @@ pub(super) fn add_database(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 /// Fills `pg_namespace`.
 pub(super) fn add_namespaces(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in catalog.schemas() {
-        let acl = print_acl(&catalog.list_schema_grants(name));
-        add_row!(rows, { oid: *oid, nspname: name, nspacl: acl });
+        let acl =
+            print_owned_acl(catalog.find_schema_owner(name), &catalog.list_schema_grants(name));
+        let owner = catalog.find_role_oid(catalog.find_schema_owner(name));
+        add_row!(rows, { oid: *oid, nspname: name, nspowner: owner, nspacl: acl });
     }
 }
 
@@ -31,7 +33,7 @@ pub(super) fn add_namespaces(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 pub(super) fn add_standard_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in catalog.schemas() {
         rows.subject = RowSubject::Schema(*oid);
-        add_row!(rows, { schema_name: name });
+        add_row!(rows, { schema_name: name, schema_owner: catalog.find_schema_owner(name) });
     }
 }
 

@@ -8,7 +8,9 @@ use crate::model::partitions::PartitionBound;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::rendering::partitions::split_list;
 use crate::rendering::quote_key;
-use crate::system_catalog::objects::{ConstraintKind, RelationEntry, RelationKind, print_acl};
+use crate::system_catalog::objects::{
+    ConstraintKind, RelationEntry, RelationKind, print_owned_acl,
+};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -80,8 +82,12 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         || (relation.index.is_some() && !is_partitioned_index);
     let constraints = catalog.list_constraints(relation);
     let checks = constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check(_)));
-    let acl =
-        (!relation.is_temporary()).then(|| print_acl(&catalog.list_relation_grants(relation)));
+    let acl = (!relation.is_temporary()).then(|| {
+        print_owned_acl(
+            catalog.find_relation_owner(relation),
+            &catalog.list_relation_grants(relation),
+        )
+    });
     let partitioning = table.and_then(|table| table.partitioning.as_ref());
     let is_view = catalog.find_view(relation).is_some();
     let persistence = if relation.is_temporary() {
@@ -184,11 +190,12 @@ pub(super) fn add_table(catalog: &CatalogSnapshot, relation: &RelationEntry, row
 }
 
 /// Fills `pg_views`.
-pub(super) fn add_view(_: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
+pub(super) fn add_view(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     if relation.kind == RelationKind::View {
         add_row!(rows, {
             schemaname: relation.schema(),
             viewname: relation.name(),
+            viewowner: catalog.find_relation_owner(relation),
             definition: TextKind::ViewQuery.of(relation.oid),
         });
     }
@@ -196,7 +203,7 @@ pub(super) fn add_view(_: &CatalogSnapshot, relation: &RelationEntry, rows: &mut
 
 /// Fills `pg_matviews`.
 pub(super) fn add_materialized_view(
-    _: &CatalogSnapshot,
+    catalog: &CatalogSnapshot,
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
@@ -204,6 +211,7 @@ pub(super) fn add_materialized_view(
         add_row!(rows, {
             schemaname: relation.schema(),
             matviewname: relation.name(),
+            matviewowner: catalog.find_relation_owner(relation),
             hasindexes: !relation.index_oids.is_empty(),
             definition: TextKind::ViewQuery.of(relation.oid),
         });

@@ -5,7 +5,7 @@ use aerodb_sql::SqlValue;
 use super::access::add_grant;
 use super::types::name_data_type;
 use crate::system_catalog::declarations::{DATABASE_NAME, Oid};
-use crate::system_catalog::objects::{ParameterMode, RoutineEntry, print_acl};
+use crate::system_catalog::objects::{ParameterMode, RoutineEntry, print_owned_acl};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -61,7 +61,7 @@ pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             proargtypes: build_vector(inputs),
             prosrc: &header.body,
             proconfig: header.print_settings(),
-            proacl: print_acl(&catalog.list_routine_grants(routine)),
+            proacl: print_owned_acl(routine.owner(), &catalog.list_routine_grants(routine)),
         });
         if parameters.iter().any(|parameter| parameter.default.is_some()) {
             set_columns!(rows, { proargdefaults: TextKind::ParameterDefaults.of(routine.oid) });

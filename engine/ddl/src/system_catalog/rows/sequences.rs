@@ -80,6 +80,7 @@ pub(super) fn add_named_sequence(
     add_row!(rows, {
         schemaname: relation.schema(),
         sequencename: relation.name(),
+        sequenceowner: catalog.find_relation_owner(relation),
         data_type: SqlValue::object_name(ObjectClass::Type, sequence.type_oid, type_name),
         start_value: sequence.start,
         min_value: sequence.minimum,

@@ -113,7 +113,8 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         set_subscripting(entry, rows);
         if let Some(object) = catalog.model.find_type_object(&entry.key) {
             let grants = catalog.list_annotated_grants(&object, AnnotationKind::TypePrivileges);
-            set_columns!(rows, { typacl: print_acl(&grants) });
+            let owner = catalog.find_role_oid(catalog.find_named_owner(&entry.key));
+            set_columns!(rows, { typacl: print_acl(&grants), typowner: owner });
         }
         if let Some(domain) = catalog.model.domains.get(&entry.key) {
             let default = domain.default.is_some().then(|| TextKind::DomainDefault.of(entry.oid));

@@ -150,7 +150,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundRelation> {
         let base = self.allocate_slots(table.width() + 1)?;
         // Track the table for column privileges, unless a view reads it with its owner's rights.
-        if !self.view.as_owner && !table.is_system && !table.is_temporary {
+        if !self.reads_as_owner(table) && !table.is_system && !table.is_temporary {
             self.field_uses.tables.push((base, table.clone()));
         }
         let relation = BoundRelation {
@@ -368,7 +368,7 @@ impl QueryBinder<'_> {
                 table,
                 relation.base,
                 is_locked.then_some(RowOperation::Update),
-                self.view.as_owner,
+                self.reads_as_owner(table),
             ),
             NameScope::from_relation(relation),
         ))

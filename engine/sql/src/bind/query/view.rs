@@ -17,12 +17,14 @@ use crate::value::{RowType, SqlType};
 
 /// The view whose query is being bound.
 #[derive(Clone, Copy, Default)]
-pub(in crate::bind) struct ViewContext {
+pub(in crate::bind) struct ViewContext<'a> {
     /// Zero outside of views.
     pub(in crate::bind) depth: usize,
     /// Whether relations are read with the owner's rights. As in PostgreSQL, only the innermost
     /// view decides, so a `security_invoker` view applies policies even inside a definer view.
-    pub(in crate::bind) as_owner: bool,
+    as_owner: bool,
+    /// The custom role that owns the view.
+    owner: Option<&'a str>,
 }
 
 /// A table's id and the name of one of its columns.
@@ -126,6 +128,16 @@ fn record_table<'p>(table: &'p SqlTable, base: usize, origins: &mut SlotOrigins<
 }
 
 impl<'a> QueryBinder<'a> {
+    /// Whether the view that is being bound reads `table` without any check. The view of a custom
+    /// role does that only for the role's own relations, and reads others with the caller's rights.
+    pub(in crate::bind) fn reads_as_owner(&self, table: &SqlTable) -> bool {
+        self.view.as_owner
+            && self.view.owner.is_none_or(|role| {
+                let owner = self.catalog.logins.find_owner(table);
+                owner.is_some_and(|owner| owner.role == role && !owner.is_subject_to_policies)
+            })
+    }
+
     /// Calls `bind` with the names and rights of the query of `view`, which must not see the
     /// statement's variables, relations or CTEs.
     pub(in crate::bind) fn enter_view<T>(
@@ -143,7 +155,10 @@ impl<'a> QueryBinder<'a> {
         let scopes = std::mem::take(&mut self.scopes);
         let ctes = std::mem::take(&mut self.ctes);
         let recorder = self.recorder.take();
-        self.view = ViewContext { depth: outer.depth + 1, as_owner: !view.definition.is_invoker };
+        let catalog = self.catalog;
+        let owner = catalog.logins.find_owner(&view.table).map(|owner| owner.role.as_str());
+        self.view =
+            ViewContext { depth: outer.depth + 1, owner, as_owner: !view.definition.is_invoker };
         let result = with_stack(|| bind(self));
         self.view = outer;
         self.program = program;
@@ -167,10 +182,11 @@ impl<'a> QueryBinder<'a> {
         alias: Option<&AliasSyntax>,
     ) -> SqlResult<BoundFrom> {
         let (outer, definition) = (self.view, &view.definition);
+        let as_owner = self.reads_as_owner(&view.table);
         self.views.push(ViewUse {
             view: view.clone(),
             is_nested: outer.depth > 0,
-            as_owner: outer.as_owner,
+            as_owner,
             write: None,
             writes_as_owner: false,
         });

@@ -239,7 +239,7 @@ impl<'a> QueryBinder<'a> {
         target.views.push(ViewUse {
             view: view.clone(),
             is_nested: self.view.depth > 0,
-            as_owner: self.view.as_owner,
+            as_owner: self.reads_as_owner(&view.table),
             write: None,
             writes_as_owner: !has_trigger && !view.definition.is_invoker,
         });

@@ -179,8 +179,9 @@ impl SqlSession<'_> {
         let row = [value.clone().cast(&types[0].base(), &types[0], &mut self.meter)?];
         for (constraint, check) in &domain.checks {
             // A check can call a function that takes the domain, so limit the recursion depth.
-            let result =
-                self.descend(|it| it.evaluate_standalone(check, &row, types, &SqlType::Bool))?;
+            let author = self.find_table_author(&domain);
+            let result = self
+                .descend(|it| it.evaluate_standalone(author, check, &row, types, &SqlType::Bool))?;
             if result == SqlValue::Bool(false) {
                 let error = error!(
                     sqlstate::CHECK_VIOLATION,

@@ -12,7 +12,7 @@ use crate::base::limits::{PAGE_ROWS_MAX, with_stack};
 use crate::base::profile::ScanPath;
 use crate::base::{OperatorWork, SqlResult};
 use crate::plan::host::{
-    ScanCondition, ScanOperator, ScanPage, ScanRequest, ScanTest, SearchKind, StoredRow,
+    FieldUse, ScanCondition, ScanOperator, ScanPage, ScanRequest, ScanTest, SearchKind, StoredRow,
 };
 use crate::plan::{ConditionPlan, ScanPlan, TestPlan};
 use crate::run::{QueryFrame, SqlSession, count_row_bytes};
@@ -189,6 +189,19 @@ impl<'a> SqlSession<'a> {
     /// Reads one page from the host, and records the work in the profiles.
     fn read_page(&mut self, scan: &ScanPlan, request: &ScanRequest<'_>) -> SqlResult<ScanPage> {
         self.meter.spend(16)?;
+        // A query such as `count(*)` uses no field.
+        if !(self.list_authors().is_empty()
+            || scan.as_owner
+            || scan.table.is_system
+            || scan.table.is_temporary)
+        {
+            let table = scan.table.clone();
+            self.authorize_authors(&[FieldUse {
+                table,
+                write: request.purpose,
+                fields: Vec::new(),
+            }])?;
+        }
         let (rows_read, steps) = (self.meter.read_rows(), self.meter.steps());
         self.meter.path = None;
         // In a definer view, switch to the owner's rights for the scan only. The functions that the

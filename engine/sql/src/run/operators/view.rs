@@ -32,7 +32,7 @@ impl<'a> SqlSession<'a> {
             // A write with the view owner's rights would bypass the table's policies. Refuse it
             // unless the SQL already runs with those rights, or the caller acts as the database
             // owner.
-            if *writes_as_owner && !self.has_owner_rights() {
+            if *writes_as_owner && !self.owns_table(&view.table) {
                 refuse!(
                     format!("writing with the owner's rights through view {}", definition.name),
                     "Set security_invoker, or give the view an INSTEAD OF trigger."

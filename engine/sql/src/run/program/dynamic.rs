@@ -234,6 +234,7 @@ impl SqlSession<'_> {
             row_count = self.run_table_command(&context, &command)?;
         }
         if row_count.is_none() {
+            self.refuse_other_authors("run a definition")?;
             self.host.apply_definition(query.source)?;
         }
         let row_type = RowType::new(Vec::new())?;

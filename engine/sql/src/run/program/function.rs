@@ -21,9 +21,6 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::TypeSyntax;
 use crate::value::{SqlType, SqlValue, TextOrder};
 
-/// The steps for switching to the custom role that owns a function, and back.
-const ROLE_SWITCH_STEPS: usize = 64;
-
 pub(in crate::run) fn name_operation(operation: RowOperation) -> &'static str {
     match operation {
         RowOperation::Insert => "INSERT",
@@ -54,6 +51,9 @@ impl SqlSession<'_> {
     /// Whether the current role has a privilege that is granted to `grantees`.
     pub(crate) fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
         let (caller, catalog) = (self.host.caller(), self.catalog);
+        if !self.list_authors().iter().all(|author| author.is_granted(grantees)) {
+            return false;
+        }
         if self.has_owner_rights() || (grantees.contains(BACKEND_ROLE) && self.is_backend_role()) {
             return true;
         }
@@ -122,6 +122,10 @@ impl SqlSession<'_> {
     fn find_path_owner(&self, function: &SqlFunction) -> Option<PathOwner> {
         let syntax = &function.syntax;
         let Some(path) = &syntax.options.search_path else {
+            // A login role could otherwise substitute its own tables for those of `postgres`.
+            if syntax.options.is_definer && function.owner.is_none() && self.is_confined() {
+                return None;
+            }
             return self.path_owner.clone().filter(|_| !syntax.program.is_resolved_early);
         };
         let is_system_schema =
@@ -138,7 +142,10 @@ impl SqlSession<'_> {
 
     /// Fails unless the current role has `EXECUTE` on `function`.
     pub(in crate::run) fn require_execute(&self, function: &SqlFunction) -> SqlResult<()> {
-        let is_held = |role: &str| self.is_granted_to_request(&BTreeSet::from([role.to_owned()]));
+        let is_held = |owner: &str| {
+            let holders = function.grantees.iter().cloned().chain([owner.to_owned()]);
+            self.is_granted_to_request(&holders.collect())
+        };
         if !self.is_granted_to_request(&function.grantees) && !function.owner().is_some_and(is_held)
         {
             bail!(
@@ -205,7 +212,14 @@ impl SqlSession<'_> {
                 (Some(value), _) => value,
                 // A default counts toward the call depth, because it can call the function itself.
                 (None, Some(default)) => self.descend(|it| {
-                    it.evaluate_standalone(default, &[], &[], &function.parameter_types[slot])
+                    let author = it.find_author(function.owner());
+                    it.evaluate_standalone(
+                        author,
+                        default,
+                        &[],
+                        &[],
+                        &function.parameter_types[slot],
+                    )
                 })?,
                 (None, None) => bail!(
                     sqlstate::UNDEFINED_FUNCTION,
@@ -224,7 +238,7 @@ impl SqlSession<'_> {
                 });
             }
         }
-        self.run_function(function, run)
+        self.run_function(function, run, path_owner.clone())
     }
 
     /// Calls a trigger function with `NEW`, `OLD` and the `TG_` variables set. `transitions` is the
@@ -291,7 +305,7 @@ impl SqlSession<'_> {
             self.host.set_outer_trigger(Some(&change.table));
         }
         self.trigger_depth += 1;
-        let returned = self.run_function(function, run);
+        let returned = self.run_function(function, run, path_owner.clone());
         self.trigger_depth -= 1;
         if self.trigger_depth == 0 {
             self.host.set_outer_trigger(None);
@@ -334,15 +348,22 @@ impl SqlSession<'_> {
         &mut self,
         function: &'p SqlFunction,
         run: ProgramRun<'p>,
+        path_owner: Option<PathOwner>,
     ) -> SqlResult<SqlValue> {
-        let Some(role) = function.acting_role() else {
-            return self.run_function_body(function, run);
+        let author = self.find_author(function.owner());
+        if !function.is_definer() {
+            return self.run_as_author(author, |session| {
+                session.run_function_body(function, run, path_owner)
+            });
+        }
+        let outer_authors =
+            std::mem::replace(&mut self.confinement.authors, Vec::from_iter(author));
+        let result = match function.owner() {
+            Some(role) => self
+                .run_as_role(role, |session| session.run_function_body(function, run, path_owner)),
+            None => self.run_function_body(function, run, path_owner),
         };
-        self.meter.spend(ROLE_SWITCH_STEPS)?;
-        let outer_role = self.host.function_owner().map(str::to_owned);
-        self.host.set_function_owner(Some(role))?;
-        let result = self.run_function_body(function, run);
-        self.host.set_function_owner(outer_role.as_deref())?;
+        self.confinement.authors = outer_authors;
         result
     }
 
@@ -352,6 +373,7 @@ impl SqlSession<'_> {
         &mut self,
         function: &'p SqlFunction,
         mut run: ProgramRun<'p>,
+        path_owner: Option<PathOwner>,
     ) -> SqlResult<SqlValue> {
         let (options, outer_bytes) = (&function.syntax.options, self.meter.function_bytes);
         self.meter.spend(16 + run.values.len())?;
@@ -363,7 +385,6 @@ impl SqlSession<'_> {
         // PostgreSQL checks that privilege only when it resolves a name.
         let is_stored = function.syntax.program.is_resolved_early;
         let was_stored = std::mem::replace(&mut self.is_in_stored_expression, is_stored);
-        let path_owner = self.find_path_owner(function);
         let outer_path_owner = std::mem::replace(&mut self.path_owner, path_owner);
         let was_volatile = (!options.is_stable).then(|| self.host.set_volatile(true));
         self.call_stack

@@ -5,6 +5,7 @@
 //! Expressions are evaluated as queries with one column.
 
 mod assign;
+pub(super) mod authors;
 pub(crate) mod call_stack;
 mod cursors;
 pub(crate) mod dynamic;
@@ -228,7 +229,10 @@ impl SqlSession<'_> {
             }
             StatementKind::ReturnQuery(query) => self.return_query(run, query)?,
             StatementKind::Refused(verb) => return Err(refuse_in_function(verb)),
-            StatementKind::Definition(source) => self.host.apply_definition(source)?,
+            StatementKind::Definition(source) => {
+                self.refuse_other_authors("run a definition")?;
+                self.host.apply_definition(source)?;
+            }
             StatementKind::Open(cursor, query) => self.open_cursor(run, *cursor, query)?,
             StatementKind::Fetch(fetch) => self.run_fetch(run, fetch)?,
             StatementKind::Table(command) => {

@@ -387,7 +387,11 @@ impl SqlSession<'_> {
     /// Fails unless the current role can use the temporary `table`. A pooled connection serves
     /// several roles, which must not get each other's rows.
     pub(crate) fn authorize_temporary(&self, table: &SqlTable) -> SqlResult<()> {
-        if self.connection.is_none() || self.has_owner_rights() {
+        self.refuse_other_authors("use a temporary table")?;
+        // A login role must not substitute its table for one that a definer function names.
+        if self.confinement.login.is_none()
+            && (self.connection.is_none() || self.has_owner_rights())
+        {
             return Ok(());
         }
         let rows = &self.temporary.tables[self.temporary.locate(table)?];

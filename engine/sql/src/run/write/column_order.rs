@@ -43,7 +43,9 @@ impl SqlSession<'_> {
                 row[at] = self.eval(frame, value)?;
             } else if let Some(default) = default_expression {
                 // A default cannot read columns, so it gets no input values or types.
-                row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?;
+                let author = self.find_table_author(table);
+                row[at] =
+                    self.evaluate_standalone(author, default, &[], &[], &column.column_type)?;
             } else if is_primary_key(table, &table.column_fields[at]) {
                 // A serial key has no default expression, because the storage layer generates it.
                 // Request the ID now, although the row is incomplete, so that later columns see it

@@ -91,7 +91,8 @@ impl SqlSession<'_> {
                 Some(stored) if !assigned.contains(&&TableField::Column(at)) => stored.clone(),
                 // Compute in UTC, so that the stored value does not depend on the session.
                 _ => self.with_zone(Some(SessionZone::default()), |session| {
-                    session.evaluate_standalone(program, row, types, &types[at])
+                    let author = session.find_table_author(table);
+                    session.evaluate_standalone(author, program, row, types, &types[at])
                 })?,
             };
         }

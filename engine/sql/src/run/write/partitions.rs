@@ -30,8 +30,9 @@ impl SqlSession<'_> {
                 default = Some(partition);
                 continue;
             };
+            let author = self.find_table_author(table);
             if self
-                .evaluate_standalone(condition, row, &table.field_types, &SqlType::Bool)?
+                .evaluate_standalone(author, condition, row, &table.field_types, &SqlType::Bool)?
                 .is_true()
             {
                 return Ok(Some(partition));

@@ -218,7 +218,9 @@ impl RoleHost for OverlayHost<'_, '_> {
     }
 
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
-        let assume = |role: &str| Principal::of_function_owner(self.schema, role, self.caller());
+        let assume = |role: &str| {
+            Principal::of_function_owner(self.writer.overlay.catalog(), role, self.caller())
+        };
         let owner = role.map(assume).transpose()?;
         let now_ms = self.writer.stamp.time_ms;
         let meter = self.writer.meter;

@@ -109,7 +109,7 @@ impl OverlayHost<'_, '_> {
         let collection = self.writer.overlay.catalog().by_id(table.id());
         if let Some(stored) = collection.and_then(|it| it.sql_table.as_deref())
             && is_connection
-            && self.is_privileged()
+            && self.is_privileged(table.id())
         {
             let key = stored.primary_key.iter().filter_map(|name| table.table.row_type.find(name));
             let shown: Vec<_> = key.filter_map(|at| Some(values.get(at)?.to_string())).collect();
@@ -326,7 +326,7 @@ impl OverlayHost<'_, '_> {
                 )));
             }
             let mut error = violate_unique(self.name_constraint(collection, index));
-            if self.is_privileged() {
+            if self.is_privileged(collection) {
                 let columns = self.list_declared_columns(collection);
                 let key = describe_key(index, columns, &current_row)?;
                 error.detail = Some(format!("{key} already exists."));

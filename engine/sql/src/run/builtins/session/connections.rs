@@ -30,6 +30,10 @@ fn notify(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResul
     }
     session.effect_count += 1;
     // A notification that the host writes as a row counts toward the limits on writes.
+    // A view or policy could pass on rows that only its reader can see.
+    if session.trigger_depth == 0 {
+        session.refuse_other_authors("notify")?;
+    }
     if session.host.send_notification(channel, payload)? {
         session.meter.count_request(channel.len() + payload.len())?;
     } else {

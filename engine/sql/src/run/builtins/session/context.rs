@@ -40,6 +40,9 @@ fn enqueue(
     body: &SqlValue,
     rest: &[SqlValue],
 ) -> SqlResult<SqlValue> {
+    if context.session.is_confined() {
+        bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for schema net");
+    }
     let (Text(url), Int(timeout_ms)) = (url, &rest[2]) else {
         bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "the URL and the timeout must not be null")
     };

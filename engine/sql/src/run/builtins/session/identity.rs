@@ -71,6 +71,9 @@ impl SqlSession<'_> {
 
     /// The value of `session_user`.
     pub(in crate::run::builtins) fn name_session_user(&self) -> &str {
+        if let Some(login) = &self.confinement.login {
+            return login;
+        }
         let caller = self.host.caller();
         let has_set_role = self.can_change_identity && find_assumed_role(&self.settings).is_some();
         if caller.is_owner || has_set_role {
@@ -85,6 +88,19 @@ impl SqlSession<'_> {
     /// Lets the statements of this session change their role and claims.
     pub fn allow_identity_changes(&mut self) {
         self.can_change_identity = true;
+    }
+
+    /// Marks the session as that of a login role, which must already be the host's caller.
+    pub fn confine_to(&mut self, login: &str) {
+        self.confinement.login = Some(login.into());
+    }
+
+    /// Gives the session the rights of a login role, which can switch only to its own groups.
+    pub fn log_in(&mut self, login: &str) -> SqlResult<()> {
+        self.confine_to(login);
+        self.can_change_identity = true;
+        let caller = SqlCaller { role: login.to_owned(), claims: None, is_owner: false };
+        self.host.assume_caller(Some(&caller))
     }
 
     /// The claims that `auth.jwt()` returns.
@@ -112,7 +128,7 @@ impl SqlSession<'_> {
 
     /// Fails if the running code must not change the identity setting `name`.
     pub(in crate::run::builtins) fn authorize_identity_change(&self, name: &str) -> SqlResult<()> {
-        if !self.can_change_identity || self.trigger_depth > 0 {
+        if !self.can_change_identity || self.trigger_depth > 0 || self.has_other_author() {
             bail!(
                 sqlstate::INSUFFICIENT_PRIVILEGE,
                 "permission denied to set parameter \"{name}\""
@@ -152,11 +168,17 @@ impl SqlSession<'_> {
 
     /// Replaces all settings. If the role or claims changed, switches the host to the new caller.
     pub(crate) fn replace_settings(&mut self, settings: SessionSettings) -> SqlResult<()> {
+        if let Some(login) = &self.confinement.login {
+            for (name, value) in settings.iter() {
+                self.catalog.authorize_login_setting(login, name, value)?;
+            }
+        }
         let before = std::mem::replace(&mut self.settings, settings);
         if list_caller_settings().all(|name| before.get(name) == self.settings.get(name)) {
             return Ok(());
         }
-        let Some(role) = find_assumed_role(&self.settings).cloned() else {
+        let role = find_assumed_role(&self.settings).or(self.confinement.login.as_ref());
+        let Some(role) = role.cloned() else {
             return self.host.assume_caller(None);
         };
         self.catalog.check_assumable(&role)?;
@@ -168,7 +190,7 @@ impl SqlSession<'_> {
 
     /// Reverts the role and the claims to their session-level values.
     fn end_local_identity(&mut self) -> SqlResult<()> {
-        if self.is_in_definer() || self.trigger_depth > 0 {
+        if self.is_in_definer() || self.trigger_depth > 0 || self.has_other_author() {
             bail!(
                 sqlstate::INSUFFICIENT_PRIVILEGE,
                 "cannot reset the role within a trigger or security-definer function"

@@ -61,7 +61,8 @@ impl SqlSession<'_> {
         let usage = (name.to_owned(), "currval".to_owned());
         let can_use =
             self.catalog.sequence_grantees.get(&usage).is_some_and(|it| self.is_granted(it))
-                && !is_denied_to_service(self, &usage);
+                && !is_denied_to_service(self, &usage)
+                && !is_denied_to_login(self, &usage);
         let is_visible = can_use || can_select(self, name);
         if !is_visible || self.host.ignores_last_values() {
             return Ok(SqlValue::Null);
@@ -98,11 +99,23 @@ fn is_denied_to_service(session: &SqlSession<'_>, key: &(String, String)) -> boo
         && session.host.is_service_request()
 }
 
+/// Whether a login role lacks the grant for this sequence and function. No sequence is open to it.
+fn is_denied_to_login(session: &SqlSession<'_>, key: &(String, String)) -> bool {
+    session.is_confined()
+        && !session
+            .catalog
+            .logins
+            .sequence_grantees
+            .get(key)
+            .is_some_and(|it| session.is_granted(it))
+}
+
 /// Returns `name` if the caller may call `function` on that sequence.
 fn authorize(session: &SqlSession<'_>, function: &str, name: String) -> SqlResult<String> {
     let key = (name, function.to_owned());
     if session.catalog.sequence_grantees.get(&key).is_some_and(|it| !session.is_granted(it))
         || is_denied_to_service(session, &key)
+        || is_denied_to_login(session, &key)
     {
         bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for sequence {}", key.0);
     }

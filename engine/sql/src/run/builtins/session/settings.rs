@@ -114,6 +114,7 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     };
     let name = name.to_ascii_lowercase();
     let value: Arc<str> = if let Text(value) = &a[1] { value.clone() } else { "".into() };
+    context.session.refuse_other_authors("set a parameter")?;
     context.session.effect_count += 1;
     if context.session.connection.is_some() {
         let value = (!a[1].is_null()).then_some(&*value);

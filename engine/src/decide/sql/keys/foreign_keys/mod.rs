@@ -262,7 +262,7 @@ impl OverlayHost<'_, '_> {
             detail = format!("Key is still referenced from table \"{referrer}\".");
         } else {
             let value = match (&key.index, &change.new) {
-                (Some(index), Some(new)) if self.is_privileged() => {
+                (Some(index), Some(new)) if self.is_privileged(change.collection) => {
                     let columns = self.list_declared_columns(change.collection);
                     describe_key(index, columns, &new.record)?
                 }

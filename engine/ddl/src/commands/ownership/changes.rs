@@ -1,0 +1,339 @@
+//! Checks that a login role's statement has changed only what the role owns or may create.
+
+use std::collections::BTreeSet;
+
+use aerodb_engine::sql::StoredTrigger;
+use aerodb_proto::SqlFunctionSource;
+use aerodb_sql::{FullName, MATERIALIZED_SCHEMA, SqlCatalog, SqlResult};
+
+use super::{deny, require_ownership};
+use crate::derivation::list_different_keys;
+use crate::model::extensions::QUEUE_EXTENSION;
+use crate::model::grants::{GrantObject, Privilege};
+use crate::model::names::is_app_schema;
+use crate::model::roles::is_built_in;
+use crate::model::{
+    AnnotationKind, DefinitionModel, ModelTable, ObjectIdentity, ObjectName, ObjectPart,
+    describe_key,
+};
+use crate::rendering::RoutineHead;
+use crate::syntax::triggers::TriggerParts;
+
+/// The extensions that only add types and pure functions.
+const TRUSTED_EXTENSIONS: [&str; 12] = [
+    "btree_gin",
+    "btree_gist",
+    "citext",
+    "fuzzystrmatch",
+    "hstore",
+    "moddatetime",
+    "pg_trgm",
+    "pgcrypto",
+    "plpgsql",
+    "unaccent",
+    "uuid-ossp",
+    "vector",
+];
+
+/// The effect of one statement. Its new objects have no owner yet.
+pub(super) struct LoginChange<'c> {
+    pub(super) login: &'c str,
+    /// The roles whose privileges and objects `login` has.
+    pub(super) grantees: &'c BTreeSet<&'c str>,
+    pub(super) before: &'c DefinitionModel,
+    pub(super) after: &'c DefinitionModel,
+    /// The compiled form of `after`.
+    pub(super) catalog: &'c SqlCatalog,
+}
+
+fn describe_object(object: &ObjectName) -> String {
+    match object {
+        ObjectName::Schema(name) => format!("schema {name}"),
+        ObjectName::Relation(key) => format!("relation {}", describe_key(key)),
+        ObjectName::Type(key) => format!("type {}", describe_key(key)),
+        ObjectName::Function { key, .. } => format!("function {}", describe_key(key)),
+        _ => "this object".to_owned(),
+    }
+}
+
+fn list_triggers(model: &DefinitionModel) -> BTreeSet<&StoredTrigger> {
+    model.triggers.values().flatten().chain(&model.service_triggers).collect()
+}
+
+/// The functions of `model` that `other` lacks, or has with another owner or other grants.
+fn list_own_functions<'m>(
+    model: &'m DefinitionModel,
+    other: &DefinitionModel,
+) -> Vec<&'m SqlFunctionSource> {
+    model.functions.iter().filter(|function| !other.functions.contains(function)).collect()
+}
+
+/// Whether `other` has all comments and annotations of `identity`.
+fn has_descriptions_of(identity: &ObjectIdentity, other: &ObjectIdentity) -> bool {
+    identity.parts.iter().all(|(part, own)| match other.parts.get(part) {
+        Some(known) => own.comment == known.comment && own.annotations == known.annotations,
+        None => own.comment.is_empty() && own.annotations.is_empty(),
+    })
+}
+
+impl LoginChange<'_> {
+    /// Returns the new schemas, relations and types that need an owner.
+    pub(super) fn authorize(&self) -> SqlResult<Vec<ObjectName>> {
+        let Self { before, after, .. } = *self;
+        self.authorize_shared_state()?;
+        self.authorize_functions()?;
+        self.authorize_descriptions()?;
+        for trigger in list_triggers(before).symmetric_difference(&list_triggers(after)) {
+            self.require_owned_relation(&TriggerParts::read(&trigger.source)?.table)?;
+        }
+        let mut created = Vec::new();
+        for object in self.list_changed_objects() {
+            self.require_owned(&object)?;
+            let mut is_independent = true;
+            if let ObjectName::Relation(key) = &object {
+                if let Some(table) = after.tables.get(key) {
+                    self.authorize_table(key, table)?;
+                }
+                if let Some((table, _)) = after.sequences.get(key).and_then(|it| it.owner.as_ref())
+                {
+                    self.require_owned_relation(table)?;
+                    is_independent = false;
+                }
+            }
+            if !before.has_object(&object, None)
+                && self.authorize_creation(&object)?
+                && is_independent
+                && after.find_owner(&object).is_none()
+            {
+                created.push(object);
+            }
+        }
+        Ok(created)
+    }
+
+    fn list_changed_objects(&self) -> Vec<ObjectName> {
+        let Self { before, after, .. } = *self;
+        let mut relations = before.tables.list_differences(&after.tables, PartialEq::eq);
+        relations.extend(before.views.list_differences(&after.views, PartialEq::eq));
+        relations.extend(before.sequences.list_differences(&after.sequences, PartialEq::eq));
+        let mut types = list_different_keys(&before.enums, &after.enums);
+        types.extend(list_different_keys(&before.domains, &after.domains));
+        types.extend(list_different_keys(&before.composite_types, &after.composite_types));
+        let schemas = before.schemas.symmetric_difference(&after.schemas);
+        let mut objects: Vec<_> = schemas.cloned().map(ObjectName::Schema).collect();
+        objects.extend(relations.into_iter().cloned().map(ObjectName::Relation));
+        objects.extend(types.into_iter().cloned().map(ObjectName::Type));
+        objects
+    }
+
+    pub(super) fn is_held(&self, owner: Option<&str>) -> bool {
+        owner.is_some_and(|owner| self.grantees.contains(owner))
+    }
+
+    /// Fails unless the role owns `object` both before and after the statement, where it exists.
+    fn require_owned(&self, object: &ObjectName) -> SqlResult<()> {
+        let find_owner = |model: &'_ DefinitionModel| {
+            let parent =
+                if let ObjectName::Relation(key) = object { model.find_parent(key) } else { None };
+            let parent = parent.map(ObjectName::Relation);
+            model.find_owner(parent.as_ref().unwrap_or(object)).map(str::to_owned)
+        };
+        let former = find_owner(self.before);
+        let current = find_owner(self.after);
+        let is_owned = if self.before.has_object(object, None) {
+            self.is_held(former.as_deref())
+                && (!self.after.has_object(object, None) || self.is_held(current.as_deref()))
+        } else {
+            current.is_none() || self.is_held(current.as_deref())
+        };
+        if is_owned { Ok(()) } else { Err(require_ownership(&describe_object(object))) }
+    }
+
+    fn require_owned_relation(&self, key: &FullName) -> SqlResult<()> {
+        self.require_owned(&ObjectName::Relation(key.clone()))
+    }
+
+    pub(super) fn require_schema(&self, schema: &str, privilege: Privilege) -> SqlResult<()> {
+        let grants = &self.before.grants;
+        if self.grantees.iter().any(|it| grants.has(GrantObject::schema(schema), it, privilege)) {
+            return Ok(());
+        }
+        Err(deny(&format!("for schema {schema}")))
+    }
+
+    /// Returns whether the new `object` is the role's own, rather than a part of the storage of a
+    /// materialized view.
+    fn authorize_creation(&self, object: &ObjectName) -> SqlResult<bool> {
+        let Self { before, after, .. } = *self;
+        let new_tables = after.tables.keys().filter(|key| !before.tables.contains_key(*key));
+        let mut queries = new_tables.filter_map(|key| after.find_query_view(key));
+        match object {
+            ObjectName::Schema(name) if name == MATERIALIZED_SCHEMA && queries.next().is_some() => {
+                Ok(false)
+            }
+            ObjectName::Relation(key) if queries.any(|query| query == *key) => Ok(false),
+            ObjectName::Relation(key) | ObjectName::Type(key) => {
+                self.require_schema(&key.schema, "create").map(|()| true)
+            }
+            ObjectName::Schema(name) => {
+                // The API and the search paths of other roles would find its objects.
+                let is_reserved = !is_app_schema(name)
+                    || before.is_exposed(name)
+                    || name == QUEUE_EXTENSION
+                    || name.starts_with("aerodb_")
+                    || (name != self.login && (is_built_in(name) || before.roles.contains(name)));
+                if is_reserved
+                    || !self.grantees.iter().any(|it| before.has_database_privilege(it, "create"))
+                {
+                    return Err(deny(&format!("to create schema {name}")));
+                }
+                Ok(true)
+            }
+            _ => Err(deny("to create this object")),
+        }
+    }
+
+    /// Checks what `table` has begun to use of other objects.
+    fn authorize_table(&self, key: &FullName, table: &ModelTable) -> SqlResult<()> {
+        let former = self.before.tables.get(key).cloned().unwrap_or_default();
+        // A foreign key reveals rows of its target, and blocks their deletion.
+        for foreign_key in &table.foreign_keys {
+            let is_known = former
+                .foreign_keys
+                .iter()
+                .any(|it| it.table == foreign_key.table && it.referred == foreign_key.referred);
+            if !is_known {
+                self.require_owned_relation(&foreign_key.table)?;
+            }
+        }
+        for column in table.columns.iter().filter(|column| !former.columns.contains(column)) {
+            if let Some(sequence) = column.source.sequence() {
+                self.require_owned_relation(sequence)?;
+            }
+            if let Some(named) = column.column_type.named() {
+                self.require_schema(&named.schema, "usage")?;
+            }
+        }
+        for partition in table.list_partitions().filter(|it| !former.has_partition(it)) {
+            self.require_schema(&partition.schema, "create")?;
+        }
+        // Without PostgreSQL's rules, naming a role changes the policies of its users everywhere.
+        for role in table.policies.iter().flat_map(|policy| &policy.roles) {
+            let is_known = self.before.postgres_rules
+                || is_built_in(role)
+                || self.grantees.contains(role.as_str())
+                || self.before.roles.get(role).is_confined()
+                || former.policies.iter().any(|policy| policy.roles.contains(role));
+            if !is_known {
+                return Err(deny(&format!(
+                    "to create a policy for {role} without aerodb.postgres_rules"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn authorize_functions(&self) -> SqlResult<()> {
+        let deny_function =
+            |key: &FullName| require_ownership(&format!("function {}", describe_key(key)));
+        let mut replaced = BTreeSet::new();
+        for function in list_own_functions(self.before, self.after) {
+            let key = RoutineHead::read(&function.source)?.key;
+            if !self.is_held(function.owner.as_deref()) {
+                return Err(deny_function(&key));
+            }
+            replaced.insert(key);
+        }
+        for function in list_own_functions(self.after, self.before) {
+            let key = RoutineHead::read(&function.source)?.key;
+            let is_new = replaced.is_empty() && function.owner.is_none();
+            if !is_new && !self.is_held(function.owner.as_deref()) {
+                return Err(deny_function(&key));
+            }
+            if !replaced.contains(&key) {
+                self.require_schema(&key.schema, "create")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the changes of comments and annotations, which include owners.
+    fn authorize_descriptions(&self) -> SqlResult<()> {
+        let blank = ObjectIdentity::default();
+        for (object, current) in self.after.identities.iter() {
+            let former = self.before.identities.get(object).unwrap_or(&blank);
+            if has_descriptions_of(current, former) && has_descriptions_of(former, current) {
+                continue;
+            }
+            match object {
+                ObjectName::Schema(_) | ObjectName::Relation(_) | ObjectName::Type(_) => {
+                    self.require_owned(object)?;
+                }
+                ObjectName::Extension(name)
+                    if !self.before.has_object(object, None)
+                        && self.after.extensions.contains(name) => {}
+                _ if object
+                    .find_function(self.catalog)
+                    .is_some_and(|it| self.is_held(it.owner())) => {}
+                _ => return Err(require_ownership(&describe_object(object))),
+            }
+        }
+        // The schema `public` holds these.
+        let [former, current] = [self.before, self.after].map(|model| {
+            model.identities.find_annotation(
+                &ObjectName::of_database(),
+                &ObjectPart::WHOLE,
+                AnnotationKind::DatabasePrivileges,
+            )
+        });
+        if former == current { Ok(()) } else { Err(require_ownership("database postgres")) }
+    }
+
+    /// Checks everything that belongs to no single object.
+    fn authorize_shared_state(&self) -> SqlResult<()> {
+        let Self { login, before, after, .. } = *self;
+        // `allowed` gets the changes that the role may make, or that are checked elsewhere.
+        let mut allowed = DefinitionModel {
+            schemas: after.schemas.clone(),
+            enums: after.enums.clone(),
+            domains: after.domains.clone(),
+            composite_types: after.composite_types.clone(),
+            sequences: after.sequences.clone(),
+            tables: after.tables.clone(),
+            views: after.views.clone(),
+            functions: after.functions.clone(),
+            triggers: after.triggers.clone(),
+            service_triggers: after.service_triggers.clone(),
+            identities: after.identities.clone(),
+            ..before.clone()
+        };
+        let trusted =
+            after.extensions.iter().filter(|it| TRUSTED_EXTENSIONS.contains(&it.as_str()));
+        allowed.extensions.extend(trusted.cloned());
+        for schema in before.schemas.difference(&after.schemas) {
+            allowed.grants.forget_schema(schema);
+            allowed.roles.edit_all(|role| role.grants.forget_schema(schema));
+        }
+        for schema in after.schemas.iter().map(String::as_str).chain(["public"]) {
+            if self.require_owned(&ObjectName::Schema(schema.to_owned())).is_ok() {
+                let object = GrantObject::schema(schema);
+                allowed.grants.remove_if(|grant| grant.object == object);
+                allowed.grants.grant(object.clone(), after.grants.list(object));
+            }
+        }
+        allowed.roles.edit(login, |role| {
+            role.password.clone_from(&after.roles.get(login).password);
+            role.grants.clone_from(&after.roles.get(login).grants);
+        });
+        let mut wanted = after.clone();
+        for model in [&mut allowed, &mut wanted] {
+            model.parameter_defaults.retain(|default| default.role.as_deref() != Some(login));
+            model.statement_timeouts_ms.remove(login);
+        }
+        if allowed == wanted {
+            Ok(())
+        } else {
+            Err(deny(&format!("to change what role {login} does not own")))
+        }
+    }
+}

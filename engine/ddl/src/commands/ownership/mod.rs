@@ -1,0 +1,178 @@
+//! The owners of objects, and what a login role may define.
+//!
+//! A login role's statement must be of a listed kind. It is then applied, and the models before and
+//! after it are compared ([`changes`]), so that no clause or cascade can reach an object that the
+//! role does not own. New kinds of statements and new fields of the model are refused by default.
+
+mod changes;
+mod stored_code;
+mod transfer;
+
+use aerodb_proto::SqlPassword;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{FullName, SqlError, SqlResult};
+
+use super::reader::DefinitionReader;
+use crate::model::{DefinitionModel, describe_key};
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::tokens::tokenize;
+use changes::LoginChange;
+
+/// The objects that a login role can create, alter and drop.
+const OWNED_KINDS: [&str; 18] = [
+    "constraint trigger",
+    "default privileges",
+    "domain",
+    "function",
+    "index",
+    "materialized view",
+    "policy",
+    "procedure",
+    "recursive view",
+    "routine",
+    "schema",
+    "sequence",
+    "table",
+    "trigger",
+    "type",
+    "unique index",
+    "unlogged table",
+    "view",
+];
+/// The other statements that it can run.
+const OTHER_STATEMENTS: [&str; 10] = [
+    "alter role",
+    "alter user",
+    "analyze",
+    "create extension",
+    "grant",
+    "lock",
+    "reindex",
+    "reset",
+    "revoke",
+    "set",
+];
+
+/// Who has sent the statements. The functions hash a password, which needs randomness.
+#[derive(Clone, Debug, Default)]
+pub enum DefinitionAuthor {
+    /// A file or a developer, which acts as `postgres` but cannot confirm passwords.
+    #[default]
+    Script,
+    /// A database that is being migrated, without its logins and owners.
+    Import,
+    /// An owner of the cluster.
+    Owner(fn(&str) -> SqlPassword),
+    /// The login role with this name.
+    Login(String, fn(&str) -> SqlPassword),
+}
+
+impl DefinitionAuthor {
+    pub(crate) fn login(&self) -> Option<&str> {
+        if let Self::Login(name, _) = self { Some(name) } else { None }
+    }
+
+    /// Fails if this is a login role that does not own the relation `key`.
+    pub(crate) fn require_owner(&self, model: &DefinitionModel, key: &FullName) -> SqlResult<()> {
+        let Some(login) = self.login() else { return Ok(()) };
+        if model.find_relation_owner(key).is_some_and(|it| model.list_grantees(login).contains(it))
+        {
+            return Ok(());
+        }
+        Err(require_ownership(&format!("relation {}", describe_key(key))))
+    }
+}
+
+/// `reason` follows `permission denied`.
+pub(super) fn deny(reason: &str) -> SqlError {
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied {reason}"))
+}
+
+fn require_ownership(object: &str) -> SqlError {
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of {object}"))
+}
+
+fn is_open_to_logins(text: &str) -> bool {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    if cursor.eat("comment on") {
+        // The planner evaluates a comment with the rights of `postgres`.
+        cursor.take_until(&["is"]);
+        return !cursor.tokens.0.iter().any(|token| token.is("("));
+    }
+    cursor.eat_any(&OTHER_STATEMENTS).is_some()
+        || (cursor.eat_any(&["create or replace", "create", "alter", "drop"]).is_some()
+            && cursor.eat_any(&OWNED_KINDS).is_some())
+}
+
+impl DefinitionReader {
+    /// Whether logins and the owners of objects besides functions take effect.
+    pub(super) fn stores_owners(&self) -> bool {
+        !self.is_below_level_10
+            && !self.is_below_level_11
+            && !matches!(self.author, DefinitionAuthor::Import)
+    }
+
+    /// Reads the name of a role, or a keyword for the current one.
+    pub(super) fn read_role_name(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+        if cursor.eat_any(&["current_user", "current_role", "session_user"]).is_some() {
+            return Ok(self.author.login().unwrap_or("postgres").to_owned());
+        }
+        cursor.read_name()
+    }
+
+    /// Applies a statement that is not a block, if its author may run it.
+    pub(super) fn apply_authorized(&mut self, text: &str) -> SqlResult<()> {
+        let Some(login) = self.author.login().map(str::to_owned) else {
+            return self.apply_plain(text);
+        };
+        if !is_open_to_logins(text) {
+            return Err(deny("to run this kind of statement as a login role"));
+        }
+        self.collect_routines();
+        let before = self.model.clone();
+        let result = self.apply_plain(text).and_then(|()| self.claim_changes(&login, &before));
+        if result.is_err() {
+            // A block can catch the error.
+            self.model = before;
+            self.has_new_routines = false;
+        }
+        self.is_stale = true;
+        result
+    }
+
+    /// Checks what has changed since `before`, and gives the new objects to `login`.
+    fn claim_changes(&mut self, login: &str, before: &DefinitionModel) -> SqlResult<()> {
+        self.collect_routines();
+        self.spend(self.model.tables.len() + self.model.functions.len())?;
+        let compiled = self.compile()?.clone();
+        let grantees = before.list_grantees(login);
+        let change = LoginChange {
+            login,
+            grantees: &grantees,
+            before,
+            after: &self.model,
+            catalog: compiled.catalog(),
+        };
+        let created = change.authorize()?;
+        change.authorize_stored_code()?;
+        for object in created {
+            self.set_owner(&object, Some(login));
+        }
+        for function in self.model.functions.iter_mut().filter(|it| it.owner.is_none()) {
+            if before.functions.iter().all(|known| known.source != function.source) {
+                function.owner = Some(login.to_owned());
+            }
+        }
+        for name in grantees.into_iter().filter(|name| before.roles.contains(name)) {
+            self.model.roles.edit(name, |role| role.has_login_code = true);
+        }
+        Ok(())
+    }
+
+    /// Fails if the author is a login role that cannot read the relation `key`.
+    pub(super) fn authorize_reading(&self, key: &FullName) -> SqlResult<()> {
+        let Some(login) = self.author.login() else { return Ok(()) };
+        stored_code::require_select(&self.model, &self.model.list_grantees(login), key)
+    }
+}

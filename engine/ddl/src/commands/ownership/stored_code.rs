@@ -1,0 +1,142 @@
+//! Checks the views, policies and expressions that a login role stores.
+//!
+//! These become part of the statements of other roles, including `postgres`. So they can name only
+//! what the role can use itself, and call nothing that acts with its caller's rights. Function
+//! bodies need no such check, because the interpreter limits them while they run.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{
+    BACKEND_ROLE, CodeFeature, FullName, QualifiedName, SqlFunction, SqlResult, SqlStatement,
+};
+
+use super::changes::LoginChange;
+use super::deny;
+use crate::commands::dependencies::{Definition, DefinitionKind};
+use crate::model::grants::{GrantObject, GrantSet};
+use crate::model::materialized_views::GUARD_FUNCTION;
+use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
+use crate::model::{DefinitionModel, describe_key};
+use crate::syntax::cursor::advise;
+use crate::syntax::triggers::TriggerParts;
+use crate::system_catalog::uses_catalog;
+
+/// The schemas of the built-in functions that stored code can call.
+const OPEN_SCHEMAS: [&str; 4] = ["auth", EXTENSIONS_SCHEMA, "pg_catalog", "public"];
+/// The built-in functions that act on the session or on sequences, besides those named `pg_*`.
+const SESSION_FUNCTIONS: [&str; 6] =
+    ["currval", "lastval", "nextval", "read_sequence", "set_config", "setval"];
+/// The built-in trigger functions that change only their row.
+const ROW_TRIGGERS: [&str; 3] =
+    ["moddatetime", "tsvector_update_trigger", "tsvector_update_trigger_column"];
+
+/// Fails if `key` is a relation that `grantees` cannot read as a whole.
+pub(super) fn require_select(
+    model: &DefinitionModel,
+    grantees: &BTreeSet<&str>,
+    key: &FullName,
+) -> SqlResult<()> {
+    let table = model.find_parent(key).unwrap_or_else(|| key.clone());
+    let grants = if let Some(table) = model.tables.get(&table) {
+        table.grants.clone()
+    } else if let Some(view) = model.views.get(key) {
+        GrantSet::of_view(view)
+    } else if model.has_relation(key) || !is_app_schema(&key.schema) {
+        GrantSet::EMPTY
+    } else {
+        return Ok(());
+    };
+    if grantees.iter().any(|role| model.grants.has_usage(&key.schema, role))
+        && grantees.iter().any(|role| grants.has(GrantObject::Relation, role, "select"))
+    {
+        return Ok(());
+    }
+    Err(deny(&format!("for relation {}", describe_key(key))))
+}
+
+impl LoginChange<'_> {
+    pub(super) fn authorize_stored_code(&self) -> SqlResult<()> {
+        let list = |model: &DefinitionModel| {
+            BTreeSet::from_iter(model.list_definitions(|kind, _| kind != DefinitionKind::Function))
+        };
+        for definition in list(self.after).difference(&list(self.before)) {
+            if definition.kind == DefinitionKind::Trigger {
+                self.authorize_trigger(&definition.source)?;
+            } else {
+                self.authorize_definition(definition)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn authorize_definition(&self, definition: &Definition) -> SqlResult<()> {
+        let facts = definition.collect_facts();
+        let is_query = matches!(definition.kind, DefinitionKind::View | DefinitionKind::Policy);
+        let is_unchecked = facts.has(CodeFeature::InvalidSyntax)
+            || uses_catalog(&facts)
+            || (!is_query && facts.relations().next().is_some());
+        if is_unchecked {
+            return Err(deny(&format!("to store {} as a login role", definition.describe())));
+        }
+        for QualifiedName { schema, name } in facts.relations() {
+            let is_extension = self.after.has_relation(&FullName::new(EXTENSIONS_SCHEMA, name));
+            let implied = if is_extension { EXTENSIONS_SCHEMA } else { "public" };
+            let key = FullName::new(schema.as_deref().unwrap_or(implied), name);
+            require_select(self.after, self.grantees, &key)?;
+        }
+        // The interpreter checks the sequence of a default.
+        let is_default = definition.kind == DefinitionKind::Default;
+        facts.calls.iter().try_for_each(|call| self.authorize_call(call, is_default))
+    }
+
+    fn authorize_call(&self, call: &QualifiedName, can_advance: bool) -> SqlResult<()> {
+        let schema = call.schema.as_deref().unwrap_or("public");
+        let name = call.name.as_str();
+        let overloads = self.catalog.list_overloads(schema, name);
+        overloads.iter().try_for_each(|function| self.require_execute(function))?;
+        let has_caller_rights = if OPEN_SCHEMAS.contains(&schema) {
+            let is_session_function = SESSION_FUNCTIONS.contains(&name)
+                || (name.starts_with("pg_") && name != "pg_typeof");
+            is_session_function && !(can_advance && name == "nextval")
+        } else {
+            overloads.is_empty()
+        };
+        if has_caller_rights
+            || overloads.iter().any(|it| !it.is_definer() && !self.is_held(it.owner()))
+        {
+            let error = deny(&format!("to store a call of {name} as a login role"));
+            return Err(advise(error, "Call it in a function that the role owns."));
+        }
+        Ok(())
+    }
+
+    fn require_execute(&self, function: &SqlFunction) -> SqlResult<()> {
+        let (schema, name) = function.name();
+        if is_app_schema(schema) {
+            self.require_schema(schema, "usage")?;
+        }
+        let mut grantees = function.grantees().iter();
+        if self.is_held(function.owner())
+            || grantees.any(|it| it == BACKEND_ROLE || self.grantees.contains(it.as_str()))
+        {
+            return Ok(());
+        }
+        Err(deny(&format!("for function {name}")))
+    }
+
+    fn authorize_trigger(&self, source: &str) -> SqlResult<()> {
+        let Some(function) = SqlStatement::parse(source)?.trigger_function() else {
+            return Err(deny("to create this trigger"));
+        };
+        let overloads = self.catalog.list_overloads(&function.schema, &function.name);
+        overloads.iter().try_for_each(|overload| self.require_execute(overload))?;
+        // Only `CREATE MATERIALIZED VIEW` creates a table together with a trigger.
+        let is_guard = format!("{}.{}", function.schema, function.name) == GUARD_FUNCTION
+            && !self.before.has_relation(&TriggerParts::read(source)?.table);
+        let is_defined = overloads.iter().any(|overload| overload.is_trigger());
+        if is_guard || is_defined || ROW_TRIGGERS.contains(&function.name.as_str()) {
+            return Ok(());
+        }
+        Err(deny(&format!("for function {}", function.name)))
+    }
+}

@@ -1,0 +1,108 @@
+//! `OWNER TO` and `AUTHORIZATION`. As in PostgreSQL, the privileges of an owner are ordinary
+//! grants, which move with the ownership.
+
+use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
+
+use super::deny;
+use crate::commands::reader::{DefinitionReader, read_owner, read_owner_role};
+use crate::model::grants::{GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES};
+use crate::model::names::is_app_schema;
+use crate::model::table_parts::ROW_OPERATIONS;
+use crate::model::{AnnotationKind, ObjectName, ObjectPart};
+use crate::syntax::cursor::StatementCursor;
+
+impl DefinitionReader {
+    /// Reads the name of an owner. `None` is `postgres`.
+    pub(in crate::commands) fn read_new_owner(
+        &self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<Option<String>> {
+        let mut ahead = *cursor;
+        let name = self.read_role_name(&mut ahead)?;
+        if self.stores_owners() && self.model.roles.contains(&name) {
+            *cursor = ahead;
+            return Ok(Some(name));
+        }
+        if self.author.login().is_some() {
+            return Err(deny(&format!("to give objects to {name}")));
+        }
+        read_owner_role(cursor).map(|()| None)
+    }
+
+    /// Reads `OWNER TO`, and refuses any other action.
+    pub(in crate::commands) fn change_owner(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        object: &ObjectName,
+    ) -> SqlResult<()> {
+        let model = &self.model;
+        let is_of_app = match object {
+            ObjectName::Schema(name) => is_app_schema(name),
+            ObjectName::Relation(key) => !model.is_native(key) && !model.is_service_relation(key),
+            _ => true,
+        };
+        if !is_of_app || !cursor.eat("owner to") {
+            return read_owner(cursor);
+        }
+        let owner = self.read_new_owner(cursor)?;
+        // Indexes, partitions and the sequences of columns follow their table.
+        let is_independent = match object {
+            ObjectName::Relation(key) => {
+                model.tables.contains_key(key)
+                    || model.views.contains_key(key)
+                    || model.sequences.get(key).is_some_and(|it| it.owner.is_none())
+            }
+            _ => model.has_object(object, None),
+        };
+        if is_independent {
+            self.set_owner(object, owner.as_deref());
+        }
+        Ok(())
+    }
+
+    /// Gives a schema, relation or type to `owner`, or to `postgres` if that is `None`.
+    pub(in crate::commands) fn set_owner(&mut self, object: &ObjectName, owner: Option<&str>) {
+        let former = self.model.find_owner(object).map(str::to_owned);
+        if former.as_deref() == owner {
+            return;
+        }
+        self.annotate_object(
+            object,
+            ObjectPart::WHOLE,
+            AnnotationKind::Owner,
+            owner.map(|name| vec![name.to_owned()]),
+        );
+        self.is_stale = true;
+        let transfer = |grants: &mut GrantSet, target: GrantObject, privileges: &[Privilege]| {
+            for &privilege in privileges {
+                grants.change(target.clone(), former.as_deref().map(|it| (it, privilege)), false);
+                grants.grant(target.clone(), owner.map(|it| (it, privilege)));
+            }
+        };
+        if let ObjectName::Schema(name) = object {
+            transfer(&mut self.model.grants, GrantObject::schema(name), &["create", "usage"]);
+        }
+        let ObjectName::Relation(key) = object else { return };
+        self.collect_routines();
+        let model = &mut self.model;
+        if let Some(table) = model.tables.get_mut(key) {
+            transfer(&mut table.grants, GrantObject::Relation, &ROW_OPERATIONS);
+        }
+        if let Some(view) = model.views.get_mut(key) {
+            GrantSet::edit_view(view, |it| transfer(it, GrantObject::Relation, &ROW_OPERATIONS));
+        }
+        for related in model.list_table_objects(key) {
+            if let ObjectName::Relation(name) = &related
+                && let Some(sequence) = model.sequences.get_mut(name)
+            {
+                transfer(&mut sequence.grants, GrantObject::Relation, &SEQUENCE_PRIVILEGES);
+            }
+        }
+        if let Some(query) = model.find_query_view(key) {
+            model
+                .grants
+                .grant(GrantObject::schema(MATERIALIZED_SCHEMA), owner.map(|it| (it, "usage")));
+            self.set_owner(&ObjectName::Relation(query), owner);
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The options of a role that concern its login.
+
+use aerodb_engine::credential::ADMIN;
+use aerodb_sql::{BACKEND_ROLE, SqlResult, SqlType, SqlValue};
+
+use super::ownership::DefinitionAuthor;
+use super::reader::DefinitionReader;
+use crate::model::roles::is_built_in;
+use crate::syntax::cursor::StatementCursor;
+
+/// The length of `md5` followed by a hexadecimal digest.
+const MD5_PASSWORD_BYTES: usize = 35;
+
+fn is_md5_hash(password: &str) -> bool {
+    password.len() == MD5_PASSWORD_BYTES
+        && password
+            .strip_prefix("md5")
+            .is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+impl DefinitionReader {
+    /// Whether the role can have a login. Reserved names stand for other callers in grants.
+    fn can_have_login(&self, name: &str) -> bool {
+        let is_reserved = [ADMIN, BACKEND_ROLE, "all", "none", "scoped_key"].contains(&name)
+            || name.starts_with("pg_");
+        self.stores_owners()
+            && self.model.roles.contains(name)
+            && !is_built_in(name)
+            && !is_reserved
+    }
+
+    pub(super) fn allow_login(&mut self, name: &str) {
+        if self.can_have_login(name) {
+            self.model.roles.edit(name, |role| role.can_log_in = true);
+        } else {
+            self.notify("warning", format!("LOGIN has no effect on {name}"));
+        }
+    }
+
+    /// Applies the next option of the role `name` if it concerns logins. Returns whether it does.
+    pub(super) fn read_login_option(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        name: &str,
+    ) -> SqlResult<bool> {
+        if cursor.eat("login") {
+            self.allow_login(name);
+        } else if cursor.eat("nologin") {
+            self.model.roles.edit(name, |role| role.can_log_in = false);
+        } else if cursor.eat("password null") {
+            self.change_password(name, "");
+        } else if cursor.eat_any(&["encrypted password", "password"]).is_some() {
+            self.change_password(name, &cursor.read_string()?);
+        } else if cursor.eat("valid until") {
+            let time = cursor.read_string()?;
+            if self.can_have_login(name)
+                && let SqlValue::TimestampTz(micros) =
+                    SqlValue::parse(&time, &SqlType::TimestampTz)?
+            {
+                self.model.roles.edit(name, |role| role.valid_until_micros = Some(micros));
+            }
+        } else if cursor.eat("connection limit") {
+            if cursor.read_integer()? >= 0 {
+                self.notify("warning", format!("CONNECTION LIMIT has no effect on {name}"));
+            }
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Replaces the password. An empty one, or one that cannot be confirmed, only removes it.
+    fn change_password(&mut self, name: &str, written: &str) {
+        if !self.can_have_login(name) {
+            return;
+        }
+        let password = match self.author.clone() {
+            _ if written.is_empty() => None,
+            _ if is_md5_hash(written) => {
+                self.notify(
+                    "warning",
+                    format!("role {name} cannot log in with an MD5 password; set it again"),
+                );
+                None
+            }
+            DefinitionAuthor::Owner(hash) => Some(hash(written)),
+            DefinitionAuthor::Login(_, hash) => {
+                // A role that changes its own password stays connected.
+                let mut password = hash(written);
+                if let Some(former) = &self.model.roles.get(name).password {
+                    password.id.clone_from(&former.id);
+                }
+                Some(password)
+            }
+            DefinitionAuthor::Script | DefinitionAuthor::Import => {
+                let message = format!(
+                    "this password of role {name} enables no login; an owner must confirm it by \
+                     running ALTER ROLE ... PASSWORD as a statement of its own"
+                );
+                self.notify("warning", message);
+                None
+            }
+        };
+        self.model.roles.edit(name, |role| role.password = password);
+    }
+}

@@ -1,0 +1,49 @@
+//! Derives what the interpreter needs to limit login roles and their code.
+
+use aerodb_proto::sql_login_access::{ConfinedRole, Ownership};
+use aerodb_proto::{SqlLoginAccess, SqlName};
+
+use crate::model::roles::Role;
+use crate::model::{DefinitionModel, ObjectName};
+
+impl DefinitionModel {
+    pub(super) fn describe_login_access(&self) -> Option<Box<SqlLoginAccess>> {
+        let mut access = SqlLoginAccess::default();
+        for name in self.roles.select(Role::is_confined) {
+            let grantees = self.list_grantees(name);
+            access.roles.push(ConfinedRole {
+                name: name.clone(),
+                can_connect: grantees.iter().any(|it| self.has_database_privilege(it, "connect")),
+                grantees: grantees.into_iter().map(str::to_owned).collect(),
+                assumable: self
+                    .roles
+                    .list_all_groups(name)
+                    .into_iter()
+                    .map(str::to_owned)
+                    .collect(),
+            });
+        }
+        for (object, role) in self.list_owners() {
+            // The interpreter looks up only what can have code.
+            let key = match object {
+                ObjectName::Relation(key) if !self.sequences.contains_key(key) => key,
+                ObjectName::Type(key)
+                    if self.domains.contains_key(key) && !self.has_relation(key) =>
+                {
+                    key
+                }
+                _ => continue,
+            };
+            access.owners.push(Ownership {
+                object: Some(SqlName { schema: key.schema.clone(), name: key.name.clone() }),
+                role: role.to_owned(),
+                is_subject_to_policies: self.is_row_security_forced(key)
+                    && !self.roles.get(role).bypasses_policies,
+            });
+        }
+        if !access.roles.is_empty() {
+            access.sequence_usage = self.describe_login_sequences();
+        }
+        (access != SqlLoginAccess::default()).then(|| Box::new(access))
+    }
+}

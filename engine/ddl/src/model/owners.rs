@@ -1,0 +1,73 @@
+//! The custom roles that own schemas, relations and types. Everything else belongs to `postgres`,
+//! except functions, whose records name their owner.
+
+use aerodb_sql::FullName;
+
+use super::{AnnotationKind, DefinitionModel, ObjectName, ObjectPart};
+
+impl DefinitionModel {
+    /// The custom role that owns `object`. The sequence of a column has the owner of its table.
+    pub(crate) fn find_owner(&self, object: &ObjectName) -> Option<&str> {
+        if let ObjectName::Relation(key) = object
+            && let Some((table, _)) = self.sequences.get(key).and_then(|it| it.owner.as_ref())
+        {
+            return self.find_relation_owner(table);
+        }
+        self.identities.list_values(object, AnnotationKind::Owner).first().map(String::as_str)
+    }
+
+    pub(crate) fn find_relation_owner(&self, key: &FullName) -> Option<&str> {
+        self.find_owner(&ObjectName::Relation(key.clone()))
+    }
+
+    /// Each schema, relation and type that a custom role owns, with that role.
+    pub(crate) fn list_owners(&self) -> Vec<(&ObjectName, &str)> {
+        if self.roles.names().next().is_none() {
+            return Vec::new();
+        }
+        let described = self.identities.iter().filter(|(_, identity)| {
+            let whole = identity.parts.get(&ObjectPart::WHOLE);
+            whole.is_some_and(|it| it.annotations.contains_key(&AnnotationKind::Owner))
+        });
+        let existing = described.filter(|(object, _)| self.has_object(object, None));
+        existing.filter_map(|(object, _)| Some((object, self.find_owner(object)?))).collect()
+    }
+
+    /// Whether the table has `FORCE ROW LEVEL SECURITY`.
+    pub(crate) fn is_row_security_forced(&self, key: &FullName) -> bool {
+        let table = ObjectName::Relation(key.clone());
+        self.identities
+            .find_annotation(&table, &ObjectPart::WHOLE, AnnotationKind::ForcedRowSecurity)
+            .is_some()
+    }
+
+    /// Whether `grantee` itself has `privilege` on the database.
+    pub(crate) fn has_database_privilege(&self, grantee: &str, privilege: &str) -> bool {
+        let kind = AnnotationKind::DatabasePrivileges;
+        match self.identities.find_annotation(&ObjectName::of_database(), &ObjectPart::WHOLE, kind)
+        {
+            Some(entries) => entries.contains(&format!("{privilege} {grantee}")),
+            None => grantee == "public" && privilege != "create",
+        }
+    }
+
+    /// Copies from `stored` what project files do not say about roles. An owner that the files omit
+    /// is kept without its login, so that its code never becomes that of `postgres`.
+    pub(crate) fn inherit_logins(&mut self, stored: &Self) {
+        for (object, owner) in stored.list_owners() {
+            if self.has_object(object, None) && self.find_owner(object) == Some(owner) {
+                self.roles.edit(owner, |role| role.is_created = true);
+            }
+        }
+        for name in stored.roles.names() {
+            let known = stored.roles.get(name);
+            if self.roles.contains(name) {
+                self.roles.edit(name, |role| {
+                    role.password.clone_from(&known.password);
+                    role.valid_until_micros = role.valid_until_micros.or(known.valid_until_micros);
+                    role.has_login_code = known.has_login_code;
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Keeps the code of a login role from running with more rights than that role has.
+//!
+//! In PostgreSQL, a trigger, default or invoker function has all the rights of whoever causes it to
+//! run. Here, the confined role that owns such code is its *author*. The author's rights replace
+//! those of the database owner. Any other caller keeps its rights, but can use only the privileges
+//! that the author has too.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::base::{SqlResult, sqlstate};
+use crate::catalog::SqlTable;
+use crate::catalog::logins::ConfinedRole;
+use crate::plan::host::FieldUse;
+use crate::run::SqlSession;
+
+/// The steps for switching to a custom role, and back.
+const ROLE_SWITCH_STEPS: usize = 64;
+
+/// The login role of a session, and the authors of its running code.
+#[derive(Default)]
+pub(crate) struct Confinement {
+    pub(crate) login: Option<Arc<str>>,
+    pub(crate) authors: Vec<Arc<ConfinedRole>>,
+}
+
+impl SqlSession<'_> {
+    /// The authors that limit the running code.
+    pub(in crate::run) fn list_authors(&self) -> &[Arc<ConfinedRole>] {
+        if self.is_definer { &[] } else { &self.confinement.authors }
+    }
+
+    /// Whether a login role has sent or written the running code.
+    pub(crate) fn is_confined(&self) -> bool {
+        !self.is_definer && (self.confinement.login.is_some() || !self.list_authors().is_empty())
+    }
+
+    /// Whether the running code has an author besides the session's own role.
+    pub(in crate::run) fn has_other_author(&self) -> bool {
+        let login = self.confinement.login.as_deref();
+        self.list_authors().iter().any(|author| login != Some(author.name.as_str()))
+    }
+
+    /// Refuses an `action` on the session, unless that belongs to the author of the running code.
+    pub(crate) fn refuse_other_authors(&self, action: &str) -> SqlResult<()> {
+        if self.has_other_author() {
+            bail!(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                "permission denied to {action} in code that another login role owns"
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether the running code has the rights of the owner of a table or view.
+    pub(in crate::run) fn owns_table(&self, table: &SqlTable) -> bool {
+        if self.has_owner_rights() {
+            return true;
+        }
+        let Some(owner) = self.catalog.logins.find_owner(table) else { return false };
+        // An API request never acts as an owner.
+        self.host.list_role_grantees().is_some()
+            && self.is_granted(&BTreeSet::from([owner.role.clone()]))
+    }
+
+    /// The author of the code that `owner` owns.
+    #[inline]
+    pub(in crate::run) fn find_author(&self, owner: Option<&str>) -> Option<Arc<ConfinedRole>> {
+        self.catalog.logins.roles.get(owner?).cloned()
+    }
+
+    /// The author of the expressions and triggers of a table, view or domain.
+    #[inline]
+    pub(in crate::run) fn find_table_author(&self, table: &SqlTable) -> Option<Arc<ConfinedRole>> {
+        if table.is_temporary {
+            return self.find_author(self.confinement.login.as_deref());
+        }
+        self.find_author(self.catalog.logins.find_owner(table).map(|owner| owner.role.as_str()))
+    }
+
+    /// Calls `run`, which runs the code of `author`.
+    #[inline]
+    pub(in crate::run) fn run_as_author<T>(
+        &mut self,
+        author: Option<Arc<ConfinedRole>>,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let Some(author) = author else { return run(self) };
+        if self.has_owner_rights() {
+            let outer = std::mem::replace(&mut self.confinement.authors, vec![author.clone()]);
+            let was_definer = self.set_definer(false);
+            let result = self.run_as_role(&author.name, run);
+            self.set_definer(was_definer);
+            self.confinement.authors = outer;
+            return result;
+        }
+        let is_own = self.confinement.login.as_deref() == Some(author.name.as_str())
+            && !self.is_in_definer();
+        if is_own || self.list_authors().iter().any(|known| known.name == author.name) {
+            return run(self);
+        }
+        self.confinement.authors.push(author);
+        let result = run(self);
+        self.confinement.authors.pop();
+        result
+    }
+
+    /// Calls `run` with the privileges and policies of a custom role.
+    pub(super) fn run_as_role<T>(
+        &mut self,
+        role: &str,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        self.meter.spend(ROLE_SWITCH_STEPS)?;
+        let outer_role = self.host.function_owner().map(str::to_owned);
+        self.host.set_function_owner(Some(role))?;
+        let result = run(self);
+        self.host.set_function_owner(outer_role.as_deref())?;
+        result
+    }
+
+    /// Fails unless each author has the privileges for `uses`.
+    #[cold]
+    pub(in crate::run) fn authorize_authors(&mut self, uses: &[FieldUse]) -> SqlResult<()> {
+        let mut others = self.list_authors().to_vec();
+        others.retain(|author| author.name != self.current_role());
+        for author in others {
+            self.run_as_role(&author.name, |session| session.host.authorize_fields(uses))?;
+        }
+        Ok(())
+    }
+}

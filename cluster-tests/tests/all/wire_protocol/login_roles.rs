@@ -1,0 +1,209 @@
+//! SQL roles that log in: what they own, and how they are isolated from each other.
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Cluster, DatabaseLogin};
+use tokio_postgres::{Client, NoTls};
+
+use super::{SOON, read_sqlstate, start_cluster};
+
+const PASSWORD: &str = "first secret";
+
+/// Two applications in one cluster, each with its own role and schema.
+struct SharedCluster {
+    cluster: Cluster,
+    postgres: Client,
+    wiki: Client,
+    shop: Client,
+}
+
+fn build_login(user: &str, password: &str) -> DatabaseLogin {
+    let password = password.replace(' ', "%20");
+    DatabaseLogin { user: user.to_owned(), password, key_id: String::new() }
+}
+
+async fn start_applications(node_count: usize) -> Result<SharedCluster> {
+    let (cluster, key) = start_cluster(node_count).await?;
+    let postgres = key.connect(cluster.node(1)).await?;
+    for role in ["wiki", "shop"] {
+        let setup =
+            format!("create user {role} password '{PASSWORD}'; create schema authorization {role}");
+        postgres.batch_execute(&setup).await?;
+    }
+    let wiki = build_login("wiki", PASSWORD).connect(cluster.node(1)).await?;
+    let shop = build_login("shop", PASSWORD).connect(cluster.node(1)).await?;
+    wiki.batch_execute("create table pages (id serial primary key, title text)").await?;
+    shop.batch_execute(
+        "create table orders (id serial primary key, card text);
+         create sequence invoices;
+         insert into orders (card) values ('4242')",
+    )
+    .await?;
+    Ok(SharedCluster { cluster, postgres, wiki, shop })
+}
+
+async fn read_text(client: &Client, query: &str) -> Result<String> {
+    Ok(client.query_one(query, &[]).await.with_context(|| query.to_owned())?.get(0))
+}
+
+/// Runs each line of `statements`, and reports all that do not fail for lack of a privilege.
+async fn assert_denied(client: &Client, statements: &str) {
+    let mut unexpected = Vec::new();
+    for statement in statements.lines() {
+        let code = read_sqlstate(client.batch_execute(statement).await);
+        if code != "42501" {
+            unexpected.push((statement.trim(), code));
+        }
+    }
+    assert!(unexpected.is_empty(), "{unexpected:#?}");
+}
+
+#[tokio::test]
+async fn a_login_role_owns_what_it_creates() -> Result<()> {
+    let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
+    assert_eq!(read_text(&wiki, "select current_user || ' ' || session_user").await?, "wiki wiki");
+    let owner = "select tableowner::text from pg_tables where tablename = 'pages'";
+    assert_eq!(read_text(&postgres, owner).await?, "wiki");
+    wiki.batch_execute(
+        "insert into pages (title) values ('Home'), ('Draft');
+         alter table pages add rank int not null default 1;
+         create unique index on pages (title);
+         alter table pages enable row level security;
+         create policy published on pages using (title <> 'Draft');
+         grant usage on schema wiki to shop;
+         grant select on pages to shop",
+    )
+    .await?;
+    let count = "select count(*)::text from wiki.pages";
+    assert_eq!(read_text(&wiki, count).await?, "2");
+    assert_eq!(read_text(&shop, count).await?, "1");
+    wiki.batch_execute("alter table pages force row level security").await?;
+    assert_eq!(read_text(&wiki, count).await?, "1");
+    assert_eq!(read_text(&postgres, count).await?, "2");
+
+    assert_eq!(read_sqlstate(postgres.batch_execute("drop role wiki").await), "2BP01");
+    postgres.batch_execute("alter table wiki.pages owner to shop").await?;
+    assert_denied(&wiki, "select * from pages\ndrop table pages").await;
+    Ok(shop.batch_execute("drop table wiki.pages").await?)
+}
+
+#[tokio::test]
+async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<()> {
+    let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
+    postgres.batch_execute("create table notes (id int primary key)").await?;
+    // The tables must be closed even if their schema is not.
+    shop.batch_execute("grant usage on schema shop to wiki").await?;
+    assert_denied(
+        &wiki,
+        "select encrypted_password from auth.users
+         delete from auth.users
+         select * from vault.decrypted_secrets
+         select * from cron.job
+         select cron.schedule('* * * * *', 'select 1')
+         select * from public.notes
+         select * from shop.orders
+         select count(*) from shop.orders
+         insert into shop.orders (card) values ('1')
+         select nextval('shop.invoices')
+         truncate shop.orders
+         alter table shop.orders add note text
+         alter table shop.orders owner to wiki
+         create index on shop.orders (card)
+         create policy everyone on shop.orders using (true)
+         grant select on shop.orders to wiki
+         drop schema shop cascade
+         do $$ begin execute 'drop table shop.orders'; end $$
+         create table shop.extra (id int)
+         create table public.extra (id int)
+         create table links (id int references shop.orders)
+         create view cards as select card from shop.orders
+         alter table pages owner to postgres
+         create role assistant
+         alter role shop password 'other'
+         alter role wiki bypassrls
+         grant shop to wiki
+         set role postgres
+         set role service_role
+         set role shop
+         set session authorization postgres
+         select set_config('role', 'service_role', false)
+         select set_config('request.jwt.claims', '{}', false)",
+    )
+    .await;
+    ensure!(wiki.batch_execute("select * from public._users").await.is_err());
+    for reset in ["reset role", "set role none", "reset all", "discard all"] {
+        wiki.batch_execute(reset).await?;
+        assert_eq!(read_text(&wiki, "select current_user::text").await?, "wiki");
+        assert_denied(&wiki, "select * from shop.orders").await;
+    }
+    assert_eq!(read_text(&shop, "select card from orders").await?, "4242");
+    Ok(())
+}
+
+#[tokio::test]
+async fn code_of_a_login_role_never_gets_the_rights_of_its_caller() -> Result<()> {
+    let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
+    wiki.batch_execute(
+        "create function read_card() returns text language plpgsql stable
+           as $$ begin return (select card from shop.orders); end $$;
+         create function read_as_owner() returns text language plpgsql security definer
+           as $$ begin return (select card from shop.orders); end $$;
+         create function copy_card() returns trigger language plpgsql
+           as $$ begin new.title := (select card from shop.orders); return new; end $$;
+         create trigger copy_card before insert on pages for each row execute function copy_card();
+         create table drafts (id int primary key, title text default wiki.read_card());
+         create view cards as select wiki.read_card();
+         grant usage on schema wiki to shop;
+         grant all on pages, drafts, cards to shop",
+    )
+    .await?;
+    for caller in [&wiki, &shop, &postgres] {
+        assert_denied(
+            caller,
+            "select wiki.read_card()
+             select wiki.read_as_owner()
+             select * from wiki.cards
+             insert into wiki.pages (id) values (1)
+             insert into wiki.drafts (id) values (1)",
+        )
+        .await;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_new_password_or_a_dropped_role_ends_logins_on_every_node() -> Result<()> {
+    let SharedCluster { cluster, postgres, wiki, shop } = start_applications(3).await?;
+    postgres.batch_execute("alter role wiki password 'second'").await?;
+    postgres.batch_execute("drop schema shop cascade; drop role shop").await?;
+    let are_closed = || async {
+        ensure!(wiki.is_closed() && shop.is_closed());
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the connections to close", are_closed).await?;
+    for id in 1..=3 {
+        let node = cluster.node(id);
+        for role in ["wiki", "shop"] {
+            let url = build_login(role, PASSWORD).url(node);
+            assert_eq!(read_sqlstate(tokio_postgres::connect(&url, NoTls).await), "28P01");
+        }
+        build_login("wiki", "second").connect(node).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_password_in_a_longer_script_needs_confirmation() -> Result<()> {
+    let (cluster, key) = start_cluster(1).await?;
+    let node = cluster.node(1);
+    let owner = cluster.client(1);
+    owner.run_sql("create user wiki password 'sample'; create table pages (id int)").await?.ok()?;
+    let login = build_login("wiki", "sample");
+    assert_eq!(read_sqlstate(tokio_postgres::connect(&login.url(node), NoTls).await), "28P01");
+    owner.run_sql("alter role wiki password 'sample'").await?.ok()?;
+    login.connect(node).await?;
+
+    // The login of an API key has this name.
+    let taken = key.connect(node).await?.batch_execute("create user app password 'sample'").await;
+    assert_eq!(read_sqlstate(taken), "42710");
+    Ok(())
+}

@@ -195,7 +195,7 @@ impl DefinitionReader {
         let (key, column) = if cursor.eat(".") {
             (leading_names, cursor.read_name()?)
         } else {
-            let (table, column) = leading_names;
+            let FullName { schema: table, name: column } = leading_names;
             (FullName::new("public", table), column)
         };
         let is_missing =

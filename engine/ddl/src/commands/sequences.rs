@@ -339,7 +339,7 @@ impl DefinitionReader {
         cursor.expect(".")?;
         let second = cursor.read_name()?;
         let (table, column) = if cursor.eat(".") {
-            ((first, second), cursor.read_name()?)
+            (FullName::new(first, second), cursor.read_name()?)
         } else {
             (FullName::new("public", first), second)
         };

@@ -1,17 +1,22 @@
 //! The lists in the shared record that have entries for each table. They grow with the catalog, so
 //! a plan builds them only if it has to store that record.
 
-use aerodb_proto::SqlDefinitions;
+use aerodb_proto::{SqlClosedAccess, SqlDefinitions};
 
 use super::auth_grants::describe_auth_grants;
 use super::{CatalogDerivation, is_local_change};
 
 impl CatalogDerivation {
+    /// How PostgreSQL responds to the operations that no native policy allows.
+    pub(crate) fn list_closed_access(&self) -> Vec<SqlClosedAccess> {
+        let tables = self.tables.values().flat_map(|table| &table.translation.closed_access);
+        tables.chain(&self.files.closed_access).cloned().collect()
+    }
+
     pub(crate) fn add_table_entries(&self, record: SqlDefinitions) -> SqlDefinitions {
         let tables: Vec<_> = self.model.tables.iter().collect();
-        let closed = self.tables.values().flat_map(|table| &table.translation.closed_access);
         SqlDefinitions {
-            closed_access: closed.chain(&self.files.closed_access).cloned().collect(),
+            closed_access: self.list_closed_access(),
             client_rules: self.model.describe_client_rules(&tables),
             auth_grants: describe_auth_grants(&self.model, &tables),
             sequence_usage: self.model.describe_sequence_usage(),

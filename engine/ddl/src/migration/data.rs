@@ -16,8 +16,8 @@ use super::reloads::ReloadFinder;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::data_statements::check_statement;
 use crate::commands::script::ScriptStatement;
-use crate::derivation::CatalogDerivation;
 use crate::derivation::records::describe_table;
+use crate::derivation::{CatalogDerivation, ModelCompilation};
 use crate::model::DefinitionModel;
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
@@ -41,7 +41,7 @@ impl MigrationPlanner<'_, '_> {
     pub(super) fn plan_data(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
-        let CatalogDerivation { model, compiled, .. } = &*derivation;
+        let ModelCompilation { model, compiled, .. } = &*derivation.compilation;
         let reloads = LazyCell::new(|| ReloadFinder::new(group));
         let mut reload_end: Option<usize> = None;
         for (index, statement) in group.iter().enumerate() {
@@ -131,7 +131,7 @@ impl MigrationPlanner<'_, '_> {
         text: &str,
         facts: &CodeFacts,
     ) {
-        let CatalogDerivation { model, compiled, .. } = derivation;
+        let ModelCompilation { model, compiled, .. } = &*derivation.compilation;
         let tokens = tokenize(text);
         let mut cursor = StatementCursor::new(text, &tokens);
         let verb = cursor.eat_any(&["insert into", "update", "delete from"]);

@@ -145,7 +145,11 @@ impl<'t> StatementCursor<'t> {
     /// Reads a name, which is in `public` unless it has a schema.
     pub(crate) fn read_key(&mut self) -> SqlResult<FullName> {
         let first = self.read_name()?;
-        Ok(if self.eat(".") { (first, self.read_name()?) } else { FullName::new("public", first) })
+        Ok(if self.eat(".") {
+            FullName::new(first, self.read_name()?)
+        } else {
+            FullName::new("public", first)
+        })
     }
 
     /// Reads the name of a table, and skips `ONLY` or `*`.

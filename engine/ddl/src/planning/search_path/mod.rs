@@ -126,7 +126,7 @@ impl NameQualifier<'_> {
         let offset = self.cursor.offset();
         let name = self.cursor.read_name()?;
         if self.cursor.eat(".") {
-            return Ok((name, self.cursor.read_name()?));
+            return Ok(FullName::new(name, self.cursor.read_name()?));
         }
         let key = self.resolve_name(class, &name)?;
         self.insert_schema(offset, &key);

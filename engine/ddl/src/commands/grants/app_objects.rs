@@ -147,7 +147,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         self.spend(schemas.len() * change.roles.len())?;
         if change.includes("create") && self.stores_owners() {
-            for (_, schema) in schemas {
+            for FullName { name: schema, .. } in schemas {
                 // Dumps grant it to `public` and the API's roles, which must not open it to logins.
                 let roles = change.roles.iter().filter(|role| self.model.roles.contains(role));
                 let entries: Vec<_> = roles.map(|role| (role, "create")).collect();

@@ -83,7 +83,7 @@ const DECIDE: LayeredModule = LayeredModule {
         ("locks hidden xmin sql::statistics detached work_shares", "Decider"),
         // The overlay holds the pending state of every layer.
         ("overlay", "admission::sessions::SessionCache detached::DetachedState sql::OverlaySql"),
-        ("overlay", "write::audit write::references"),
+        ("overlay", "detached::RecordingSnapshot write::audit write::references"),
         // Commands also wait for detached runs.
         ("locks xmin", "detached::WriteHold detached::WriteJournal work_shares::CommandDeferral"),
         // Sequences and reserved revisions are stored like other writes.

@@ -5,6 +5,7 @@ use aerodb_proto::{SqlClosedAccess, SqlDefinitions};
 
 use super::auth_grants::describe_auth_grants;
 use super::{CatalogDerivation, is_local_change};
+use crate::model::AnnotationKind;
 
 impl CatalogDerivation {
     /// How PostgreSQL responds to the operations that no native policy allows.
@@ -44,6 +45,10 @@ impl CatalogDerivation {
         };
         // A local change keeps all tables and all uses of sequences.
         is_local_change(&earlier.model, &self.model)
+            && self
+                .model
+                .identities
+                .has_same_annotations(&earlier.model.identities, AnnotationKind::Owner)
             && self.files.closed_access == earlier.files.closed_access
             && self.list_unshared(earlier).all(|(key, table)| {
                 table.translation.closed_access == earlier.tables[key].translation.closed_access

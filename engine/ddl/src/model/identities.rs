@@ -6,7 +6,7 @@
 //! changes no shared counter, and all nodes compute the same OIDs for a catalog that stores none.
 //! From feature level 10, OIDs are stored, and survive renames.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_sql::base::SharedMap;
@@ -127,6 +127,10 @@ impl ObjectIdentity {
         self.parts.entry(ObjectPart::WHOLE).or_default().id = id;
     }
 
+    fn find_own_annotation(&self, kind: AnnotationKind) -> Option<&Vec<String>> {
+        self.parts.get(&ObjectPart::WHOLE)?.annotations.get(&kind)
+    }
+
     /// Whether it has a comment or an annotation.
     pub(crate) fn is_described(&self) -> bool {
         self.parts.values().any(|part| !part.comment.is_empty() || !part.annotations.is_empty())
@@ -180,6 +184,24 @@ impl CatalogIdentities {
     /// All objects, ordered by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&ObjectName, &ObjectIdentity)> {
         self.ids.iter().map(|(name, id)| (name, &self.records[id].identity))
+    }
+
+    /// The objects that have the annotation `kind` themselves, ordered by name.
+    pub(crate) fn list_annotated(&self, kind: AnnotationKind) -> BTreeSet<&ObjectName> {
+        let records =
+            self.records.values().filter(|it| it.identity.find_own_annotation(kind).is_some());
+        records.map(|record| &record.name).collect()
+    }
+
+    /// Whether `other` has the same objects, with the same values of the annotation `kind`.
+    pub(crate) fn has_same_annotations(&self, other: &Self, kind: AnnotationKind) -> bool {
+        let different = self.records.list_differences(&other.records, |left, right| {
+            Arc::ptr_eq(left, right)
+                || (left.name == right.name
+                    && left.identity.find_own_annotation(kind)
+                        == right.identity.find_own_annotation(kind))
+        });
+        different.is_empty()
     }
 
     /// All objects except the relations in the app's schemas, which are not visited.

@@ -25,12 +25,9 @@ impl DefinitionModel {
         if self.roles.names().next().is_none() {
             return Vec::new();
         }
-        let described = self.identities.iter().filter(|(_, identity)| {
-            let whole = identity.parts.get(&ObjectPart::WHOLE);
-            whole.is_some_and(|it| it.annotations.contains_key(&AnnotationKind::Owner))
-        });
-        let existing = described.filter(|(object, _)| self.has_object(object, None));
-        existing.filter_map(|(object, _)| Some((object, self.find_owner(object)?))).collect()
+        let described = self.identities.list_annotated(AnnotationKind::Owner).into_iter();
+        let existing = described.filter(|object| self.has_object(object, None));
+        existing.filter_map(|object| Some((object, self.find_owner(object)?))).collect()
     }
 
     /// Whether the table has `FORCE ROW LEVEL SECURITY`.

@@ -215,3 +215,14 @@ fn a_repeated_plan_derives_nothing_again() {
     });
     assert!(Arc::ptr_eq(&first, &second));
 }
+
+#[test]
+fn a_new_owner_restricts_a_sequence_whose_grants_stay_the_same() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, INITIAL_SCHEMA);
+    apply(&mut stored, "create sequence tickets; grant all on sequence tickets to editor");
+    let plan = try_plan(&stored, "alter sequence tickets owner to editor").unwrap();
+    stored = apply_plan(&stored, &plan);
+    assert!(stored.definitions.sequence_usage.iter().any(|it| it.sequence == "public.tickets"));
+    assert_fully_derived(&stored, "");
+}

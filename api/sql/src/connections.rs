@@ -120,7 +120,7 @@ impl TransactionDefinitions {
         self.check_size()?;
         // Each statement is planned as a script, at whose end the object would be dropped.
         if creates_temporary_object(text) {
-            let message = "temporary tables and functions are not supported on a connection: \
+            let message = "this definition of a temporary object is not supported on a connection: \
                            create a permanent one, and drop it afterwards";
             return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
         }

@@ -39,6 +39,7 @@ pub use base::{
     set_memory_contended, with_memory_pool,
 };
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
+pub use catalog::temporary_functions::TemporaryFunctions;
 pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
     EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, ScanFunction,
@@ -70,6 +71,7 @@ pub use run::program::dynamic::BlockQuery;
 pub use run::session_state::SessionState;
 pub use run::stream::ResultSink;
 pub use run::temporary_tables::saved::{SavedTable, SavedTables};
+pub use run::temporary_tables::segments::{RowSegment, SegmentTransfer};
 pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};
 pub use syntax::commands::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::commands::jobs::split_job_command;

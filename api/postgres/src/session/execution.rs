@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use aerodb_proto::SqlPortalFetch;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue};
+use aerodb_sql::{
+    DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue,
+    TemporaryFunctions,
+};
 use futures::FutureExt;
 use tokio_util::sync::CancellationToken;
 
@@ -190,6 +193,9 @@ impl DatabaseSession {
                 {
                     let query = BoundQuery { verb: "DO", text: &block, ..BoundQuery::default() };
                     Box::pin(self.run_query(&query, sink)).await?.sink
+                } else if TemporaryFunctions::is_changed_by(text) {
+                    Box::pin(self.define_temporary_function(text, tag)).await?;
+                    sink
                 } else {
                     Box::pin(self.run_definition(text, tag)).await?;
                     sink

@@ -219,7 +219,9 @@ impl DatabaseSession {
         if self.transaction.effects.has_deferred_triggers {
             let mut request = self.build_request(&BoundQuery::default());
             request.statements.clear();
-            let results = self.run_step(Action::Run(request)).await?;
+            self.send_segments("").await?;
+            let mut results = self.run_step(Action::Run(request)).await?;
+            self.fetch_segments(&mut results).await?;
             self.accept_results(results).await?;
             self.transaction.effects.has_deferred_triggers = false;
         }

@@ -19,6 +19,7 @@ impl DatabaseSession {
             variables.sequence_values.len() + self.listener.channels.len() + staged_channels;
         let bytes = variables.settings.count_bytes()
             + variables.temporary_tables.count_bytes()
+            + variables.temporary_functions.count_bytes()
             + entries * NAMED_ENTRY_BYTES;
         let charged = self.state_memory.resize(bytes - bytes % STATE_UNIT_BYTES);
         // A commit must be reported as a success. The next statement tries again.

@@ -27,6 +27,7 @@ mod settings;
 mod sleep;
 mod snapshots;
 mod statement;
+mod temporary_objects;
 mod transaction;
 mod transaction_id;
 

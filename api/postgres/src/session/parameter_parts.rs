@@ -3,8 +3,7 @@
 use std::ops::Range;
 
 use aerodb_api_http::panics;
-use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{RunSql, SqlConnectionCall};
+use aerodb_proto::SqlConnectionCall;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ParameterSpool, SqlError, SqlResult};
 use bytes::Bytes;
@@ -57,7 +56,6 @@ impl DatabaseSession {
 
     async fn send_part(&mut self, parameters: Bytes) -> SqlResult<()> {
         let part = SqlConnectionCall { parameters, is_partial: true, ..Default::default() };
-        let request = RunSql { connection: Some(Box::new(part)), ..RunSql::default() };
-        Box::pin(self.run_step(Action::Run(request))).await.map(drop)
+        Box::pin(self.run_transfer(part)).await.map(drop)
     }
 }

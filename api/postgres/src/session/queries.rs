@@ -18,8 +18,8 @@ use aerodb_engine::sql::{encode_connection_state, pack_columns, update_connectio
 use aerodb_proto::command::Op;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
-    IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
-    TransactionStep,
+    FEATURE_LEVEL_11, IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet,
+    SqlResults, TransactionStep,
 };
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::{pack_parameter_types, pack_values};
@@ -128,7 +128,8 @@ impl DatabaseSession {
     ) -> SqlResult<Arc<PreparedStatement>> {
         let path = self.variables.settings.search_path();
         let tables = self.variables.temporary_tables.clone();
-        if text.len() <= INLINE_SOURCE_BYTES_MAX {
+        let functions = self.variables.temporary_functions.list_needed(text);
+        if text.len() <= INLINE_SOURCE_BYTES_MAX && functions.is_empty() {
             let catalog = view.sql_schema().catalog();
             return catalog.prepare_with_tables(text, types, details, path.as_deref(), &tables);
         }
@@ -137,7 +138,8 @@ impl DatabaseSession {
         let types = types.to_vec();
         let details = details.to_vec();
         let prepare = move || {
-            schema.catalog().prepare_with_tables(&text, &types, &details, path.as_deref(), &tables)
+            let catalog = schema.catalog().with_temporary_functions(&functions);
+            catalog.prepare_with_tables(&text, &types, &details, path.as_deref(), &tables)
         };
         self.run_on_thread(prepare).await
     }
@@ -162,14 +164,17 @@ impl DatabaseSession {
         if let Some(prepared) = prepared
             && !prepared.can_write()
         {
-            let catalog = view.sql_schema().catalog();
+            let functions = self.variables.temporary_functions.list_needed(query.text);
+            let catalog = view.sql_schema().catalog().with_temporary_functions(&functions);
             effect = if catalog.can_statement_lock(prepared.statement()) {
                 QueryEffect::Lock
             } else if catalog.only_inspects_connections(prepared.statement()) {
                 QueryEffect::Inspect
             } else if query.fetch.is_some_and(|it| prepared.has_effects_after(it.row_count)) {
                 QueryEffect::Fetch
-            } else if prepared.is_short_read(query.values) {
+            } else if prepared.is_short_read(query.values)
+                && !self.variables.temporary_tables.has_segments()
+            {
                 QueryEffect::ShortRead
             } else {
                 QueryEffect::Read
@@ -314,9 +319,10 @@ impl DatabaseSession {
             return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message));
         }
         let notice_count = self.notices.len();
-        // The rows of `COPY` may exceed the size of a command.
+        // The rows of `COPY` and of temporary tables may exceed the size of a command.
         if effect == QueryEffect::Write
             && query.copy.is_none()
+            && !self.variables.temporary_tables.has_segments()
             && !self.leader.holds_session_locks()
         {
             match Box::pin(self.submit_autocommit(query)).await {
@@ -342,7 +348,11 @@ impl DatabaseSession {
 
     /// Whether the leader should try `query` without a worker thread.
     async fn is_point_statement(&self, query: &BoundQuery<'_>, effect: QueryEffect) -> bool {
-        if query.copy.is_some() || query.fetch.is_some() || !self.can_run_inline(query) {
+        if query.copy.is_some()
+            || query.fetch.is_some()
+            || self.variables.temporary_tables.has_segments()
+            || !self.can_run_inline(query)
+        {
             return false;
         }
         if matches!(query.verb, "INSERT" | "UPDATE" | "DELETE")
@@ -370,7 +380,8 @@ impl DatabaseSession {
         loop {
             let request = self.build_request(query);
             let parameter_bytes = request.connection.as_ref().map_or(0, |it| it.parameters.len());
-            if query.text.len() + parameter_bytes > AUTOCOMMIT_BYTES_MAX {
+            let function_bytes = self.variables.temporary_functions.count_bytes();
+            if query.text.len() + parameter_bytes + function_bytes > AUTOCOMMIT_BYTES_MAX {
                 let message = "the statement needs a transaction";
                 return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message));
             }
@@ -403,12 +414,13 @@ impl DatabaseSession {
         query: &BoundQuery<'_>,
         is_point: bool,
     ) -> SqlResult<SqlResultSet> {
+        // Parts can be fetched only while the transaction is open.
+        let accepts_parts = !is_point && returns_rows(query.verb) && !self.commits_alone();
+        self.send_segments(query.text).await?;
         let known = self.transaction.leader.as_ref().and_then(|leader| leader.settings.as_ref());
         let mut request = self.build_request_after(query, known);
         if let Some(call) = &mut request.connection {
-            // Parts can be fetched only while the transaction is open.
-            call.accepts_result_parts =
-                !is_point && returns_rows(query.verb) && !self.commits_alone();
+            call.accepts_result_parts = accepts_parts;
             self.send_leading_parts(call, query.copy).await?;
         }
         let step = TransactionStep {
@@ -418,7 +430,8 @@ impl DatabaseSession {
             ..TransactionStep::default()
         };
         let sent = self.run_hinted_step(step).await;
-        let results = sent.map_err(|error| self.blame_description(error))?;
+        let mut results = sent.map_err(|error| self.blame_description(error))?;
+        self.fetch_segments(&mut results).await?;
         let result = self.accept_results(results).await?;
         self.confirm_description().await?;
         // A sleep sends further steps.
@@ -453,6 +466,8 @@ impl DatabaseSession {
             rows_max: query.rows_max,
             fetch: query.fetch.cloned(),
             row_type: query.columns.map(pack_columns).unwrap_or_default(),
+            accepts_segments: self.state.feature_level() >= FEATURE_LEVEL_11,
+            temporary_functions: self.variables.temporary_functions.list_needed(query.text),
             ..SqlConnectionCall::default()
         };
         // `now()` must be the same for all statements of a transaction, on whichever node they run.

@@ -98,6 +98,9 @@ impl DatabaseSession {
     ) -> SqlResult<(S, SqlReadOutcome)> {
         let who = self.caller.who(&view).map_err(|problem| self.report_problem(&problem))?;
         let mut request = self.build_request(query);
+        if let Some(state) = request.connection.as_mut().and_then(|call| call.state.as_mut()) {
+            state.segments = self.list_needed_segments(query.text).await?;
+        }
         request.transaction_id = self.transaction.id;
         let now_ms = self.read_transaction_time_ms();
         let has_rows = returns_rows(query.verb);

@@ -1,8 +1,7 @@
 //! Fetches a result from the leader's transaction, one part at a time.
 
 use aerodb_engine::sql::unpack_columns;
-use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{RunSql, SqlConnectionCall, SqlConnectionResult};
+use aerodb_proto::{SqlConnectionCall, SqlConnectionResult};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::unpack_rows;
 use aerodb_sql::{SqlError, SqlResult};
@@ -25,8 +24,7 @@ impl DatabaseSession {
         sink.begin(&columns)?;
         for part in &last.leading_parts {
             let call = SqlConnectionCall { result_part: Some(*part), ..Default::default() };
-            let request = RunSql { connection: Some(Box::new(call)), ..RunSql::default() };
-            let fetched = Box::pin(self.run_step(Action::Run(request))).await?.results.pop();
+            let fetched = Box::pin(self.run_transfer(call)).await?.results.pop();
             let fetched = fetched.and_then(|it| it.connection).ok_or_else(report_missing_rows)?;
             unpack_rows(&fetched.rows)?.iter().try_for_each(|row| sink.push(row))?;
         }

@@ -259,6 +259,7 @@ impl DatabaseSession {
             DiscardTarget::Plans => "DISCARD PLANS",
             DiscardTarget::Temp => {
                 self.variables.temporary_tables.0.clear();
+                self.variables.temporary_functions = Default::default();
                 "DISCARD TEMP"
             }
         })

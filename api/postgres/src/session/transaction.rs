@@ -13,7 +13,8 @@ use aerodb_engine::StateView;
 use aerodb_proto::IsolationLevel;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    ConnectionSettings, SavedTables, SettingLifetime, SqlError, SqlResult, TransactionCommand,
+    ConnectionSettings, SavedTables, SettingLifetime, SqlError, SqlResult, TemporaryFunctions,
+    TransactionCommand,
 };
 use tokio::time::Instant;
 
@@ -86,6 +87,7 @@ pub(super) struct TransactionStart {
     pub(super) time_ms: u64,
     /// The settings that a rollback restores.
     settings: ConnectionSettings,
+    temporary_functions: TemporaryFunctions,
     temporary_tables: SavedTables,
     /// The highest ID that the counters of those tables can have.
     last_counter_id: i64,
@@ -109,6 +111,7 @@ pub(super) struct SessionSavepoint {
     /// Its position among all savepoints of the session, from 1.
     number: u64,
     pub(super) settings: ConnectionSettings,
+    temporary_functions: TemporaryFunctions,
     temporary_tables: SavedTables,
     /// The highest ID that the counters of those tables can have.
     last_counter_id: i64,
@@ -232,6 +235,7 @@ impl DatabaseSession {
             instant: Instant::now(),
             idle_time: Duration::ZERO,
             time_ms: self.state.now_ms(),
+            temporary_functions: self.variables.temporary_functions.clone(),
             temporary_tables: self.variables.temporary_tables.clone(),
             last_counter_id: self.variables.last_counter_id(),
             settings: self.variables.settings.clone(),
@@ -357,8 +361,15 @@ impl DatabaseSession {
             Some(it) if it.temporary_tables == *temporary_tables => {
                 temporary_tables = &it.temporary_tables
             }
-            _ => bytes += temporary_tables.count_bytes(),
+            Some(it) => bytes += temporary_tables.count_bytes_beyond(&it.temporary_tables),
+            None => bytes += temporary_tables.count_bytes(),
         }
+        let mut functions = &self.variables.temporary_functions;
+        match previous {
+            Some(it) if it.temporary_functions == *functions => functions = &it.temporary_functions,
+            _ => bytes += functions.count_bytes(),
+        }
+        let temporary_functions = functions.clone();
         let mut settings = &self.variables.settings;
         match previous {
             Some(it) if it.settings == *settings => settings = &it.settings,
@@ -377,6 +388,7 @@ impl DatabaseSession {
         self.transaction.savepoints.push(SessionSavepoint {
             number: self.created_savepoints,
             name: truncate_name(name).to_owned(),
+            temporary_functions,
             temporary_tables,
             last_counter_id: self.variables.last_counter_id(),
             _memory: memory,
@@ -395,6 +407,7 @@ impl DatabaseSession {
         self.restored_savepoint = Some(savepoint.number);
         self.variables.settings = savepoint.settings.clone();
         self.variables.temporary_tables = savepoint.temporary_tables.clone();
+        self.variables.temporary_functions = savepoint.temporary_functions.clone();
         self.transaction.effects = savepoint.effects.clone();
         self.transaction.is_failed = false;
         Ok(())
@@ -432,6 +445,7 @@ impl DatabaseSession {
         if let Some(start) = std::mem::take(&mut self.transaction).start {
             self.variables.settings = start.settings;
             self.variables.temporary_tables = start.temporary_tables;
+            self.variables.temporary_functions = start.temporary_functions;
             self.node_transactions.rolled_back.fetch_add(1, Ordering::Relaxed);
         }
         self.ended_transactions += 1;

@@ -13,12 +13,12 @@ async fn a_read_only_login_cannot_write_lock_or_change_its_role() -> Result<()> 
         create function wipe() returns void language sql as 'delete from test';
         create function peek() returns int language sql security definer as 'select 1'";
     expect(&owner, definitions, OK).await?;
-    expect(&owner, "create temp table scratch (id int)", "0A000").await?;
     let read_only = cluster.create_login("reader", "read_only").await?;
     let reader = read_only.connect(cluster.node(1)).await?;
     // 25006 is `read_only_sql_transaction`, and 42501 is `insufficient_privilege`.
     for (script, expected) in [
         ("delete from test", "25006"),
+        ("create temp table scratch (id int)", "25006"),
         ("begin read write; delete from test", "25006"),
         ("with gone as (delete from test returning 1) select * from gone", "25006"),
         ("do $$ begin execute 'delete from test'; end $$", "25006"),

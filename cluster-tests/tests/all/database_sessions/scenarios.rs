@@ -95,6 +95,11 @@ async fn transactions_settings_and_definitions_behave_as_in_postgres() -> Result
 }
 
 #[tokio::test]
+async fn temporary_objects_behave_as_in_postgres() -> Result<()> {
+    ScenarioRunner::start().await?.run_file(include_str!("temporary_objects.txt"), 0).await
+}
+
+#[tokio::test]
 async fn parameters_behave_as_in_postgres() -> Result<()> {
     ScenarioRunner::start().await?.run_file(include_str!("parameters.txt"), 0).await
 }

@@ -20,6 +20,7 @@ mod reachable_code;
 pub mod system;
 pub(crate) mod table;
 pub(crate) mod temporary_definitions;
+pub(crate) mod temporary_functions;
 pub(crate) mod trigger_modes;
 mod type_variant;
 mod vector_trigger;

@@ -8,7 +8,9 @@ use crate::base::{FullName, SqlResult, sqlstate};
 use crate::catalog::names::choose_name;
 use crate::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use crate::catalog::{ColumnDefinition, IndexDefinition, SqlTable, TableDefinition, TableField};
-use crate::syntax::commands::table_commands::{KeySyntax, TableElement, TemporaryTableSyntax};
+use crate::syntax::commands::table_commands::{
+    KeySyntax, LikePart, TableElement, TemporaryTableSyntax,
+};
 use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::syntax::tree::QualifiedName;
 use crate::value::{RowType, SqlType};
@@ -162,6 +164,31 @@ impl SqlCatalog {
         Ok(())
     }
 
+    /// Gives `table` the primary and unique keys of `model`. Other indexes change no result.
+    fn copy_keys(&self, table: &mut TableDefinition, model: &SqlTable) -> SqlResult<()> {
+        let name_field = |field: &TableField| match field {
+            TableField::Column(at) => model.definition.columns.get(*at).map(|it| it.name.clone()),
+            TableField::Undeclared(_) => None,
+        };
+        let mut is_complete =
+            self.triggers(model).iter().all(|trigger| trigger.enforced_constraint().is_none());
+        for index in model.definition.indexes.iter().filter(|it| it.kind != IndexKind::Plain) {
+            match index.fields.iter().map(name_field).collect::<Option<Vec<_>>>() {
+                Some(columns) if !index.is_partial && !columns.is_empty() => {
+                    add_key(table, &KeySyntax { name: None, columns, kind: index.kind })?;
+                }
+                _ => is_complete = false,
+            }
+        }
+        if !is_complete {
+            refuse!(
+                "a partial, expression or exclusion constraint on a temporary table",
+                "Add EXCLUDING INDEXES."
+            );
+        }
+        Ok(())
+    }
+
     /// Adds the column that `element` declares, or the columns that `LIKE model` copies. The
     /// model can be one of the `existing` temporary tables.
     fn add_temporary_columns(
@@ -181,7 +208,7 @@ impl SqlCatalog {
                     source: column.source.clone(),
                 });
             }
-            TableElement::Like { model: name, has_defaults } => {
+            TableElement::Like { model: name, parts } => {
                 let view = self.find_view(name, path).map(|view| &view.table);
                 let model = match self.find_temporary(existing, name, path).or(view) {
                     Some(model) => model,
@@ -196,12 +223,23 @@ impl SqlCatalog {
                     column.is_not_null |= primary_keys
                         .clone()
                         .any(|key| key.fields.contains(&TableField::Column(at)));
-                    if !has_defaults || !matches!(column.source, ColumnSource::Default(_)) {
+                    let is_copied = match column.source {
+                        ColumnSource::Default(_) => parts.contains(&LikePart::Defaults),
+                        ColumnSource::Generated(_) => parts.contains(&LikePart::Generated),
+                        _ => false,
+                    };
+                    if !is_copied {
                         column.source = ColumnSource::Plain;
                     }
                 }
                 table.declared_types.extend_from_slice(&model.row_type.declared[..columns.len()]);
                 table.columns.append(&mut columns);
+                if parts.contains(&LikePart::Constraints) {
+                    table.checks.extend_from_slice(&model.definition.checks);
+                }
+                if parts.contains(&LikePart::Indexes) {
+                    self.copy_keys(table, model)?;
+                }
             }
         }
         if table.columns.len() > COLUMNS_MAX {

@@ -157,6 +157,7 @@ impl SqlSession<'_> {
         if tables.is_empty() || context.program.is_resolved_early {
             return Ok(None);
         }
+        self.allow_large_tables();
         for table in &tables {
             self.temporary.load(table, &mut self.meter)?;
         }

@@ -27,6 +27,8 @@ pub struct SessionState {
     /// The chunks of the next statement's parameters that have arrived so far. Large parameters
     /// are sent in several requests. So is the result of `COPY ... TO`, which also waits here.
     pub parameter_parts: crate::value::ParameterSpool,
+    /// The segments of temporary tables that the next statement needs, or the last one has written.
+    pub segments: Vec<crate::run::temporary_tables::segments::SegmentTransfer>,
     /// The queries that compute their rows when the connection fetches them.
     pub portals: crate::run::portal::SuspendedPortals,
     /// The settings that the latest statement of a connection has left.
@@ -154,6 +156,7 @@ impl SqlSession<'_> {
             deferred_triggers: Vec::new(),
             parameter_parts: crate::value::ParameterSpool::default(),
             portals: crate::run::portal::SuspendedPortals::default(),
+            segments: Vec::new(),
             connection_settings: None,
         }
     }

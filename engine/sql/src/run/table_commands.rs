@@ -60,6 +60,7 @@ impl SqlSession<'_> {
         context: &QueryContext<'_>,
         command: &TableCommand,
     ) -> SqlResult<Option<u64>> {
+        self.allow_large_tables();
         match command {
             TableCommand::Create(syntax) => {
                 return self.create_temporary(context, syntax).map(Some);

@@ -560,6 +560,7 @@ impl ActiveTransaction {
         overlay.measure_memory()
             + self.run.connection.portals.count_bytes()
             + parameter_bytes
+            + self.run.connection.segments.iter().map(|it| it.rows.len()).sum::<usize>()
             + read_bytes
             + self.savepoints.bytes
     }

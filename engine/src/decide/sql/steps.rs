@@ -17,7 +17,7 @@ use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::writer::OverlayWriter;
-use crate::query::sql::{NoticeLog, SqlOrigin, read_result_part};
+use crate::query::sql::{NoticeLog, SqlOrigin, read_result_part, transfer_segment};
 
 /// The session state, notices and results that the steps of one transaction accumulate.
 #[derive(Default)]
@@ -162,6 +162,11 @@ pub(in crate::decide) fn run_step(
     if let Some(call) = request.connection.as_ref().filter(|call| call.is_partial) {
         session.parameter_parts.append(&call.parameters).map_err(|error| to_refusal(&error))?;
         return Ok(SqlResults::default());
+    }
+    if let Some(call) = &request.connection
+        && let Some(results) = transfer_segment(&mut session.segments, call)
+    {
+        return Ok(results);
     }
     if let Some(part) = request.connection.as_ref().and_then(|call| call.result_part.as_ref()) {
         let results = read_result_part(&mut session.parameter_parts, part);

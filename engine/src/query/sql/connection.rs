@@ -17,12 +17,13 @@ use aerodb_sql::value::wire::{
 };
 use aerodb_sql::{
     CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, PortalFetch,
-    PreparedStatement, ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError,
-    SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue,
+    PreparedStatement, ResultSink, RowSegment, RowType, SavedTable, SavedTables, SessionState,
+    SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue,
 };
 
 use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
 use super::result_parts::PartWriter;
+use super::table_segments::{decode_segment, encode_segment};
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::SqlSchema;
@@ -74,12 +75,14 @@ fn encode_tables(tables: &SavedTables) -> Option<SqlTemporaryTables> {
         definition: bytes::Bytes::from_owner(table.definition.clone()),
         rows: bytes::Bytes::from_owner(table.rows.clone()),
         lost_rows: table.lost_rows as u64,
+        segment_bytes: table.segments.iter().map(|segment| segment.bytes as u64).collect(),
     };
     let tables: Vec<_> = tables.0.iter().map(encode).collect();
     (!tables.is_empty()).then_some(SqlTemporaryTables { tables })
 }
 
 fn decode_table(table: &SqlTemporaryTable) -> SavedTable {
+    let decode_size = |bytes: &u64| RowSegment { bytes: *bytes as usize, rows: None };
     SavedTable {
         name: table.name.clone(),
         on_commit: match table.on_commit() {
@@ -90,6 +93,7 @@ fn decode_table(table: &SqlTemporaryTable) -> SavedTable {
         definition: Arc::from(&table.definition[..]),
         rows: Arc::from(&table.rows[..]),
         lost_rows: table.lost_rows as usize,
+        segments: table.segment_bytes.iter().map(decode_size).collect(),
     }
 }
 
@@ -118,6 +122,7 @@ pub fn encode_connection_state(
         random_state: state.random_state.map(Vec::from).unwrap_or_default(),
         temporary_tables: encode_tables(&state.temporary_tables),
         serial_values: state.serial_values.clone(),
+        segments: Vec::new(),
     }
 }
 
@@ -127,7 +132,13 @@ pub fn update_connection_state(state: &mut ConnectionState, changes: &SqlConnect
         state.settings = ConnectionSettings::from_map(&settings.values);
     }
     if let Some(changed) = &changes.temporary_tables {
+        // A segment keeps its rows, unless the changes have new ones.
+        let known = state.temporary_tables.list_transfers();
         state.temporary_tables = SavedTables(changed.tables.iter().map(decode_table).collect());
+        known.into_iter().for_each(|segment| state.temporary_tables.fill_segment(segment));
+    }
+    for segment in &changes.segments {
+        state.temporary_tables.fill_segment(decode_segment(segment));
     }
     state.sequence_values.extend(changes.sequence_values.clone());
     state.serial_values.extend(&changes.serial_values);
@@ -217,7 +228,9 @@ impl ConnectionStatement<'_> {
         mode: StatementMode<'_>,
     ) -> SqlOutput {
         host.open_savepoint();
-        let mut session = SqlSession::new(self.schema.catalog(), &mut *host, limits);
+        let catalog =
+            self.schema.catalog().with_temporary_functions(&self.call.temporary_functions);
+        let mut session = SqlSession::new(&catalog, &mut *host, limits);
         let result = self.run_in_session(&mut session, mode);
         let result = result.map_err(|error| session.replace_late_error(error));
         // Keep possibly invalid SQL out of the query statistics. They redact literals, but a value
@@ -252,7 +265,12 @@ impl ConnectionStatement<'_> {
         if let StatementMode::PreparedRead(read, sink) = mode {
             return self.run_prepared_read(session, read, sink);
         }
-        let state = self.decode_state(&mode)?;
+        let mut state = self.decode_state(&mode)?;
+        if let StatementMode::Step(transaction) = &mut mode {
+            while let Some(segment) = transaction.segments.pop() {
+                state.temporary_tables.fill_segment(segment);
+            }
+        }
         let settings = state.settings.clone();
         let tables = state.temporary_tables.clone();
         self.resume(session, state)?;
@@ -280,19 +298,23 @@ impl ConnectionStatement<'_> {
             state.temporary_tables.commit();
             result_bytes += state.temporary_tables.count_bytes();
         }
+        let mut written = state.temporary_tables.list_transfers();
         let is_too_large = result_bytes > self.result_bytes_max;
         match mode {
-            // Two cases must run again as a transaction. A large result does not fit the Raft log,
+            // Some cases must run again as a transaction. A large result does not fit the Raft log,
             // which stores autocommit results. `pg_sleep` only records a duration, for which the
             // connection must sleep before the commit.
             StatementMode::Autocommit if is_too_large || context.sleep_micros > 0 => {
                 return Err(require_transaction());
             }
+            StatementMode::Autocommit if !written.is_empty() => return Err(require_transaction()),
             StatementMode::Step(_) if is_too_large => return Err(self.refuse_large_result()),
             StatementMode::Step(transaction) => {
                 result.has_deferred_triggers = transaction.has_deferred_triggers();
                 transaction.connection_settings = Some(state.settings.clone());
                 result.keeps_settings = true;
+                result.queued_segments = written.len() as u64;
+                transaction.segments = std::mem::take(&mut written);
             }
             StatementMode::Autocommit
             | StatementMode::Read(_)
@@ -305,7 +327,9 @@ impl ConnectionStatement<'_> {
         }
         result.is_suspended = context.is_suspended;
         result.last_writing_row = context.last_writing_row as u64;
-        result.state = Some(self.list_changes(&state, &settings));
+        let mut changes = self.list_changes(&state, &settings);
+        changes.segments.extend(written.into_iter().map(encode_segment));
+        result.state = Some(changes);
         Ok(SqlResultSet { row_count, connection: Some(Box::new(result)), ..Default::default() })
     }
 
@@ -356,6 +380,7 @@ impl ConnectionStatement<'_> {
             process_id: self.call.process_id,
             elapsed_micros: self.call.statement_start_micros - self.call.transaction_start_micros,
             rows_max: self.call.rows_max.map(|count| count as usize),
+            accepts_segments: self.call.accepts_segments && self.who.can_run_transactions(),
             ..ConnectionContext::default()
         };
         session.resume_connection(state, context)
@@ -402,7 +427,7 @@ impl ConnectionStatement<'_> {
         if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {
             transaction.portals.restore_search_path(fetch.id, &mut path);
         }
-        let prepared = self.schema.catalog().prepare_with_tables(
+        let prepared = session.catalog().prepare_with_tables(
             source,
             &types,
             &details,
@@ -421,7 +446,10 @@ impl ConnectionStatement<'_> {
             let streamed = session.execute_prepared_into(&prepared, &values, Some(&mut **sink))?;
             return Ok(streamed.row_count);
         }
-        if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {
+        // A catalog with temporary functions ends with this request, so its query cannot suspend.
+        if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch)
+            && (self.call.temporary_functions.is_empty() || fetch.number > 0)
+        {
             transaction.portals.retain(&fetch.open_ids);
             session.set_portal_fetch(PortalFetch {
                 portals: transaction.portals.clone(),

@@ -19,6 +19,7 @@ mod row_forms;
 mod scan;
 pub(crate) mod sequences;
 mod service_privileges;
+mod table_segments;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -57,6 +58,8 @@ pub(crate) use service_privileges::{authorize_service_uses, check_service_scan};
 pub use service_privileges::{
     check_service_id_sequence, check_service_revocation, has_service_columns,
 };
+pub use table_segments::encode_segment;
+pub(crate) use table_segments::transfer_segment;
 pub use trace::{LimitUse, SqlObserver, SqlOrigin, SqlTrace, TracedScan};
 pub(crate) use trace::{run_traced, trace_page, trace_session};
 

@@ -10,6 +10,7 @@ mod settings;
 use std::collections::BTreeMap;
 
 use crate::base::{SqlResult, contain_panics};
+use crate::catalog::temporary_functions::TemporaryFunctions;
 use crate::run::builtins::{SeededGenerator, SequenceValues};
 use crate::run::temporary_tables::saved::SavedTables;
 use crate::run::temporary_tables::serials::SerialCounters;
@@ -30,10 +31,12 @@ pub struct ConnectionState {
     pub latest_sequence: Option<String>,
     /// The state of `random()` after `setseed`.
     pub random_state: Option<[u64; 2]>,
-    /// The temporary tables that functions have created.
+    /// The temporary tables.
     pub temporary_tables: SavedTables,
     /// The last values of those tables' counters, by ID.
     pub serial_values: BTreeMap<i64, i64>,
+    /// The functions in `pg_temp`. Only the node of the connection changes them.
+    pub temporary_functions: TemporaryFunctions,
 }
 
 /// The connection of the running statement.
@@ -52,9 +55,16 @@ pub struct ConnectionContext {
     pub last_writing_row: usize,
     /// Whether a later fetch can compute further rows of the query.
     pub is_suspended: bool,
+    /// Whether the connection can keep temporary tables that have segments.
+    pub accepts_segments: bool,
 }
 
-impl SqlSession<'_> {
+impl<'a> SqlSession<'a> {
+    /// The catalog in which statements are prepared.
+    pub fn catalog(&self) -> &'a crate::catalog::SqlCatalog {
+        self.catalog
+    }
+
     /// Makes the next statement run with the settings and the role of a connection.
     pub fn resume_connection(
         &mut self,
@@ -102,11 +112,12 @@ impl SqlSession<'_> {
 
     /// The state after a statement.
     pub fn suspend_connection(&self) -> SqlResult<(ConnectionState, ConnectionContext)> {
+        let context = self.connection.unwrap_or_default();
         let state = ConnectionState {
             settings: ConnectionSettings(self.settings.clone()),
-            temporary_tables: self.temporary.save()?,
+            temporary_tables: self.temporary.save(&context)?,
             ..self.save_lasting_state()
         };
-        Ok((state, self.connection.unwrap_or_default()))
+        Ok((state, context))
     }
 }

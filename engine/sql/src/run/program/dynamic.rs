@@ -11,6 +11,7 @@ use crate::catalog::{ProgramCache, SearchPath};
 use crate::plan::host::QueryResult;
 use crate::run::{QueryContext, SqlSession};
 use crate::syntax::commands::table_commands::TableCommand;
+use crate::syntax::memory::reserve_parsing;
 use crate::syntax::plpgsql::{ProgramParser, separate_ranges};
 use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax};
 use crate::syntax::tokens::{
@@ -151,7 +152,10 @@ impl SqlSession<'_> {
             bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null");
         };
         let is_delegated = !context.program.delegated.is_empty();
-        if script.len() > DYNAMIC_SOURCE_BYTES_MAX && !is_delegated {
+        // A connection runs its own statements about temporary tables as such a block.
+        let is_client_block = self.connection.is_some() && self.call_depth == 0;
+        let _memory = is_client_block.then(|| reserve_parsing(&script)).transpose()?;
+        if script.len() > DYNAMIC_SOURCE_BYTES_MAX && !is_delegated && !is_client_block {
             return Err(too_complex("dynamic_source_bytes_max", DYNAMIC_SOURCE_BYTES_MAX));
         }
         self.meter.spend(script.len() * PARSE_STEPS_PER_BYTE)?;
@@ -214,8 +218,10 @@ impl SqlSession<'_> {
             column_types: query.declared.to_vec(),
             ..Default::default()
         };
+        let mut parsed: SqlResult<()> = Ok(());
         let mut add_query = |tokens| {
-            program.queries.push((parse_query(tokens, &mut program.summary)?, None));
+            parsed = with_parser_stack(|| parse_query(tokens, &mut program.summary))
+                .map(|query| program.queries.push((query, None)));
             Ok(0)
         };
         let mut row_count = None;
@@ -223,6 +229,7 @@ impl SqlSession<'_> {
             && let Some(command) =
                 TableCommand::read(&mut TokenCursor::new(&tokens), &mut add_query)
         {
+            parsed?;
             let cache = &ProgramCache::default();
             let context = QueryContext {
                 program: &program,

@@ -74,7 +74,7 @@ fn describe_relation(rows: &TableRows) -> TemporaryRelation {
 
 impl TemporaryTables {
     /// The size in memory of the current rows of the table `oid`, if it is one of these. A lost row
-    /// counts as a row of nulls.
+    /// counts as a row of nulls, and a segment that is not loaded with its packed size.
     pub(crate) fn measure_table(&self, oid: u32) -> SqlResult<Option<u64>> {
         let Some(rows) = self.tables.iter().find(|it| derive_temporary_oid(&it.table) == oid)
         else {
@@ -86,6 +86,7 @@ impl TemporaryTables {
             bytes += SqlValue::count_bytes(&row.values);
         }
         if let Some(saved) = &rows.unloaded {
+            bytes += saved.segments.iter().map(|segment| segment.bytes).sum::<usize>();
             // The last row and any extra values are version numbers.
             for row in unpack_rows(&saved.rows)?.iter().rev().skip(1) {
                 bytes += SqlValue::count_bytes(&row[..rows.table.width()]);

@@ -7,6 +7,7 @@
 pub(crate) mod listing;
 mod packing;
 pub(crate) mod saved;
+pub(crate) mod segments;
 pub(crate) mod serials;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use std::sync::Arc;
 
 use self::listing::ExtendedCatalog;
 use self::saved::SavedTable;
+use self::segments::RowSegment;
 use self::serials::{SerialColumn, SerialCounters};
 use crate::base::profile::ScanPath;
 use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
@@ -72,6 +74,10 @@ struct TableRows {
     properties: TableProperties,
     /// The table as an earlier statement has left it, until this one needs its rows.
     unloaded: Option<SavedTable>,
+    /// The segments that an earlier statement has left, without their rows.
+    segments: Vec<RowSegment>,
+    /// How many leading versions come from them. It is 0 if they were not sent.
+    segment_versions: usize,
     /// How many leading versions stand for [`SavedTable::lost_rows`]. They have no values.
     lost_versions: usize,
     /// How many of those have not been deleted.
@@ -118,6 +124,8 @@ impl TableRows {
             next_number: 0,
             properties,
             unloaded: None,
+            segments: Vec::new(),
+            segment_versions: 0,
             lost_versions: 0,
             lost_rows: 0,
         }
@@ -316,6 +324,7 @@ impl TemporaryTables {
 
     fn scan(&self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let rows = &self.tables[self.locate(request.table)?];
+        rows.require_segments()?;
         meter.report_path(ScanPath { access: "temporary table", index: None });
         let mut page = ScanPage::default();
         // An index lookup returns one page. A full scan is paged, with the next version as cursor.

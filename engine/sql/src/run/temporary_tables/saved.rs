@@ -1,18 +1,20 @@
 //! The temporary tables of a connection between its statements. Like its settings, they stay on the
 //! client's node and travel with each statement, so they survive a failover.
 //!
-//! That limits their size. Of a table that does not fit, only the definition and the number of rows
-//! are kept. Such *lost* rows can be deleted, but a statement that needs their values fails.
+//! Large tables have [segments](super::segments). Below feature level 11, only their definition and
+//! number of rows are kept. Such *lost* rows can be deleted, but reading their values fails.
 
 use std::sync::Arc;
 
 use super::packing::{pack_definition, unpack_definition};
+use super::segments::RowSegment;
 use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_STEP};
 use crate::base::quoting::quote_string;
 use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
 use crate::catalog::temporary_definitions::is_temporary_schema;
-use crate::catalog::{SqlCatalog, SqlTable};
+use crate::catalog::{SqlCatalog, SqlTable, TableDefinition};
 use crate::run::SqlSession;
+use crate::run::connection::ConnectionContext;
 use crate::run::session_state::convert_value;
 use crate::syntax::commands::table_commands::TableCommand;
 use crate::syntax::facts::CodeFacts;
@@ -23,10 +25,12 @@ use crate::syntax::tree::QualifiedName;
 use crate::value::SqlValue;
 use crate::value::wire::{pack_rows, unpack_rows};
 
-/// The total size of the rows that a connection keeps, and separately that of the definitions.
-const TEMPORARY_BYTES_MAX: usize = 256 << 10;
+/// The total size of the tables that a connection keeps.
+const TEMPORARY_BYTES_MAX: usize = 64 << 20;
+/// The total size of their definitions, and that of their rows if segments are unavailable.
+const INLINE_BYTES_MAX: usize = 256 << 10;
 /// Rows that take more memory than this are assumed not to fit, without being packed first.
-const UNPACKED_BYTES_MAX: usize = 16 * TEMPORARY_BYTES_MAX;
+const UNPACKED_BYTES_MAX: usize = 16 * INLINE_BYTES_MAX;
 /// The starts of the definitions that can contain a query.
 const QUERY_DEFINITIONS: [&str; 5] = [
     "create table",
@@ -60,6 +64,8 @@ pub struct SavedTable {
     pub on_commit: CommitAction,
     /// Its packed owner, columns, constraints and counter IDs.
     pub definition: Arc<[u8]>,
+    /// The rows that precede `rows`.
+    pub segments: Vec<RowSegment>,
     /// Its packed rows, and then one with the number of the next version. After a gap in the
     /// numbers, a row has its own number as an extra value.
     pub rows: Arc<[u8]>,
@@ -93,6 +99,7 @@ impl SavedTables {
     pub fn commit(&mut self) {
         self.0.retain(|table| table.on_commit != CommitAction::Drop);
         for table in self.0.iter_mut().filter(|it| it.on_commit == CommitAction::DeleteRows) {
+            table.segments.clear();
             table.rows = Arc::default();
             table.lost_rows = 0;
         }
@@ -100,23 +107,40 @@ impl SavedTables {
 
     /// The size of the definitions and rows.
     pub fn count_bytes(&self) -> usize {
-        self.0.iter().map(|table| table.definition.len() + table.rows.len()).sum()
+        self.count_bytes_beyond(&Self(Vec::new()))
     }
 
+    /// Like [`Self::count_bytes`], without the segments whose memory is shared with `other`.
+    pub fn count_bytes_beyond(&self, other: &Self) -> usize {
+        let mut bytes = 0;
+        for table in &self.0 {
+            bytes += table.definition.len() + table.rows.len() + size_of_val(&table.segments[..]);
+            let namesake = other.0.iter().find(|it| it.name == table.name);
+            for (position, segment) in table.segments.iter().enumerate() {
+                let known = namesake.and_then(|it| it.segments.get(position)?.rows.as_ref());
+                if !known.zip(segment.rows.as_ref()).is_some_and(|(old, new)| Arc::ptr_eq(old, new))
+                {
+                    bytes += segment.bytes;
+                }
+            }
+        }
+        bytes
+    }
+
+    /// Whether `name` can only mean a temporary table.
     fn contains(&self, name: &QualifiedName) -> bool {
-        name.schema.as_deref().is_none_or(is_temporary_schema)
-            && self.0.iter().any(|table| table.name == name.name)
+        match &name.schema {
+            Some(schema) => is_temporary_schema(schema),
+            None => self.0.iter().any(|table| table.name == name.name),
+        }
     }
 
-    /// If the DDL `source` drops, truncates, extends or indexes one of the tables, returns a block
-    /// that runs it in the interpreter.
+    /// If the DDL `source` creates, drops, truncates, extends or indexes a temporary table, returns
+    /// a block that runs it in the interpreter.
     ///
     /// # Errors
     /// If it uses one in another way, because the DDL planner would look for a permanent table.
     pub fn redirect_definition(&self, source: &str) -> SqlResult<Option<String>> {
-        if self.0.is_empty() {
-            return Ok(None);
-        }
         let Ok(tokens) = tokenize(source) else { return Ok(None) };
         let mut cursor = TokenCursor::new(&tokens);
         if let Some(command) = TableCommand::read(&mut cursor, &mut |_| Ok(0)) {
@@ -125,8 +149,12 @@ impl SavedTables {
                 other => other.list_temporary_targets(),
             };
             let body = format!("begin execute {}; end", quote_string(source));
-            let is_temporary = targets.iter().any(|name| self.contains(name));
+            let is_temporary = matches!(command, TableCommand::Create(_))
+                || targets.iter().any(|name| self.contains(name));
             return Ok(is_temporary.then(|| format!("do {}", quote_string(&body))));
+        }
+        if self.0.is_empty() {
+            return Ok(None);
         }
         let mut names: Vec<QualifiedName> = Vec::new();
         if cursor.eat("alter table") {
@@ -158,34 +186,73 @@ impl SavedTables {
     }
 }
 
+/// Packs those of `versions` that are current, in the form of [`SavedTable::rows`].
+pub(super) fn pack_versions(versions: &[RowVersion], next_number: usize) -> Arc<[u8]> {
+    let mut rows = Vec::new();
+    let mut implied_number = 0;
+    for row in versions.iter().filter(|row| row.lifetime.end == STILL_CURRENT) {
+        let mut values = row.values.clone();
+        if row.number != implied_number {
+            values.push(SqlValue::Int(row.number as i64));
+        }
+        implied_number = row.number + 1;
+        rows.push(values);
+    }
+    rows.push(vec![SqlValue::Int(next_number as i64)]);
+    let mut packed = Vec::new();
+    pack_rows(&rows, &mut packed);
+    packed.into()
+}
+
 impl TableRows {
-    /// Fails if the table has lost rows.
-    pub(super) fn require_values(&self) -> SqlResult<()> {
-        if self.lost_rows > 0 {
+    /// Fails if the table's segments have stayed on the client's node.
+    pub(super) fn require_segments(&self) -> SqlResult<()> {
+        if !self.segments.is_empty() && self.segment_versions == 0 {
             refuse!(
-                format!(
-                    "keeping the rows of \"{}\" beyond temporary_bytes_max ({TEMPORARY_BYTES_MAX}) \
-                     or a change of their types",
-                    self.table.definition.name
-                ),
-                "Fill and read the temporary table in one statement, or use a permanent table."
+                format!("this indirect use of the temporary table {}", self.table.definition.name),
+                "Run the statement in a DO block."
             );
         }
         Ok(())
     }
 
+    /// Fails unless the values of all rows are available.
+    pub(super) fn require_values(&self) -> SqlResult<()> {
+        if self.lost_rows > 0 {
+            refuse!(
+                format!(
+                    "keeping the rows of \"{}\" after a change of their types, or beyond \
+                     {INLINE_BYTES_MAX} bytes below feature level 11,",
+                    self.table.definition.name
+                ),
+                "Fill and read the temporary table in one statement, or use a permanent table."
+            );
+        }
+        self.require_segments()
+    }
+
     /// Adds the rows of `saved`, which are visible in every snapshot.
     fn load(&mut self, saved: &SavedTable, meter: &mut SqlMeter) -> SqlResult<()> {
         let (former, _) = unpack_definition(saved)?;
-        let mut rows = unpack_rows(&saved.rows)?;
-        let trailer = rows.pop().unwrap_or_default();
-        let convert_row = |row: &Vec<SqlValue>| -> Option<Vec<SqlValue>> {
-            let fields = row.iter().zip(&former.columns).zip(&self.table.field_types);
-            fields.map(|((value, from), to)| convert_value(value, &from.column_type, to)).collect()
-        };
-        // The conversion fails if a label of an enum has been renamed.
-        let converted: Option<Vec<_>> = rows.iter().map(convert_row).collect();
-        let lost_rows = if converted.is_some() { saved.lost_rows } else { rows.len() };
+        let mut lost_rows = saved.lost_rows;
+        for packed in saved.segments.iter().filter_map(|segment| segment.rows.as_ref()) {
+            lost_rows += self.load_packed(packed, &former, meter)?;
+        }
+        self.segment_versions = self.versions.len() + lost_rows - saved.lost_rows;
+        lost_rows += self.load_packed(&saved.rows, &former, meter)?;
+        self.segments = saved.list_unchanged_segments();
+        // Converted rows must be packed again.
+        let mut columns = former.columns.iter().zip(&self.table.definition.columns);
+        if lost_rows > 0 || columns.any(|(old, new)| old.column_type != new.column_type) {
+            self.require_segments()?;
+            self.segments.clear();
+            self.segment_versions = 0;
+        }
+        if lost_rows == 0 {
+            return Ok(());
+        }
+        lost_rows += self.versions.len();
+        *self = Self::new(self.table.clone(), self.properties.clone());
         meter.spend(lost_rows / VERSIONS_PER_STEP)?;
         meter.hold_for_session(lost_rows * size_of::<RowVersion>())?;
         let build_lost =
@@ -194,12 +261,35 @@ impl TableRows {
         self.next_number = lost_rows;
         self.lost_versions = lost_rows;
         self.lost_rows = lost_rows;
-        for (values, packed) in converted.into_iter().flatten().zip(&rows) {
-            self.skip_to_number(packed.get(former.columns.len()));
+        Ok(())
+    }
+
+    /// Adds rows that have the types of `former`. Returns how many could not be converted, which
+    /// happens if a label of an enum has been renamed.
+    fn load_packed(
+        &mut self,
+        packed: &[u8],
+        former: &TableDefinition,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<usize> {
+        let mut rows = unpack_rows(packed)?;
+        let trailer = rows.pop().unwrap_or_default();
+        let mut lost_rows = 0;
+        for row in rows {
+            let fields = row.iter().zip(&former.columns).zip(&self.table.field_types);
+            let converted: Option<Vec<_>> = fields
+                .map(|((value, from), to)| convert_value(value, &from.column_type, to))
+                .collect();
+            let Some(mut values) = converted else {
+                lost_rows += 1;
+                continue;
+            };
+            values.shrink_to_fit();
+            self.skip_to_number(row.get(former.columns.len()));
             self.append(values, 0, meter)?;
         }
         self.skip_to_number(trailer.first());
-        Ok(())
+        Ok(lost_rows)
     }
 
     /// Gives the next version a saved number, if there is one.
@@ -215,35 +305,28 @@ impl TableRows {
         if self.lost_rows > 0 || bytes > UNPACKED_BYTES_MAX {
             return None;
         }
-        let mut rows = Vec::new();
-        let mut implied_number = 0;
-        for row in self.list_current() {
-            let mut values = row.values.clone();
-            if row.number != implied_number {
-                values.push(SqlValue::Int(row.number as i64));
-            }
-            implied_number = row.number + 1;
-            rows.push(values);
-        }
-        rows.push(vec![SqlValue::Int(self.next_number as i64)]);
-        let mut packed = Vec::new();
-        pack_rows(&rows, &mut packed);
-        (packed.len() <= bytes_max).then(|| packed.into())
+        let packed = pack_versions(&self.versions, self.next_number);
+        (packed.len() <= bytes_max).then_some(packed)
     }
 
     /// Saves the table, and deducts newly packed rows from `bytes_left`.
-    fn save(&self, bytes_left: &mut usize) -> SavedTable {
+    fn save(&self, context: &ConnectionContext, bytes_left: &mut usize) -> SavedTable {
         if let Some(saved) = &self.unloaded {
-            return saved.clone();
+            return SavedTable { segments: saved.list_unchanged_segments(), ..saved.clone() };
         }
-        let packed = self.pack_current(*bytes_left);
+        let packed = if context.accepts_segments && self.lost_rows == 0 {
+            Some(self.pack_segments())
+        } else {
+            self.pack_current(*bytes_left).map(|rows| (Vec::new(), rows))
+        };
         let lost_rows = if packed.is_some() { 0 } else { self.list_current().count() };
-        let rows = packed.unwrap_or_default();
-        *bytes_left -= rows.len();
+        let (segments, rows) = packed.unwrap_or_default();
+        *bytes_left = bytes_left.saturating_sub(rows.len());
         SavedTable {
             name: self.table.definition.name.clone(),
             on_commit: self.properties.on_commit,
             definition: pack_definition(&self.table, &self.properties).into(),
+            segments,
             rows,
             lost_rows,
         }
@@ -258,16 +341,20 @@ impl TemporaryTables {
         rows.unloaded.take().map_or(Ok(()), |saved| rows.load(&saved, meter))
     }
 
-    pub(crate) fn save(&self) -> SqlResult<SavedTables> {
+    pub(crate) fn save(&self, context: &ConnectionContext) -> SqlResult<SavedTables> {
         let unloaded = self.tables.iter().filter_map(|rows| rows.unloaded.as_ref());
         let unloaded_bytes: usize = unloaded.map(|saved| saved.rows.len()).sum();
-        let mut bytes_left = TEMPORARY_BYTES_MAX.saturating_sub(unloaded_bytes);
-        let tables: Vec<_> = self.tables.iter().map(|rows| rows.save(&mut bytes_left)).collect();
-        if tables.iter().map(|it| it.definition.len()).sum::<usize>() > TEMPORARY_BYTES_MAX {
-            let code = sqlstate::PROGRAM_LIMIT_EXCEEDED;
+        let mut bytes_left = INLINE_BYTES_MAX.saturating_sub(unloaded_bytes);
+        let saved =
+            SavedTables(self.tables.iter().map(|it| it.save(context, &mut bytes_left)).collect());
+        let code = sqlstate::PROGRAM_LIMIT_EXCEEDED;
+        if saved.0.iter().map(|it| it.definition.len()).sum::<usize>() > INLINE_BYTES_MAX {
+            return Err(SqlError::limit(code, "temporary_definition_bytes_max", INLINE_BYTES_MAX));
+        }
+        if saved.count_bytes() > TEMPORARY_BYTES_MAX {
             return Err(SqlError::limit(code, "temporary_bytes_max", TEMPORARY_BYTES_MAX));
         }
-        Ok(SavedTables(tables))
+        Ok(saved)
     }
 }
 

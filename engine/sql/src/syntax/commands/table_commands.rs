@@ -61,7 +61,16 @@ pub(crate) struct TemporaryTableSyntax {
 #[derive(Debug)]
 pub(crate) enum TableElement {
     Column(ColumnSyntax),
-    Like { model: QualifiedName, has_defaults: bool },
+    Like { model: QualifiedName, parts: Vec<LikePart> },
+}
+
+/// What `LIKE ... INCLUDING` copies besides the columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LikePart {
+    Defaults,
+    Generated,
+    Constraints,
+    Indexes,
 }
 
 #[derive(Debug)]
@@ -198,8 +207,13 @@ fn read_creation(
     }
     if table.elements.is_empty() {
         cursor.expect("as")?;
-        let mut query = cursor.take_until(&["with no data", "with data ;"]).to_vec();
-        if cursor.eat_any(&["with no data", "with data"]) == Some("with no data") {
+        let mut query = cursor.take_until(&["with no data"]).to_vec();
+        // Elsewhere than at the end, these words start a CTE.
+        let end = query.len().saturating_sub(2);
+        if TokenCursor::new(&query[end..]).is_at("with data") {
+            query.truncate(end);
+        }
+        if cursor.eat("with no data") {
             query = [
                 crate::syntax::tokens::tokenize("(")?,
                 query,
@@ -212,6 +226,29 @@ fn read_creation(
     Ok(table)
 }
 
+fn read_like_parts(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<LikePart>> {
+    use LikePart::{Constraints, Defaults, Generated, Indexes};
+    let mut parts: Vec<LikePart> = Vec::new();
+    while let Some(verb) = cursor.eat_any(&["including", "excluding"]) {
+        let words =
+            ["all", "defaults", "generated", "constraints", "indexes", "comments", "storage"];
+        let named: &[LikePart] = match cursor.eat_any(&words) {
+            Some("all") => &[Defaults, Generated, Constraints, Indexes],
+            Some("defaults") => &[Defaults],
+            Some("generated") => &[Generated],
+            Some("constraints") => &[Constraints],
+            Some("indexes") => &[Indexes],
+            Some(_) => &[],
+            None => return Err(cursor.reject("an option of LIKE")),
+        };
+        parts.retain(|part| !named.contains(part));
+        if verb == "including" {
+            parts.extend_from_slice(named);
+        }
+    }
+    Ok(parts)
+}
+
 fn read_parenthesized(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
     cursor.expect("(")?;
     let source = write_tokens(cursor.take_until(&[")"]));
@@ -222,8 +259,7 @@ impl TemporaryTableSyntax {
     fn read_element(&mut self, cursor: &mut TokenCursor<'_>) -> SqlResult<()> {
         if cursor.eat("like") {
             let model = cursor.read_qualified()?;
-            let has_defaults = cursor.eat("including defaults");
-            self.elements.push(TableElement::Like { model, has_defaults });
+            self.elements.push(TableElement::Like { model, parts: read_like_parts(cursor)? });
         } else if !self.read_constraint(cursor, None)? {
             let column = self.read_column(cursor)?;
             self.elements.push(TableElement::Column(column));

@@ -1,0 +1,85 @@
+//! Defines temporary functions, and moves the segments of large temporary tables to and from the
+//! statements that use them.
+
+use aerodb_engine::sql::encode_segment;
+use aerodb_proto::transaction_step::Action;
+use aerodb_proto::{FEATURE_LEVEL_11, RunSql, SqlConnectionCall, SqlResults, SqlTableSegment};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::DatabaseSession;
+use super::errors::build_hinted_error;
+
+impl DatabaseSession {
+    /// Creates or drops a function in `pg_temp`.
+    pub(super) async fn define_temporary_function(
+        &mut self,
+        text: &str,
+        tag: &str,
+    ) -> SqlResult<()> {
+        self.authorize_definition(tag)?;
+        if self.state.feature_level() < FEATURE_LEVEL_11 {
+            return Err(build_hinted_error(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "temporary functions need feature level 11",
+                "Finish the upgrade, or use a permanent function.",
+            ));
+        }
+        let schema = self.read_session_view().await?.sql_schema().clone();
+        let functions = self.variables.temporary_functions.clone();
+        let text = text.to_owned();
+        let apply = move || functions.apply(schema.catalog(), &text);
+        self.variables.temporary_functions = self.run_on_thread(apply).await?;
+        Ok(())
+    }
+
+    /// The segments that the statement `text` may need.
+    pub(super) async fn list_needed_segments(
+        &mut self,
+        text: &str,
+    ) -> SqlResult<Vec<SqlTableSegment>> {
+        if !self.variables.temporary_tables.has_segments() {
+            return Ok(Vec::new());
+        }
+        let schema = Box::pin(self.read_session_view()).await?.sql_schema().clone();
+        let tables = self.variables.temporary_tables.clone();
+        let functions = self.variables.temporary_functions.list_needed(text);
+        let text = text.to_owned();
+        let list = move || {
+            let catalog = schema.catalog().with_temporary_functions(&functions);
+            tables.list_needed_segments(&catalog, &text)
+        };
+        Ok(Box::pin(self.run_on_thread(list)).await?.into_iter().map(encode_segment).collect())
+    }
+
+    /// Sends the segments that `text` may need to the transaction on the leader.
+    pub(super) async fn send_segments(&mut self, text: &str) -> SqlResult<()> {
+        for segment in self.list_needed_segments(text).await? {
+            let call = SqlConnectionCall { sent_segment: Some(segment), ..Default::default() };
+            Box::pin(self.run_transfer(call)).await?;
+        }
+        Ok(())
+    }
+
+    /// Completes the `results` of a step with the segments that it has written.
+    pub(super) async fn fetch_segments(&mut self, results: &mut SqlResults) -> SqlResult<()> {
+        let last = results.results.last_mut().and_then(|set| set.connection.as_deref_mut());
+        let Some(result) = last else { return Ok(()) };
+        for _ in 0..result.queued_segments {
+            let call = SqlConnectionCall { fetches_segment: true, ..Default::default() };
+            let fetched = Box::pin(self.run_transfer(call)).await?.results.pop();
+            let Some(segment) = fetched.and_then(|it| it.connection?.state?.segments.pop()) else {
+                let message = "the leader has returned no rows for a temporary table";
+                return Err(SqlError::new(sqlstate::INTERNAL_ERROR, message));
+            };
+            result.state.get_or_insert_default().segments.push(segment);
+        }
+        Ok(())
+    }
+
+    /// Runs a step that has no statement, and only moves data.
+    pub(super) async fn run_transfer(&mut self, call: SqlConnectionCall) -> SqlResult<SqlResults> {
+        let request = RunSql { connection: Some(Box::new(call)), ..RunSql::default() };
+        self.run_step(Action::Run(request)).await
+    }
+}

@@ -88,9 +88,9 @@ pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline}
 pub use syntax::tokens::{SQL_THREAD_STACK_BYTES, check_nesting, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use value::{
-    DeclaredType, EnumType, ExactDecimal, ItemDecoder, ItemEncoder, JsonOrder, JsonText, JsonValue,
-    ObjectClass, ParameterSpool, RowType, SessionZone, SharedList, SpoolTarget, SpooledItem,
-    SpooledList, SqlType, SqlValue, StringType, StructuredType, StructuredValue, TextOrder,
-    TimeInterval, TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder, build_prefix_sort_key,
-    build_sort_key, collate_text, translate_regex,
+    BaseType, DeclaredDomain, DeclaredType, EnumType, ExactDecimal, ItemDecoder, ItemEncoder,
+    JsonOrder, JsonText, JsonValue, ObjectClass, ParameterSpool, RowType, SessionZone, SharedList,
+    SpoolTarget, SpooledItem, SpooledList, SqlType, SqlValue, StringType, StructuredType,
+    StructuredValue, TextOrder, TimeInterval, TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder,
+    build_prefix_sort_key, build_sort_key, collate_text, translate_regex,
 };

@@ -122,7 +122,7 @@ fn route_relation(
 fn has_name_columns(row_type: &RowType) -> bool {
     let mut types = row_type.declared_types().iter();
     types.any(|it| {
-        it.has_byte_order() || matches!(it.string_type, Some(StringType::Name | StringType::Char))
+        it.has_byte_order() || matches!(it.string_type(), Some(StringType::Name | StringType::Char))
     })
 }
 

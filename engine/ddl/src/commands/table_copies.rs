@@ -189,7 +189,7 @@ impl DefinitionReader {
         let probe = format!("select * from ({}) copied limit 0", spell_query(query));
         let result = run_probe(self.compile()?, &probe).map_err(|error| start.locate(error))?;
         let describe = |((name, column_type), declared): (&(String, SqlType), &DeclaredType)| {
-            let written = match (declared.string_type, column_type) {
+            let written = match (declared.string_type(), column_type) {
                 (Some(StringType::Name), SqlType::Text) => "name".to_owned(),
                 (Some(StringType::Name), SqlType::Array(_)) => "name[]".to_owned(),
                 _ => spell_type(column_type),

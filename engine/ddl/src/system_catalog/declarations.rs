@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use aerodb_sql::{
-    ColumnDefinition, ColumnSource, DeclaredType, IndexDefinition, IndexKind, ObjectClass,
-    ScalarExpression, SqlTable, SqlType, SqlValue, StringType, TableDefinition, TableField,
+    BaseType, ColumnDefinition, ColumnSource, DeclaredType, IndexDefinition, IndexKind,
+    ObjectClass, ScalarExpression, SqlTable, SqlType, SqlValue, StringType, TableDefinition,
+    TableField,
 };
 
 pub(super) type Oid = u32;
@@ -118,25 +119,19 @@ fn parse_relation(entry: &'static str, view_oid: Oid) -> SystemRelation {
 /// Returns the type that stores a column's values, and the type that clients see. For example,
 /// `name` is stored as `text`, and `oidvector` as `oid[]`.
 fn parse_type(name: &str) -> (SqlType, DeclaredType) {
-    if name == "xid" {
-        return (
-            SqlType::Int8,
-            DeclaredType { is_transaction_id: true, ..DeclaredType::default() },
-        );
-    }
     let element = name.trim_end_matches("[]");
-    let mut strings = [StringType::Char, StringType::Name, StringType::Varchar].into_iter();
-    let string_type = strings.find(|it| it.catalog_name() == element);
-    let is_acl_item = element == "aclitem";
-    let stored = if string_type.is_some() || is_acl_item {
-        name.replace(element, "text")
-    } else {
-        name.replace("vector", "[]")
+    let (base, stored) = match element {
+        "xid" => (BaseType::TransactionId, "int8"),
+        "char" => (BaseType::String(StringType::Char), "text"),
+        "name" => (BaseType::String(StringType::Name), "text"),
+        "varchar" => (BaseType::String(StringType::Varchar), "text"),
+        "aclitem" => (BaseType::AclItem, "text"),
+        "int2vector" => (BaseType::CatalogVector, "int2[]"),
+        "oidvector" => (BaseType::CatalogVector, "oid[]"),
+        _ => (BaseType::Resolved, element),
     };
-    let is_catalog_vector = name.ends_with("vector");
-    let declared =
-        DeclaredType { string_type, is_catalog_vector, is_acl_item, ..DeclaredType::default() };
-    (ScalarExpression::parse_type(&stored).expect("a built-in type"), declared)
+    let stored = name.replace(element, stored);
+    (ScalarExpression::parse_type(&stored).expect("a built-in type"), base.into())
 }
 
 /// Parses `name:type=default` after an optional marker, as in `@attrelid:oid`.

@@ -2,7 +2,7 @@
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::WireType;
-use aerodb_sql::{DeclaredType, SqlError, SqlResult, SqlType, StringType};
+use aerodb_sql::{BaseType, DeclaredType, SqlError, SqlResult, SqlType, StringType};
 
 use super::declarations::{Oid, PG_CATALOG};
 use super::snapshot::CatalogSnapshot;
@@ -13,14 +13,14 @@ use crate::rendering::quote_key;
 fn find_reported_name(resolved: &SqlType, declared: &DeclaredType) -> Option<String> {
     match resolved {
         SqlType::Unknown => Some("text".to_owned()),
-        SqlType::Array(element) if declared.is_catalog_vector => {
+        SqlType::Array(element) if declared.base == BaseType::CatalogVector => {
             Some(if **element == SqlType::Int2 { "int2vector" } else { "oidvector" }.to_owned())
         }
         SqlType::Array(element) => Some(format!("_{}", find_reported_name(element, declared)?)),
-        SqlType::Text if declared.is_acl_item => Some("aclitem".to_owned()),
-        SqlType::Text => Some(declared.string_type?.catalog_name().to_owned()),
-        SqlType::Int8 if declared.is_transaction_id => Some("xid".to_owned()),
-        SqlType::Int8 if declared.is_full_transaction_id => Some("xid8".to_owned()),
+        SqlType::Text if declared.base == BaseType::AclItem => Some("aclitem".to_owned()),
+        SqlType::Text => Some(declared.string_type()?.catalog_name().to_owned()),
+        SqlType::Int8 if declared.base == BaseType::TransactionId => Some("xid".to_owned()),
+        SqlType::Int8 if declared.base == BaseType::FullTransactionId => Some("xid8".to_owned()),
         _ => None,
     }
 }
@@ -68,13 +68,12 @@ impl CatalogSnapshot {
     pub(super) fn find_type_details(&self, oid: Oid) -> DeclaredType {
         let Some(entry) = self.types().get(oid) else { return DeclaredType::default() };
         if entry.element != 0 {
-            let element = self.find_type_details(entry.element);
-            return DeclaredType { is_domain_array: element.domain.is_some(), ..element };
+            return self.find_type_details(entry.element).to_array();
         }
         if entry.key.schema == PG_CATALOG {
             let strings = [StringType::Varchar, StringType::Name, StringType::Char];
             let string_type = strings.into_iter().find(|it| entry.key.name == it.catalog_name());
-            return DeclaredType { string_type, ..DeclaredType::default() };
+            return string_type.map(DeclaredType::from).unwrap_or_default();
         }
         self.compiled.parse_declared_type(&quote_key(&entry.key)).unwrap_or_default()
     }

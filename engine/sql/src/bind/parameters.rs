@@ -12,7 +12,7 @@ use crate::catalog::{SearchPath, SqlCatalog, SqlTable};
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::SyntaxExpr;
-use crate::value::{DeclaredType, SqlType, StringType, TextOrder};
+use crate::value::{BaseType, DeclaredType, SqlType, StringType, TextOrder};
 
 /// Binds the statement once, and replaces each [`SqlType::Unknown`] in `types` that it uses: in
 /// `WHERE id = $1`, the parameter gets the type of `id`. The default is `text`. Returns the
@@ -48,7 +48,9 @@ pub(crate) fn infer_parameter_types(
             return program.column_types.get(index).cloned().unwrap_or_default();
         }
         let string_type = binder.inferred_strings.get(&index).copied();
-        DeclaredType { string_type, ..DeclaredType::default() }
+        string_type
+            .map(DeclaredType::from)
+            .unwrap_or_default()
             .fit(target.unwrap_or(&SqlType::Text))
     });
     Ok(declared.collect())
@@ -59,7 +61,7 @@ pub(crate) fn infer_parameter_types(
 pub(super) fn note_assignment(expr: &BoundExpr, target: &SqlType, declared: &DeclaredType) {
     if let Some(inferred_type) = &expr.inferred_type
         && *target == SqlType::Text
-        && declared.string_type == Some(StringType::Varchar)
+        && declared.string_type() == Some(StringType::Varchar)
     {
         // The largest length stands for `varchar` without a limit.
         inferred_type.get_or_init(|| SqlType::Varchar(u32::MAX));
@@ -69,7 +71,7 @@ pub(super) fn note_assignment(expr: &BoundExpr, target: &SqlType, declared: &Dec
 /// Infers `string_type` for an untyped parameter that meets `other`, if that is a document ID. Read
 /// as JSON, the ID `42` would become a number.
 pub(super) fn note_document_id(expr: &BoundExpr, other: &DeclaredType, string_type: SqlType) {
-    if other.is_document_id
+    if other.base == BaseType::DocumentId
         && matches!(expr.kind, ExprKind::Variable(_))
         && let Some(inferred_type) = &expr.inferred_type
     {
@@ -133,7 +135,7 @@ impl QueryBinder<'_> {
             if let SyntaxExpr::Parameter(number) = item
                 && matches!(self.inferred_parameters.get(number - 1), Some(None))
                 && self.variable_types[number - 1] == SqlType::Unknown
-                && self.catalog.resolve_declared(target, self.path).string_type
+                && self.catalog.resolve_declared(target, self.path).string_type()
                     == Some(StringType::Name)
             {
                 self.inferred_strings.insert(number - 1, StringType::Name);

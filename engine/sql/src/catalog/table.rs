@@ -8,7 +8,7 @@ use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
-use crate::value::{DeclaredType, RowType, SqlType, UNDECLARED_FIELDS};
+use crate::value::{DeclaredDomain, DeclaredType, RowType, SqlType, UNDECLARED_FIELDS};
 
 /// The system column with a row's key. Unlike `ctid`, it needs privileges only on the primary key.
 pub const DOCUMENT_ID_COLUMN: &str = "aerodb document id";
@@ -77,8 +77,10 @@ impl TableDefinition {
         let mut declared = self.declared_types.clone();
         declared.resize(self.columns.len(), DeclaredType::default());
         for column in &self.domain_columns {
-            declared[column.position].domain = Some(Arc::new(column.domain.clone()));
-            declared[column.position].is_domain_array = column.is_array;
+            declared[column.position].domain = Some(DeclaredDomain {
+                key: Arc::new(column.domain.clone()),
+                is_array: column.is_array,
+            });
         }
         declared
     }

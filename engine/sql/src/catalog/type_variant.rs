@@ -1,14 +1,12 @@
 //! Tells apart the types that share a [`SqlType`], such as `text` and `varchar`, or a domain and
 //! its base type. They are different types in the signature of a function.
 
-use std::sync::Arc;
-
 use super::SqlCatalog;
 use crate::base::FullName;
 use crate::catalog::names::{InputType, quote_key};
 use crate::syntax::commands::definitions::ParameterSyntax;
 use crate::value::types::TypeCategory;
-use crate::value::{DeclaredType, SqlType, StringType, TextOrder};
+use crate::value::{DeclaredDomain, DeclaredType, SqlType, StringType, TextOrder};
 
 /// The types of text search objects. Their values cannot be told from `text`.
 const SEARCH_TYPES: [&str; 2] = ["regconfig", "regdictionary"];
@@ -18,18 +16,14 @@ const SEARCH_TYPES: [&str; 2] = ["regconfig", "regdictionary"];
 pub(crate) struct TypeVariant {
     /// The string type of the value or of its elements. For a domain, that of its base type.
     pub(crate) string_type: Option<StringType>,
-    /// The schema and name of the domain.
-    domain: Option<Arc<FullName>>,
-    /// Whether the type is an array of `domain`.
-    is_domain_array: bool,
+    domain: Option<DeclaredDomain>,
     /// One of [`SEARCH_TYPES`].
     pub(super) search_type: Option<&'static str>,
 }
 
 impl From<DeclaredType> for TypeVariant {
     fn from(declared: DeclaredType) -> Self {
-        let DeclaredType { string_type, domain, is_domain_array, .. } = declared;
-        Self { string_type, domain, is_domain_array, search_type: None }
+        Self { string_type: declared.string_type(), domain: declared.domain, search_type: None }
     }
 }
 
@@ -51,18 +45,19 @@ impl TypeVariant {
 
     /// The base type of a domain. Any other type, even an array of a domain, is its own base.
     pub(crate) fn base(&self) -> Self {
-        if self.is_domain_array { self.clone() } else { Self { domain: None, ..self.clone() } }
+        Self { domain: self.domain.clone().filter(|it| it.is_array), ..*self }
     }
 
     /// The type of an array's elements.
     pub(crate) fn element(&self) -> Self {
-        Self { is_domain_array: false, ..self.base() }
+        let domain = self.base().domain.map(|it| DeclaredDomain { is_array: false, ..it });
+        Self { domain, ..*self }
     }
 
     /// The name of this variant of `resolved`, unless it is plain.
     pub(super) fn identify(&self, resolved: &SqlType) -> Option<InputType> {
-        if let Some(domain) = self.domain.as_deref() {
-            return Some(InputType { element: domain.clone(), is_array: self.is_domain_array });
+        if let Some(DeclaredDomain { key, is_array }) = &self.domain {
+            return Some(InputType { element: FullName::clone(key), is_array: *is_array });
         }
         let name = self.string_type.map(StringType::sql_name).or(self.search_type)?;
         let element = FullName::new("pg_catalog", name);

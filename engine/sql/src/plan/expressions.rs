@@ -247,7 +247,7 @@ impl BoundExpr {
     }
 
     fn is_collatable(&self) -> bool {
-        self.has_strings() && self.declared.string_type != Some(StringType::Char)
+        self.has_strings() && self.declared.string_type() != Some(StringType::Char)
     }
 
     /// Sets the collation, if the type can have one.

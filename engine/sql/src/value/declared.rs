@@ -54,7 +54,7 @@ impl TextOrder {
 
     /// The order within a field. It stays [`Self::Fields`] unless the field is ordered by bytes.
     pub(super) fn of_field(declared: &DeclaredType) -> Self {
-        if declared.string_type == Some(StringType::Char) {
+        if declared.string_type() == Some(StringType::Char) {
             Self::Char
         } else if declared.effective_collation() == Self::Bytes {
             Self::Bytes
@@ -153,34 +153,56 @@ impl StringType {
     }
 }
 
+/// Which of the built-in types that share a [`SqlType`] a value, or an array's element, has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BaseType {
+    /// The [`SqlType`] itself.
+    #[default]
+    Resolved,
+    /// A string type that is represented as `text`.
+    String(StringType),
+    /// `aclitem`, represented as `text`.
+    AclItem,
+    /// `int2vector` or `oidvector`, represented as an array.
+    CatalogVector,
+    /// `xid`, the type of `xmin`, represented as `bigint`.
+    TransactionId,
+    /// `xid8`, represented as `bigint`.
+    FullTransactionId,
+    /// The ID of a schemaless collection: a dynamic value that is always a string.
+    DocumentId,
+}
+
+/// A domain, or an array of one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeclaredDomain {
+    /// The schema and name of the domain.
+    pub key: Arc<FullName>,
+    /// Whether the type is an array of the domain.
+    pub is_array: bool,
+}
+
 /// The details that the [`SqlType`] of a column or expression omits. For example, a `name` column
 /// has the type `Text` and the string type [`StringType::Name`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeclaredType {
-    /// The declared string type of a value, or of array elements, represented as `text`. For a
-    /// domain, this describes the base type.
-    pub string_type: Option<StringType>,
-    /// The schema and name of the domain.
-    pub domain: Option<Arc<FullName>>,
-    /// Whether the type is an array of `domain`, and not the domain itself.
-    pub is_domain_array: bool,
-    /// Whether the array type is `int2vector` or `oidvector`.
-    pub is_catalog_vector: bool,
-    /// Whether the `bigint` values are of the type `xid`, as those of `xmin` are.
-    pub is_transaction_id: bool,
-    /// Whether the `bigint` values are of the type `xid8`.
-    pub is_full_transaction_id: bool,
-    /// Whether the `text` values or elements are of the type `aclitem`.
-    pub is_acl_item: bool,
-    /// Whether the dynamic values are the IDs of a schemaless collection, and so always strings.
-    pub is_document_id: bool,
+    /// The built-in type. For a domain, this is its base type.
+    pub base: BaseType,
+    /// The domain over that type.
+    pub domain: Option<DeclaredDomain>,
     /// The collation that a string has from its operands or from a `COLLATE` clause.
     pub collation: TextOrder,
 }
 
+impl From<BaseType> for DeclaredType {
+    fn from(base: BaseType) -> Self {
+        Self { base, ..Self::default() }
+    }
+}
+
 impl From<StringType> for DeclaredType {
     fn from(string_type: StringType) -> Self {
-        Self { string_type: Some(string_type), ..Self::default() }
+        BaseType::String(string_type).into()
     }
 }
 
@@ -204,16 +226,24 @@ impl RowType {
     pub(crate) fn changes_strings_of(&self, source: &Self) -> bool {
         let mut pairs = self.declared.iter().zip(&source.declared);
         pairs.any(|(own, other)| {
-            (own.truncating_type().is_some() && own.string_type != other.string_type)
+            (own.truncating_type().is_some() && own.string_type() != other.string_type())
                 || TextOrder::of_field(own) != TextOrder::of_field(other)
         })
     }
 }
 
 impl DeclaredType {
+    /// The string type of the value or of its elements, unless it is `text`.
+    pub fn string_type(&self) -> Option<StringType> {
+        match self.base {
+            BaseType::String(string_type) => Some(string_type),
+            _ => None,
+        }
+    }
+
     /// The string type, if it is `name` or `"char"`.
     pub fn truncating_type(&self) -> Option<StringType> {
-        self.string_type.filter(|it| it.bytes_max().is_some())
+        self.string_type().filter(|it| it.bytes_max().is_some())
     }
 
     /// Truncates a new value of this type, if the type requires that.
@@ -225,32 +255,30 @@ impl DeclaredType {
 
     /// Drops the details that do not apply to `resolved`.
     pub(crate) fn fit(mut self, resolved: &SqlType) -> Self {
-        self.is_document_id &= *resolved == SqlType::Dynamic;
-        self.is_transaction_id &= *resolved == SqlType::Int8;
-        self.is_full_transaction_id &= *resolved == SqlType::Int8;
-        self.is_acl_item &= *resolved.element().unwrap_or(resolved) == SqlType::Text;
-        match resolved.element().unwrap_or(resolved) {
-            SqlType::Text => {}
-            SqlType::Varchar(_) => self.string_type = Some(StringType::Varchar),
-            _ => self.string_type = None,
-        }
+        self.base = match (self.base, resolved, resolved.element().unwrap_or(resolved)) {
+            (_, _, SqlType::Varchar(_)) => BaseType::String(StringType::Varchar),
+            (BaseType::String(_) | BaseType::AclItem, _, SqlType::Text)
+            | (BaseType::TransactionId | BaseType::FullTransactionId, SqlType::Int8, _)
+            | (BaseType::DocumentId, SqlType::Dynamic, _)
+            | (BaseType::CatalogVector, _, _) => self.base,
+            _ => BaseType::Resolved,
+        };
         self
     }
 
     pub(crate) fn without_domain(&self) -> Self {
-        Self {
-            string_type: self.string_type,
-            is_acl_item: self.is_acl_item,
-            collation: self.collation,
-            ..Self::default()
-        }
+        let base = match self.base {
+            BaseType::String(_) | BaseType::AclItem => self.base,
+            _ => BaseType::Resolved,
+        };
+        Self { base, domain: None, collation: self.collation }
     }
 
     /// The collation that a string passes on to the strings that are computed from it.
     pub(crate) fn effective_collation(&self) -> TextOrder {
         if self.collation == TextOrder::Inherited {
             TextOrder::Database
-        } else if self.string_type == Some(StringType::Name) {
+        } else if self.string_type() == Some(StringType::Name) {
             self.collation.max(TextOrder::Bytes)
         } else {
             self.collation
@@ -259,22 +287,26 @@ impl DeclaredType {
 
     /// Makes `collation` the effective one.
     pub(crate) fn with_collation(self, collation: TextOrder) -> Self {
-        if self.string_type == Some(StringType::Name) && collation == TextOrder::Database {
+        if self.string_type() == Some(StringType::Name) && collation == TextOrder::Database {
             Self { collation: TextOrder::Inherited, ..self }
         } else {
             Self { collation, ..self }
         }
     }
 
-    pub(crate) fn to_array(&self) -> Self {
-        Self { is_domain_array: self.domain.is_some(), ..self.clone() }
+    /// The type of an array of this type.
+    #[must_use]
+    pub fn to_array(&self) -> Self {
+        let domain = self.domain.clone().map(|it| DeclaredDomain { is_array: true, ..it });
+        Self { domain, ..*self }
     }
 
     pub(crate) fn to_element(&self) -> Self {
-        if self.is_domain_array {
-            Self { is_domain_array: false, ..self.clone() }
-        } else {
-            self.without_domain()
+        match &self.domain {
+            Some(domain) if domain.is_array => {
+                Self { domain: Some(DeclaredDomain { is_array: false, ..domain.clone() }), ..*self }
+            }
+            _ => self.without_domain(),
         }
     }
 }

@@ -32,7 +32,7 @@ use std::sync::Arc;
 pub use self::collation::{JsonOrder, build_prefix_sort_key, build_sort_key, collate_text};
 pub use self::datetime::interval::TimeInterval;
 pub use self::datetime::zone::SessionZone;
-pub use self::declared::{DeclaredType, StringType, TextOrder};
+pub use self::declared::{BaseType, DeclaredDomain, DeclaredType, StringType, TextOrder};
 pub use self::decoder::ValueDecoder;
 use self::dimensions::ArrayForm;
 pub use self::json::JsonValue;

@@ -366,8 +366,7 @@ impl TableDraft {
         } else {
             // Dynamic, so that it compares with both `text` and `uuid`.
             draft.add_column(id_name, SqlType::Dynamic, ID_FIELD, StoredForm::TextId);
-            draft.definition.declared_types =
-                vec![aerodb_sql::DeclaredType { is_document_id: true, ..Default::default() }];
+            draft.definition.declared_types = vec![aerodb_sql::BaseType::DocumentId.into()];
         }
         draft.layout.primary_key = vec![0];
         let references = list_references(collection).filter(|(_, is_integer)| *is_integer);

@@ -182,10 +182,12 @@ impl CatalogSnapshot {
     pub(super) fn number_fields(&self, row_type: &RowType) -> Vec<ColumnEntry> {
         let fields = row_type.fields().iter().zip(row_type.declared_types());
         let mut columns = number_columns(fields.map(|((name, resolved), declared)| {
-            let domain =
-                declared.domain.as_ref().and_then(|key| self.types().find(&key.schema, &key.name));
+            let domain = declared
+                .domain
+                .as_ref()
+                .and_then(|it| self.types().find(&it.key.schema, &it.key.name));
             let used = match domain {
-                Some(domain) if declared.is_domain_array => {
+                Some(domain) if declared.domain.as_ref().is_some_and(|it| it.is_array) => {
                     TypeUse { oid: domain.array, modifier: NO_MODIFIER }
                 }
                 Some(domain) => TypeUse { oid: domain.oid, modifier: NO_MODIFIER },

@@ -138,7 +138,7 @@ impl QueryBinder<'_> {
                 ("row", _) => return Ok((build_row(arguments)?, false)),
                 ("coalesce", 1..) => {
                     let declared = unify_declared(&arguments);
-                    self.infer_names(&arguments, declared.string_type);
+                    self.infer_names(&arguments, declared.string_type());
                     let (operands, result) = unify(arguments, "COALESCE")?;
                     let operands =
                         operands.into_iter().map(|it| truncate_branch(it, &declared)).collect();

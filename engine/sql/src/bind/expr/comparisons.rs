@@ -79,7 +79,7 @@ fn ignores_padding(a: &BoundExpr, b: &BoundExpr) -> bool {
     let is_padded =
         |it: &BoundExpr| it.result.element().unwrap_or(&it.result).base() == SqlType::PADDED;
     let is_varchar =
-        |it: &BoundExpr| it.declared.string_type == Some(crate::value::StringType::Varchar);
+        |it: &BoundExpr| it.declared.string_type() == Some(crate::value::StringType::Varchar);
     (is_padded(a) && is_varchar(b)) || (is_varchar(a) && is_padded(b))
 }
 

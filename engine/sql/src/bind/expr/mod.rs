@@ -306,7 +306,7 @@ impl QueryBinder<'_> {
             SyntaxExpr::Array(items) => {
                 let items = self.bind_all(items)?;
                 let declared = unify_declared(&items).to_array();
-                self.infer_names(&items, declared.string_type);
+                self.infer_names(&items, declared.string_type());
                 let (items, element) = unify(items, "ARRAY")?;
                 let items = items.into_iter().map(|it| truncate_branch(it, &declared)).collect();
                 // The number of dimensions is not part of the type.
@@ -398,7 +398,7 @@ impl QueryBinder<'_> {
             }));
         results.rotate_right(shift);
         let declared = unify_declared(&results);
-        self.infer_names(&results, declared.string_type);
+        self.infer_names(&results, declared.string_type());
         let (mut results, result) = unify(results, "CASE")?;
         results.rotate_left(shift);
         let mut operands = Vec::new();
@@ -504,7 +504,7 @@ impl QueryBinder<'_> {
             }
             // A `name` is an array of characters that starts at 0.
             "[]" if operands[0].result == SqlType::Text
-                && operands[0].declared.string_type == Some(StringType::Name) =>
+                && operands[0].declared.string_type() == Some(StringType::Name) =>
             {
                 let one = BoundExpr::constant(SqlValue::Int(1), SqlType::Int4);
                 let index = assign(operands.remove(1), &SqlType::Int4, "a subscript")?;

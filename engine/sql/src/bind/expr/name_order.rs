@@ -18,7 +18,7 @@ use crate::value::{DeclaredType, RowType, SqlType, SqlValue, StringType, TextOrd
 
 fn is_name(value: &BoundExpr) -> bool {
     value.result == SqlType::Text
-        && matches!(value.declared.string_type, Some(StringType::Name | StringType::Char))
+        && matches!(value.declared.string_type(), Some(StringType::Name | StringType::Char))
 }
 
 fn is_byte(value: &BoundExpr) -> bool {
@@ -41,7 +41,7 @@ pub(in crate::bind) fn find_nullif_type(
 
 /// The type of `value`, if it is a name.
 fn find_name_type(value: &BoundExpr) -> Option<StringType> {
-    if is_name(value) { value.declared.string_type } else { None }
+    if is_name(value) { value.declared.string_type() } else { None }
 }
 
 /// Truncates `value` if it is an untyped literal that is too long for `target`.
@@ -62,7 +62,7 @@ pub(in crate::bind) fn truncate_literal(
 /// Converts `value` to `target`, if it is `text` or an array of it.
 pub(in crate::bind) fn truncate_to(mut value: BoundExpr, target: StringType) -> BoundExpr {
     let is_text = *value.result.element().unwrap_or(&value.result) == SqlType::Text;
-    if !is_text || value.declared.string_type == Some(target) {
+    if !is_text || value.declared.string_type() == Some(target) {
         return value;
     }
     let function = match target {
@@ -212,7 +212,7 @@ fn find_common_order(values: &[BoundExpr]) -> TextOrder {
     let order = values.iter().map(BoundExpr::text_order).max().unwrap_or_default();
     let first_typed = values.iter().find(|it| it.result != SqlType::Unknown);
     let has_name_literal = values.iter().any(|it| it.result == SqlType::Unknown)
-        && first_typed.is_some_and(|it| it.declared.string_type == Some(StringType::Name));
+        && first_typed.is_some_and(|it| it.declared.string_type() == Some(StringType::Name));
     if has_name_literal { order.max(TextOrder::Bytes) } else { order }
 }
 
@@ -320,7 +320,7 @@ impl QueryBinder<'_> {
         arguments: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
         let declared = unify_declared(&arguments);
-        self.infer_names(&arguments, declared.string_type);
+        self.infer_names(&arguments, declared.string_type());
         let inputs: Vec<_> = arguments.iter().map(describe_element).collect();
         let (arguments, result) = unify(arguments, &call.name.name)?;
         let arguments: Vec<_> =

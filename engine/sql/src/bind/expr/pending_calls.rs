@@ -9,6 +9,7 @@ use crate::base::{SqlResult, sqlstate};
 use crate::bind::QueryBinder;
 use crate::plan::*;
 use crate::syntax::tree::CallSyntax;
+use crate::value::BaseType;
 
 impl QueryBinder<'_> {
     /// Binds a call in an expression. Aggregate, window and set-returning calls are computed by
@@ -29,7 +30,8 @@ impl QueryBinder<'_> {
         if let Some(key_type) = find_call_key_type(&bound) {
             let value = bound.operands.remove(0);
             if value.result.element().is_some() {
-                declared.string_type = value.declared.string_type;
+                declared.base =
+                    value.declared.string_type().map_or(BaseType::Resolved, BaseType::String);
             }
             bound.operands.insert(0, convert_key(value, &key_type));
             decoded_type = Some(std::mem::replace(&mut bound.result, key_type));

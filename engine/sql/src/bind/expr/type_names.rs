@@ -11,7 +11,7 @@ use crate::catalog::names::quote_key;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::run::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
 use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
-use crate::value::{DeclaredType, SqlType, SqlValue, StringType, TextOrder};
+use crate::value::{BaseType, DeclaredType, SqlType, SqlValue, StringType, TextOrder};
 
 /// The built-in functions that return `name`, or an array of it.
 const NAME_FUNCTIONS: [&str; 11] = [
@@ -37,7 +37,7 @@ pub(in crate::bind) fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> Decl
     let collations = inputs.iter().map(|(_, declared)| declared.effective_collation());
     let mut collation = collations.max().unwrap_or_default();
     // An untyped input becomes a `name` too, and has the collation of that type.
-    if first.string_type == Some(StringType::Name)
+    if first.string_type() == Some(StringType::Name)
         && inputs.iter().any(|(resolved, _)| resolved.is_untyped())
     {
         collation = collation.max(TextOrder::Bytes);
@@ -101,7 +101,7 @@ pub(in crate::bind) fn check_populated_domain(name: &str, call: BoundExpr) -> Bo
     let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
     let result = call.result.clone();
     let declared = call.declared.clone();
-    BoundExpr::new(kind, vec![call, text(&domain.schema), text(&domain.name)], result)
+    BoundExpr::new(kind, vec![call, text(&domain.key.schema), text(&domain.key.name)], result)
         .declared_as(declared)
 }
 
@@ -161,14 +161,14 @@ impl QueryBinder<'_> {
     }
 
     fn print_declared(&self, resolved: &SqlType, declared: &DeclaredType) -> String {
-        let (name, is_array) = match (&declared.domain, declared.string_type) {
-            (Some(domain), _) => (self.print_type_key(domain), declared.is_domain_array),
-            (None, Some(string)) => (string.sql_name().to_owned(), resolved.element().is_some()),
-            (None, None) if declared.is_full_transaction_id => return "xid8".to_owned(),
-            (None, None) if declared.is_acl_item => {
-                ("aclitem".to_owned(), resolved.element().is_some())
+        let (name, is_array) = match (&declared.domain, declared.base) {
+            (Some(domain), _) => (self.print_type_key(&domain.key), domain.is_array),
+            (None, BaseType::String(string)) => {
+                (string.sql_name().to_owned(), resolved.element().is_some())
             }
-            (None, None) => return self.print_type(resolved),
+            (None, BaseType::FullTransactionId) => return "xid8".to_owned(),
+            (None, BaseType::AclItem) => ("aclitem".to_owned(), resolved.element().is_some()),
+            (None, _) => return self.print_type(resolved),
         };
         if is_array { name + "[]" } else { name }
     }
@@ -206,7 +206,7 @@ impl QueryBinder<'_> {
         let declared = match &call.kind {
             ExprKind::BuiltIn(_) if NAME_FUNCTIONS.contains(&name) => StringType::Name.into(),
             ExprKind::BuiltIn(_) if name == "pg_current_xact_id" => {
-                DeclaredType { is_full_transaction_id: true, ..DeclaredType::default() }
+                BaseType::FullTransactionId.into()
             }
             ExprKind::Call(function, _) => {
                 let syntax = &function.0.syntax;
@@ -224,7 +224,7 @@ impl QueryBinder<'_> {
         };
         if let ExprKind::Call(_, inputs) = &call.kind
             && let Some(collation) = inputs.collation
-            && declared.string_type == Some(StringType::Name)
+            && declared.string_type() == Some(StringType::Name)
         {
             return call.declared_as(declared.with_collation(collation));
         }
@@ -246,7 +246,7 @@ impl QueryBinder<'_> {
         let mut collation = bound.derive_collation();
         let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound.collated_as(collation)) };
         let declared = self.catalog.resolve_declared(target, self.path);
-        self.needs_declared_types |= declared.string_type == Some(StringType::Name);
+        self.needs_declared_types |= declared.string_type() == Some(StringType::Name);
         // A cast keeps the collation of a typed string, but a domain imposes its own.
         if bound.declared.collation != TextOrder::Inherited || declared.domain.is_some() {
             collation = collation.max(declared.effective_collation());

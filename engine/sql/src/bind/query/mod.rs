@@ -341,7 +341,7 @@ impl QueryBinder<'_> {
         let pairs = left.columns.iter().zip(&right.columns);
         let declared: Vec<_> = pairs.clone().map(|(a, b)| unify_declared([&a.1, &b.1])).collect();
         for ((a, b), common) in pairs.clone().zip(&declared) {
-            self.infer_names([&a.1, &b.1], common.string_type);
+            self.infer_names([&a.1, &b.1], common.string_type());
         }
         let types = pairs.map(|(a, b)| {
             Ok((a.0.clone(), unify_types([&a.1.result, &b.1.result], "set operation")?))
@@ -375,7 +375,7 @@ impl QueryBinder<'_> {
         let declared: Vec<_> =
             (0..width).map(|at| unify_declared(rows.iter().map(|row| &row[at]))).collect();
         for (at, common) in declared.iter().enumerate() {
-            self.infer_names(rows.iter().map(|row| &row[at]), common.string_type);
+            self.infer_names(rows.iter().map(|row| &row[at]), common.string_type());
         }
         let convert_row = |row: Vec<BoundExpr>| {
             let values = row.into_iter().zip(&types).map(|(value, target)| convert(value, target));

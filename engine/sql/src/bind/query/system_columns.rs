@@ -18,7 +18,7 @@ use crate::run::builtins::session::relations::{
 use crate::syntax::keywords::IndexKind;
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::SyntaxExpr;
-use crate::value::{DeclaredType, SqlType, SqlValue};
+use crate::value::{BaseType, DeclaredType, SqlType, SqlValue};
 
 /// What a table's marker slot holds. That is the extra slot after its columns.
 #[derive(Clone, Copy, PartialEq)]
@@ -155,7 +155,7 @@ impl QueryBinder<'_> {
         match path.last()?.as_str() {
             "ctid" if is_marker || is_call(bound, CTID_FUNCTION) => Some("tid"),
             "xmax" if is_marker => Some("xid"),
-            _ if bound.declared.is_transaction_id => Some("xid"),
+            _ if bound.declared.base == BaseType::TransactionId => Some("xid"),
             _ => None,
         }
     }
@@ -197,7 +197,7 @@ impl QueryBinder<'_> {
         };
         let mut declared = DeclaredType::default();
         let value = if name == "xmin" {
-            declared.is_transaction_id = true;
+            declared.base = BaseType::TransactionId;
             BoundExpr::constant(SqlValue::Int(BOOTSTRAP_TRANSACTION_ID), SqlType::Int8)
         } else {
             let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
@@ -270,7 +270,6 @@ impl QueryBinder<'_> {
         } else {
             self.call_built_in(XMIN_FUNCTION, arguments)?
         };
-        let declared = DeclaredType { is_transaction_id: true, ..DeclaredType::default() };
-        Ok(Some(xmin.declared_as(declared)))
+        Ok(Some(xmin.declared_as(BaseType::TransactionId.into())))
     }
 }

@@ -13,7 +13,7 @@ use crate::catalog::{
 use crate::run::SqlSession;
 use crate::syntax::keywords::ColumnSource;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::value::{SqlType, SqlValue};
+use crate::value::{DeclaredDomain, SqlType, SqlValue};
 
 impl SqlCatalog {
     /// Adds a domain. `checks` are pairs of a name and an expression of `value`. Without any
@@ -28,7 +28,7 @@ impl SqlCatalog {
         let key = FullName::new(schema, name);
         let mut declared = self.parse_declared_type(base)?.without_domain();
         let declared_types = vec![declared.clone()];
-        declared.domain = Some(Arc::new(key.clone()));
+        declared.domain = Some(DeclaredDomain { key: Arc::new(key.clone()), is_array: false });
         let base = self.parse_type(base)?;
         self.declared_domains.insert(key.clone(), declared);
         if !is_not_null && checks.is_empty() {
@@ -125,7 +125,7 @@ impl SqlSession<'_> {
             if let Some(domain) = &declared.domain
                 && !value.is_null()
             {
-                self.check_named_domain(domain, declared.is_domain_array, value)?;
+                self.check_named_domain(&domain.key, domain.is_array, value)?;
             }
         }
         Ok(())

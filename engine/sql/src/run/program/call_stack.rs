@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::base::{ErrorCause, FullName, SqlError, SqlResult, sqlstate};
+use crate::base::{ErrorCause, SqlError, SqlResult, sqlstate};
 use crate::run::SqlSession;
 use crate::syntax::commands::definitions::FunctionSyntax;
 use crate::syntax::program::*;
@@ -143,8 +143,8 @@ impl SqlSession<'_> {
     fn write_input_type(&self, written: &TypeSyntax) -> Option<String> {
         let resolved = self.catalog.resolve_signature_type(written).ok()?;
         let declared = self.catalog.resolve_declared(written, None);
-        let (name, is_array) = match (declared.domain.as_deref(), declared.string_type) {
-            (Some(FullName { name, .. }), _) => (name.as_str(), declared.is_domain_array),
+        let (name, is_array) = match (&declared.domain, declared.string_type()) {
+            (Some(domain), _) => (domain.key.name.as_str(), domain.is_array),
             (None, Some(string)) => (string.sql_name(), resolved.element().is_some()),
             (None, None) => return Some(resolved.to_string()),
         };

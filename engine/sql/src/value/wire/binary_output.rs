@@ -13,7 +13,7 @@ use crate::base::SqlResult;
 use crate::value::datetime::time::{DAY, SECOND, find_infinity};
 use crate::value::range::{ValueRange, find_element_type};
 use crate::value::structured::NetworkAddress;
-use crate::value::{SqlType, SqlValue, StringType, StructuredType, StructuredValue};
+use crate::value::{BaseType, SqlType, SqlValue, StringType, StructuredType, StructuredValue};
 
 /// Converts a date or timestamp to count from `epoch`. The infinities become the extreme integers.
 fn shift_epoch(value: i64, epoch: i64) -> i64 {
@@ -32,7 +32,7 @@ impl ValueEncoder<'_> {
             SqlValue::Int(number) => match self.value_type {
                 SqlType::Int2 => output.extend((*number as i16).to_be_bytes()),
                 SqlType::Int4 => output.extend((*number as i32).to_be_bytes()),
-                _ if self.declared.is_transaction_id => {
+                _ if self.declared.base == BaseType::TransactionId => {
                     output.extend((*number as u32).to_be_bytes())
                 }
                 _ => output.extend(number.to_be_bytes()),
@@ -41,7 +41,7 @@ impl ValueEncoder<'_> {
             SqlValue::Float(number) => output.extend(number.to_be_bytes()),
             SqlValue::Numeric(number) => write_numeric(number, output),
             // A `"char"` always has one byte.
-            SqlValue::Text(text) if self.declared.string_type == Some(StringType::Char) => {
+            SqlValue::Text(text) if self.declared.string_type() == Some(StringType::Char) => {
                 output.push(crate::value::declared::read_char_byte(text));
             }
             SqlValue::Text(_)

@@ -28,7 +28,7 @@ use crate::value::canonical::parse_canonical;
 use crate::value::cast::charge_formatting;
 use crate::value::datetime::relative_times::replace_relative_words;
 use crate::value::types::CastContext;
-use crate::value::{DeclaredType, SessionZone, SqlType, SqlValue};
+use crate::value::{BaseType, DeclaredType, SessionZone, SqlType, SqlValue};
 
 /// The days from 1970 to 2000, where the binary formats of dates and timestamps start.
 const EPOCH_DAYS: i64 = 10_957;
@@ -120,7 +120,7 @@ impl ValueEncoder<'_> {
             // An `int2vector` or `oidvector` prints as `1 2`. In a column of an ordinary array
             // type, it is rebuilt to print as an array.
             SqlValue::Array(items) if value.is_catalog_vector() => {
-                if self.declared.is_catalog_vector {
+                if self.declared.base == BaseType::CatalogVector {
                     append_text(value, output);
                 } else {
                     append_text(&value.with_items(items.to_vec()), output);

@@ -15,13 +15,20 @@ use super::reader::{ByteReader, report_invalid_format};
 use crate::base::limits::check_value_depth;
 use crate::base::{FullName, SqlResult};
 use crate::value::{
-    DeclaredType, EnumType, ExactDecimal, JsonValue, RowType, SqlType, SqlValue, StringType,
-    StructuredType, TextOrder, TimeInterval,
+    BaseType, DeclaredDomain, DeclaredType, EnumType, ExactDecimal, JsonValue, RowType, SqlType,
+    SqlValue, StringType, StructuredType, TextOrder, TimeInterval,
 };
 
 /// Each is written as its position.
 const STRING_TYPES: [Option<StringType>; 4] =
     [None, Some(StringType::Varchar), Some(StringType::Name), Some(StringType::Char)];
+/// The other base types, each of which has a byte of its own after the string type.
+const FLAGGED_TYPES: [BaseType; 4] = [
+    BaseType::CatalogVector,
+    BaseType::TransactionId,
+    BaseType::FullTransactionId,
+    BaseType::AclItem,
+];
 
 /// Each is written as its position.
 const COLLATIONS: [TextOrder; 4] =
@@ -101,10 +108,10 @@ pub fn pack_parameter_types(types: &[SqlType], details: &[DeclaredType], output:
         packer.write_type(resolved);
         packer.write_declared_type(&declared);
         packer.output.push(u8::from(declared.domain.is_some()));
-        if let Some(FullName { schema, name }) = declared.domain.as_deref() {
-            packer.write_bytes(schema.as_bytes());
-            packer.write_bytes(name.as_bytes());
-            packer.output.push(u8::from(declared.is_domain_array));
+        if let Some(domain) = &declared.domain {
+            packer.write_bytes(domain.key.schema.as_bytes());
+            packer.write_bytes(domain.key.name.as_bytes());
+            packer.output.push(u8::from(domain.is_array));
         }
     }
 }
@@ -117,8 +124,9 @@ pub fn unpack_parameter_types(bytes: &[u8]) -> SqlResult<(Vec<SqlType>, Vec<Decl
         if unpacker.reader.read_u8()? != 0 {
             let schema = unpacker.read_text()?.to_owned();
             let name = unpacker.read_text()?.to_owned();
-            declared.domain = Some(Arc::new(FullName { schema, name }));
-            declared.is_domain_array = unpacker.reader.read_u8()? != 0;
+            let is_array = unpacker.reader.read_u8()? != 0;
+            declared.domain =
+                Some(DeclaredDomain { key: Arc::new(FullName { schema, name }), is_array });
         }
         Ok((resolved, declared))
     })?;
@@ -238,12 +246,9 @@ impl ValuePacker<'_> {
     }
 
     fn write_declared_type(&mut self, declared: &DeclaredType) {
-        let position = STRING_TYPES.iter().position(|it| *it == declared.string_type);
+        let position = STRING_TYPES.iter().position(|it| *it == declared.string_type());
         self.output.push(position.unwrap_or(0) as u8);
-        self.output.push(u8::from(declared.is_catalog_vector));
-        self.output.push(u8::from(declared.is_transaction_id));
-        self.output.push(u8::from(declared.is_full_transaction_id));
-        self.output.push(u8::from(declared.is_acl_item));
+        self.output.extend(FLAGGED_TYPES.map(|it| u8::from(it == declared.base)));
         let collation = COLLATIONS.iter().position(|it| *it == declared.collation);
         self.output.push(collation.unwrap_or(0) as u8);
     }
@@ -405,12 +410,15 @@ impl<'a> ValueUnpacker<'a> {
 
     fn read_declared_type(&mut self) -> SqlResult<DeclaredType> {
         let string_type = STRING_TYPES.get(usize::from(self.reader.read_u8()?));
+        let string_type = *string_type.ok_or_else(report_invalid_format)?;
+        let mut base = string_type.map_or(BaseType::Resolved, BaseType::String);
+        for flagged in FLAGGED_TYPES {
+            if self.reader.read_u8()? != 0 {
+                base = flagged;
+            }
+        }
         Ok(DeclaredType {
-            string_type: *string_type.ok_or_else(report_invalid_format)?,
-            is_catalog_vector: self.reader.read_u8()? != 0,
-            is_transaction_id: self.reader.read_u8()? != 0,
-            is_full_transaction_id: self.reader.read_u8()? != 0,
-            is_acl_item: self.reader.read_u8()? != 0,
+            base,
             collation: *COLLATIONS
                 .get(usize::from(self.reader.read_u8()?))
                 .ok_or_else(report_invalid_format)?,

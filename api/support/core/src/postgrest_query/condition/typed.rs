@@ -105,7 +105,7 @@ impl ColumnCondition {
         if row_type.fields()[at].1 != SqlType::Text {
             return None;
         }
-        row_type.declared_types().get(at)?.string_type?.bytes_max()
+        row_type.declared_types().get(at)?.string_type()?.bytes_max()
     }
 
     /// The list of `in` as an array, extended with the truncated form of each long value. The whole

@@ -169,7 +169,7 @@ pub(in crate::run::builtins) fn check_populated_fields(
             check_populated_fields(context, field, &Null, &Null)?;
         }
         if let Some(domain) = &declared.domain {
-            context.session.check_named_domain(domain, declared.is_domain_array, field)?;
+            context.session.check_named_domain(&domain.key, domain.is_array, field)?;
         }
     }
     Ok(())

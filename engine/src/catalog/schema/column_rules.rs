@@ -116,7 +116,7 @@ impl ColumnRules {
         values: &[SqlValue],
         numbers: &[String],
     ) -> bool {
-        let columns = table.layout.columns.iter().zip(values);
+        let columns = table.columns.iter().zip(values);
         let admitted = columns.filter(|(storage, value)| {
             let Some(rule) = self.0.get(&storage.field) else { return false };
             match (storage.form, rule, value) {

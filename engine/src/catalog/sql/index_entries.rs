@@ -26,7 +26,7 @@ impl MappedTable {
     }
 
     fn to_typed_key<'v>(&self, at: usize, value: &'v SqlValue) -> Option<TypedKey<'v>> {
-        Some(match (self.layout.columns[at].form, value) {
+        Some(match (self.columns[at].form, value) {
             (_, SqlValue::Text(text)) => TypedKey::Text(text),
             (_, SqlValue::Uuid(uuid)) => TypedKey::Uuid(*uuid),
             (StoredForm::IntegerId, SqlValue::Int(number)) => TypedKey::IntegerId(*number),

@@ -77,7 +77,7 @@ impl MappedTable {
             return Ok(());
         };
         let now_micros = now_ms.cast_signed().saturating_mul(1_000);
-        for (column, storage) in definition.columns.iter().zip(&self.layout.columns) {
+        for (column, storage) in definition.columns.iter().zip(&self.columns) {
             if storage.field == ID_FIELD && column.column_type.has_time_zone() {
                 members.extend(id.map(|id| (ID_FIELD.to_owned(), Value::from(id))));
             }
@@ -93,7 +93,7 @@ impl MappedTable {
         let definition = &self.table.definition;
         let (Value::Object(members), false) = (fields, definition.is_schemaless) else { return };
         let now_micros = now_ms.cast_signed().saturating_mul(1_000);
-        for (column, storage) in definition.columns.iter().zip(&self.layout.columns) {
+        for (column, storage) in definition.columns.iter().zip(&self.columns) {
             if let Some((_, value)) = members.iter_mut().find(|(name, _)| *name == storage.field) {
                 resolve_times(value, &column.column_type, now_micros);
             }
@@ -126,7 +126,7 @@ impl MappedTable {
         new: &mut [SqlValue],
         fields: &Value,
     ) {
-        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        let columns = self.table.definition.columns.iter().zip(&self.columns);
         for (at, (column, storage)) in columns.enumerate() {
             let column_type = &column.column_type;
             if (column_type.holds(&SqlType::Json)
@@ -149,7 +149,7 @@ impl MappedTable {
         old: &[SqlValue],
         new: &mut [SqlValue],
     ) -> SqlResult<()> {
-        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        let columns = self.table.definition.columns.iter().zip(&self.columns);
         for (at, (column, storage)) in columns.enumerate() {
             if let SqlValue::Numeric(before) = &old[at]
                 && let Some(by) = update.find_increment(&storage.field).and_then(Value::to_decimal)
@@ -164,8 +164,7 @@ impl MappedTable {
     /// stored.
     pub(crate) fn describe_rounding(&self, values: &[SqlValue]) -> Vec<String> {
         let is_rounded = |at: &usize| {
-            let (storage, column) =
-                (&self.layout.columns[*at], &self.table.definition.columns[*at]);
+            let (storage, column) = (&self.columns[*at], &self.table.definition.columns[*at]);
             let element = match &column.column_type {
                 SqlType::Array(element) => &**element,
                 other => other,
@@ -175,10 +174,7 @@ impl MappedTable {
                 && write_value(&values[*at], &column.column_type, storage.form)
                     .is_ok_and(|stored| stored.has_decimal(|_| true))
         };
-        (0..self.layout.columns.len())
-            .filter(is_rounded)
-            .map(|at| self.describe_limit(at))
-            .collect()
+        (0..self.columns.len()).filter(is_rounded).map(|at| self.describe_limit(at)).collect()
     }
 
     fn describe_limit(&self, at: usize) -> String {
@@ -200,7 +196,7 @@ impl MappedTable {
     ) -> SqlResult<()> {
         let refuse =
             |message: String| Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message));
-        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        let columns = self.table.definition.columns.iter().zip(&self.columns);
         for (at, (column, storage)) in columns.enumerate() {
             let sent = || fields.get(&storage.field).unwrap_or(&Value::Null);
             // Reject a large float for `numeric(p, 0)` with `p >= 16`: the column can hold digits

@@ -26,7 +26,7 @@ impl MappedTable {
 
     /// The column that is stored in the field `name`. It is probably at `expected` or soon after.
     pub(crate) fn find_stored_column(&self, name: &[u8], expected: usize) -> Option<usize> {
-        let columns = &self.layout.columns;
+        let columns = &self.columns;
         let expected = expected.min(columns.len());
         let mut positions = (expected..columns.len()).chain(0..expected);
         positions.find(|at| columns[*at].field.as_bytes() == name)
@@ -57,7 +57,7 @@ impl MappedTable {
         {
             return Ok(None);
         }
-        let columns = &self.layout.columns;
+        let columns = &self.columns;
         let mut packer = RowPacker::new(id.as_bytes(), columns.len(), string_bytes);
 
         // The old fields keep their order. It includes all columns before `first_missing`.
@@ -97,7 +97,7 @@ impl MappedTable {
         if self.is_vacated(at, value) {
             return Ok(true);
         }
-        let field = &self.layout.columns[at].field;
+        let field = &self.columns[at].field;
         if check_field(field, &Value::Null).is_err() {
             return Ok(false);
         }
@@ -109,7 +109,7 @@ impl MappedTable {
         let depth_max = limits.json_depth_max.min(json::DEPTH_CEILING);
         if let SqlValue::Json(json @ (JsonValue::Object(_) | JsonValue::Array(_))) = &*value
             && self.table.definition.columns[at].column_type == SqlType::Jsonb
-            && self.layout.columns[at].form == StoredForm::Plain
+            && self.columns[at].form == StoredForm::Plain
             && packer.try_push_json(field.as_bytes(), |out| {
                 let start = out.len();
                 // An old value that is spelled differently may be equal, and then stays.
@@ -142,7 +142,7 @@ impl MappedTable {
             SqlValue::Text(text) => RowCell::Text(text.as_bytes()),
             SqlValue::Uuid(uuid) => RowCell::Uuid(*uuid),
             SqlValue::Enum(kind, label) => RowCell::Text(kind.labels.get(*label)?.as_bytes()),
-            _ if self.layout.columns[at].form != StoredForm::Plain => return None,
+            _ if self.columns[at].form != StoredForm::Plain => return None,
             SqlValue::Bool(value) => RowCell::Bool(*value),
             SqlValue::Int(number) => RowCell::Int(*number),
             SqlValue::Date(days) if CELL_DAYS.contains(days) => RowCell::Date(*days),
@@ -203,7 +203,7 @@ impl MappedTable {
 
     fn unpack_row(&self, body: PackedView<'_>, charge: ConversionCharge<'_>) -> Option<StoredRow> {
         let mut decoder = CellDecoder::new();
-        let mut values = vec![SqlValue::Null; self.layout.columns.len()];
+        let mut values = vec![SqlValue::Null; self.columns.len()];
         if let Some(at) = self.id_column() {
             decoder.decode(self, at, RowCell::Text(body.id), &mut values[at], charge)?;
         }
@@ -331,7 +331,7 @@ pub(crate) fn convert_value(
             SqlValue::parse("null", &column.column_type).ok()
         }
         (_, column_type) => {
-            read_value_within(stored, column_type, table.layout.columns[at].form, charge).ok()
+            read_value_within(stored, column_type, table.columns[at].form, charge).ok()
         }
     }
 }

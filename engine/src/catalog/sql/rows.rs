@@ -78,7 +78,7 @@ impl MappedTable {
         fields: &Value,
         assigned: &[TableField],
     ) {
-        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        let columns = self.table.definition.columns.iter().zip(&self.columns);
         for (at, (column, storage)) in columns.enumerate() {
             if column.is_not_null
                 && matches!(column.column_type, SqlType::Json | SqlType::Jsonb)
@@ -109,7 +109,7 @@ impl MappedTable {
     ) -> SqlResult<Vec<SqlValue>> {
         let definition = &self.table.definition;
         let mut values = Vec::with_capacity(definition.columns.len() + 2);
-        for (at, storage) in self.layout.columns.iter().enumerate() {
+        for (at, storage) in self.columns.iter().enumerate() {
             let value = if storage.form == StoredForm::Computed {
                 service_views::compute_column(&definition.columns[at].name, fields)
             } else if storage.field == ID_FIELD {
@@ -147,7 +147,7 @@ impl MappedTable {
         stored: &Value,
         charge: ConversionCharge<'_>,
     ) -> SqlResult<SqlValue> {
-        let (definition, form) = (&self.table.definition, self.layout.columns[at].form);
+        let (definition, form) = (&self.table.definition, self.columns[at].form);
         let column = &definition.columns[at];
         read_value_within(stored, &column.column_type, form, charge).map_err(|mut error| {
             error.detail =
@@ -196,7 +196,7 @@ impl MappedTable {
     /// # Errors
     /// When the key cannot be an ID.
     pub fn derive_id(&self, values: &[SqlValue]) -> SqlResult<Option<String>> {
-        let id = match self.layout.primary_key[..] {
+        let id = match self.primary_key[..] {
             [] => return Ok(None),
             [at] => match self.write_column(at, &values[at])? {
                 Value::Null => return Ok(None),
@@ -240,7 +240,7 @@ impl MappedTable {
     ) -> SqlResult<()> {
         let columns = &self.table.definition.columns;
         let Some(at) = columns.iter().position(|it| it.name == column) else { return Ok(()) };
-        let field = &self.layout.columns[at].field;
+        let field = &self.columns[at].field;
         let fields = parse_document(&document.fields)?;
         if fields.get(field).is_none() {
             let value = self.read_column(at, &Value::from(document.id.as_str()))?;
@@ -256,7 +256,7 @@ impl MappedTable {
     /// # Errors
     /// When the value cannot be stored.
     pub fn write_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
-        self.write_planned_column(at, value, self.layout.keeps_json_verbatim)
+        self.write_planned_column(at, value, self.keeps_json_verbatim)
     }
 
     /// Like [`Self::write_column`], for a table whose record does not show the feature level yet.
@@ -271,7 +271,7 @@ impl MappedTable {
         keeps_json_verbatim: bool,
     ) -> SqlResult<Value> {
         let column_type = &self.table.definition.columns[at].column_type;
-        let storage = &self.layout.columns[at];
+        let storage = &self.columns[at];
         let fidelity = ColumnFidelity {
             is_exact: storage.is_exact,
             is_verbatim: keeps_json_verbatim && storage.form == StoredForm::Plain,
@@ -317,7 +317,7 @@ impl MappedTable {
             _ if definition.is_schemaless => true,
             (SqlType::Json | SqlType::Jsonb | SqlType::Vector(_), _) => true,
             (SqlType::Numeric(None) | SqlType::Float8, Value::Int(_) | Value::Float(_)) => {
-                self.layout.columns[at].form == StoredForm::Plain
+                self.columns[at].form == StoredForm::Plain
             }
             _ => false,
         };
@@ -336,7 +336,7 @@ impl MappedTable {
     /// Whether `value` is a null in [`CONVERTED_COLUMN`], which is not stored.
     #[inline]
     pub(super) fn is_vacated(&self, at: usize, value: &SqlValue) -> bool {
-        matches!(value, SqlValue::Null) && self.layout.columns[at].field == CONVERTED_COLUMN
+        matches!(value, SqlValue::Null) && self.columns[at].field == CONVERTED_COLUMN
     }
 
     /// Converts a row to document fields, without the ID. Fields of the `old` document keep their
@@ -361,7 +361,7 @@ impl MappedTable {
         let is_schemaless = self.table.definition.is_schemaless;
         let find_old = |name: &str| old.as_ref().and_then(|old| old.get(name));
         let mut members = Vec::with_capacity(values.len());
-        for (at, storage) in self.layout.columns.iter().enumerate() {
+        for (at, storage) in self.columns.iter().enumerate() {
             let stored = match find_old(&storage.field) {
                 _ if storage.field == ID_FIELD => continue,
                 _ if !is_schemaless && self.is_vacated(at, &values[at]) => continue,

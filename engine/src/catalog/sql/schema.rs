@@ -128,7 +128,7 @@ impl SqlSchema {
         for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
             let collection = services.iter().copied().find(|it| it.name == name).map(Arc::as_ref);
             let mut view = describe_view(position, collection);
-            view.layout.referenced_by = referrers.get(name).cloned().unwrap_or_default();
+            view.referenced_by = referrers.get(name).cloned().unwrap_or_default();
             // This cannot fail: only an enum could have taken the name, and enums with the name of
             // a service view were refused above.
             let _ = schema.add_table(view, (name, kind), None, previous);
@@ -262,32 +262,27 @@ impl SqlSchema {
     /// `column_failure` makes it a placeholder that refuses reads and writes.
     fn add_table(
         &mut self,
-        TableDraft { definition, layout }: TableDraft,
+        draft: TableDraft,
         (collection, kind): (&str, TableKind),
         column_failure: Option<SqlError>,
         previous: Option<&Self>,
     ) -> SqlResult<()> {
+        let definition = &draft.table;
         let known = previous.and_then(|previous| previous.table(definition.id));
         let known = known.filter(|known| {
             let mut columns = known.table.definition.columns.iter().zip(&definition.columns);
-            known.table.definition == definition
+            known.table.definition == *definition
                 && columns.all(|(old, new)| old.column_type.is_identical(&new.column_type))
         });
-        let table = match known {
-            Some(known) => self.catalog.share_table(known.table.clone())?,
-            None => self.catalog.add_table(definition)?,
-        };
-        let collection = collection.to_owned();
-        let is_internal = table.definition.schema != "public" || self.api_settings.hides_public;
-        let mapped = MappedTable {
-            table,
-            collection,
-            kind,
-            is_internal,
-            layout,
-            column_failure,
-            trigger_failure: None,
-        };
+        let mut mapped = draft.compile(|definition| match known {
+            Some(known) => self.catalog.share_table(known.table.clone()),
+            None => self.catalog.add_table(definition),
+        })?;
+        mapped.collection = collection.to_owned();
+        mapped.kind = kind;
+        mapped.is_internal =
+            mapped.table.definition.schema != "public" || self.api_settings.hides_public;
+        mapped.column_failure = column_failure;
         if let Some((schema, name)) = mapped.id_sequence() {
             self.catalog.add_sequence(schema, name);
         }

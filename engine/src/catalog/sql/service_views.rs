@@ -208,14 +208,14 @@ pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) ->
             | TableKind::VaultSecrets
             | TableKind::DecryptedSecrets
     ) {
-        draft.layout.primary_key = vec![0];
+        draft.primary_key = vec![0];
     }
     draft.add_indexes(collection.map_or(&[], |collection| &collection.indexes));
     if kind == TableKind::AuthIdentities {
         constrain_identities(&mut draft);
     }
     if kind == TableKind::AuthFactors {
-        draft.definition.indexes.push(IndexDefinition {
+        draft.table.indexes.push(IndexDefinition {
             name: "mfa_factors_user_id_idx".to_owned(),
             fields: vec![TableField::Column(1)],
             kind: IndexKind::Plain,
@@ -228,7 +228,7 @@ pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) ->
 /// Adds the constraints and indexes of `auth.identities`. Columns are addressed by position: 0 is
 /// `provider_id`, 1 `user_id`, 2 `identity_data`, 3 `provider`, 7 `email` and 8 `id`.
 fn constrain_identities(draft: &mut TableDraft) {
-    let columns = &mut draft.definition.columns;
+    let columns = &mut draft.table.columns;
     columns[..4].iter_mut().for_each(|column| column.is_not_null = true);
     columns[7].source = ColumnSource::Generated("lower(identity_data ->> 'email')".to_owned());
     columns[8].source = ColumnSource::Default("gen_random_uuid()".to_owned());
@@ -237,7 +237,7 @@ fn constrain_identities(draft: &mut TableDraft) {
         ("identities_provider_id_provider_unique", &[0, 3], IndexKind::Unique),
         ("identities_user_id_idx", &[1], IndexKind::Plain),
     ];
-    draft.definition.indexes.extend(indexes.map(|(name, columns, kind)| IndexDefinition {
+    draft.table.indexes.extend(indexes.map(|(name, columns, kind)| IndexDefinition {
         name: name.to_owned(),
         fields: columns.iter().copied().map(TableField::Column).collect(),
         kind,

@@ -27,9 +27,10 @@ use crate::document::sql_values::StoredForm;
 pub(crate) const ID_FIELD: &str = "id";
 
 /// The data behind a table: a user collection, or a view of a system collection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TableKind {
     /// A user collection.
+    #[default]
     Collection,
     /// `auth.users`, a view of `_users`.
     AuthUsers,
@@ -75,17 +76,25 @@ pub(crate) struct ColumnStorage {
     pub(crate) is_exact: bool,
 }
 
-/// How a table's rows and keys are stored.
+/// A table and the collection that stores it. Until it is added to a catalog, `Table` is the
+/// [`TableDefinition`].
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TableLayout {
-    /// One for each column.
+pub struct MappedTable<Table = Arc<SqlTable>> {
+    /// The table as the interpreter sees it.
+    pub table: Table,
+    /// The name of the collection.
+    pub collection: String,
+    /// Whether this is a user collection or a view of a system collection.
+    pub kind: TableKind,
+    /// Whether SQL skips the policy that hides tables of unexposed schemas from the API.
+    pub is_internal: bool,
+    /// How each column is stored.
     pub(crate) columns: Vec<ColumnStorage>,
     /// Whether JSON `null` and the text of `json` have their own stored form.
     pub(crate) keeps_json_verbatim: bool,
     /// The columns that a document's ID is derived from.
     pub(crate) primary_key: Vec<usize>,
     primary_key_name: String,
-
     /// For each of `TableDefinition::indexes`, the ID of the native index that implements it, or
     /// `None` if the document ID does.
     native_indexes: Vec<Option<u32>>,
@@ -97,20 +106,6 @@ pub(crate) struct TableLayout {
     pub(super) referenced_by: Vec<String>,
     pub(crate) deferrable: BTreeMap<String, SqlDeferral>,
     is_materialized: bool,
-}
-
-/// A table and the collection that stores it.
-#[derive(Clone, Debug)]
-pub struct MappedTable {
-    /// The table as the interpreter sees it.
-    pub table: Arc<SqlTable>,
-    /// The name of the collection.
-    pub collection: String,
-    /// Whether this is a user collection or a view of a system collection.
-    pub kind: TableKind,
-    /// Whether SQL skips the policy that hides tables of unexposed schemas from the API.
-    pub is_internal: bool,
-    pub(crate) layout: TableLayout,
     /// The column compilation error, if any. If set, the table cannot be read or written.
     pub(crate) column_failure: Option<SqlError>,
     /// The trigger compilation error, if any. If set, the table cannot be written.
@@ -150,7 +145,7 @@ impl MappedTable {
 
     /// The column that is stored as the document's ID.
     pub fn id_column(&self) -> Option<usize> {
-        self.layout.columns.iter().position(|column| column.field == ID_FIELD)
+        self.columns.iter().position(|column| column.field == ID_FIELD)
     }
 
     /// The ID column, if it is a `numeric` without a scale, whose equal values can have different
@@ -168,38 +163,35 @@ impl MappedTable {
     /// The document field that stores `field`.
     pub fn field_name<'a>(&'a self, field: &'a TableField) -> &'a str {
         match field {
-            TableField::Column(at) => &self.layout.columns[*at].field,
+            TableField::Column(at) => &self.columns[*at].field,
             TableField::Undeclared(name) => name,
         }
     }
 
     /// The column or undeclared field that a top-level document field stores.
     pub fn find_column(&self, document_field: &str) -> Option<TableField> {
-        self.layout.find_column(&self.table.definition, document_field)
+        self.resolve_field(&self.table.definition, document_field)
     }
 
     /// The ID of the native index behind `definition.indexes[position]`. `None` stands for the
     /// document ID.
     pub fn native_index(&self, position: usize) -> Option<u32> {
-        self.layout.native_indexes.get(position).copied().flatten()
+        self.native_indexes.get(position).copied().flatten()
     }
 
     /// The name by which SQL knows a native index or reference.
     pub fn constraint_name<'a>(&'a self, native_index_name: &'a str) -> &'a str {
-        self.layout
-            .constraint_names
-            .get(native_index_name)
-            .map_or(native_index_name, String::as_str)
+        self.constraint_names.get(native_index_name).map_or(native_index_name, String::as_str)
     }
 
     /// The foreign keys that a native reference does not enforce, or not completely.
     pub(crate) fn foreign_keys(&self) -> &[SqlForeignKey] {
-        &self.layout.foreign_keys
+        &self.foreign_keys
     }
 
     /// The collections whose [`Self::foreign_keys`] point to this table.
     pub(crate) fn referenced_by(&self) -> &[String] {
-        &self.layout.referenced_by
+        &self.referenced_by
     }
 
     /// Adapts `limits` to this table's documents, whose JSON columns can contain any key.
@@ -217,17 +209,17 @@ impl MappedTable {
 
     /// Whether this table stores a materialized view.
     pub fn is_materialized(&self) -> bool {
-        self.layout.is_materialized
+        self.is_materialized
     }
 
     /// The name of the primary key constraint.
     pub fn primary_key_name(&self) -> &str {
-        &self.layout.primary_key_name
+        &self.primary_key_name
     }
 }
 
-impl TableLayout {
-    fn find_column(&self, definition: &TableDefinition, field: &str) -> Option<TableField> {
+impl<Table> MappedTable<Table> {
+    fn resolve_field(&self, definition: &TableDefinition, field: &str) -> Option<TableField> {
         let is_stored = |column: &ColumnStorage| column.form != StoredForm::Computed;
         let declared = self.columns.iter().position(|it| it.field == field && is_stored(it));
         if let Some(at) = declared {
@@ -242,18 +234,42 @@ impl TableLayout {
 }
 
 /// A table before it is added to a catalog.
-pub(crate) struct TableDraft {
-    pub(crate) definition: TableDefinition,
-    pub(crate) layout: TableLayout,
-}
+pub(crate) type TableDraft = MappedTable<TableDefinition>;
 
 impl TableDraft {
     pub(crate) fn new(id: u32, schema: &str, name: &str) -> Self {
-        let (schema, primary_key_name) = (schema.to_owned(), format!("{name}_pkey"));
+        let schema = schema.to_owned();
         Self {
-            definition: TableDefinition { id, schema, name: name.to_owned(), ..Default::default() },
-            layout: TableLayout { primary_key_name, ..TableLayout::default() },
+            table: TableDefinition { id, schema, name: name.to_owned(), ..Default::default() },
+            primary_key_name: format!("{name}_pkey"),
+            ..Self::default()
         }
+    }
+
+    /// Replaces the definition with the table that `register` compiles from it.
+    pub(super) fn compile(
+        self,
+        register: impl FnOnce(TableDefinition) -> SqlResult<Arc<SqlTable>>,
+    ) -> SqlResult<MappedTable> {
+        Ok(MappedTable {
+            table: register(self.table)?,
+            collection: self.collection,
+            kind: self.kind,
+            is_internal: self.is_internal,
+            columns: self.columns,
+            keeps_json_verbatim: self.keeps_json_verbatim,
+            primary_key: self.primary_key,
+            primary_key_name: self.primary_key_name,
+            native_indexes: self.native_indexes,
+            implied_keys: self.implied_keys,
+            constraint_names: self.constraint_names,
+            foreign_keys: self.foreign_keys,
+            referenced_by: self.referenced_by,
+            deferrable: self.deferrable,
+            is_materialized: self.is_materialized,
+            column_failure: self.column_failure,
+            trigger_failure: self.trigger_failure,
+        })
     }
 
     /// An empty table with the name that `collection` has in SQL.
@@ -273,27 +289,27 @@ impl TableDraft {
         };
         if let Some(table) = stored {
             let checks = table.checks.iter().map(|it| (it.name.clone(), it.expression.clone()));
-            draft.definition.checks = checks.collect();
+            draft.table.checks = checks.collect();
             let domains = table.domain_columns.iter().filter_map(|it| {
                 let position =
-                    draft.definition.columns.iter().position(|column| column.name == it.column)?;
+                    draft.table.columns.iter().position(|column| column.name == it.column)?;
                 let domain = FullName::new(&it.domain_schema, &it.domain_name);
                 Some(DomainColumn { position, domain, is_array: it.is_array })
             });
-            draft.definition.domain_columns = domains.collect();
-            draft.layout.constraint_names.clone_from(&table.constraint_names);
-            draft.layout.foreign_keys.clone_from(&table.foreign_keys);
-            draft.layout.referenced_by.clone_from(&table.referenced_by);
-            draft.layout.deferrable.clone_from(&table.deferrable);
+            draft.table.domain_columns = domains.collect();
+            draft.constraint_names.clone_from(&table.constraint_names);
+            draft.foreign_keys.clone_from(&table.foreign_keys);
+            draft.referenced_by.clone_from(&table.referenced_by);
+            draft.deferrable.clone_from(&table.deferrable);
             // A materialized view is stored as a table, and is recognized by its generated guard
             // trigger.
             let mut functions = table.triggers.iter().filter_map(|source| {
                 aerodb_sql::SqlStatement::parse(source).ok()?.trigger_function()
             });
-            draft.layout.is_materialized =
+            draft.is_materialized =
                 functions.any(|it| it.schema == "aerodb_guards" && it.name == "materialized_view");
             if !table.primary_key_name.is_empty() {
-                draft.layout.primary_key_name.clone_from(&table.primary_key_name);
+                draft.primary_key_name.clone_from(&table.primary_key_name);
             }
         }
         draft.add_indexes(&collection.indexes);
@@ -305,7 +321,7 @@ impl TableDraft {
 
     /// Adds what only the declaration records, from feature level 10.
     fn add_declaration(&mut self, declaration: &SqlTableDeclaration) {
-        let definition = &mut self.definition;
+        let definition = &mut self.table;
         definition.is_partitioned = declaration.partitioning.is_some();
         for partition in declaration.partitioning.iter().flat_map(|it| &it.partitions) {
             let name = partition.name.clone().unwrap_or_default();
@@ -346,38 +362,36 @@ impl TableDraft {
         field: &str,
         form: StoredForm,
     ) {
-        self.definition.columns.push(ColumnDefinition {
+        self.table.columns.push(ColumnDefinition {
             name: name.to_owned(),
             column_type,
             is_not_null: false,
             source: ColumnSource::Plain,
         });
-        self.layout.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact: false });
+        self.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact: false });
     }
 
     /// The table of a collection without SQL columns. It declares only the fields whose SQL type
     /// differs from their stored JSON: the ID, references to integer IDs, and date-times.
     pub(crate) fn describe_schemaless(collection: &Collection) -> Self {
         let mut draft = Self::named_after(collection);
-        draft.definition.is_schemaless = true;
+        draft.table.is_schemaless = true;
         let id_name = if collection.id_name.is_empty() { ID_FIELD } else { &collection.id_name };
         if collection.integer_ids {
             draft.add_column(id_name, SqlType::Int8, ID_FIELD, StoredForm::IntegerId);
         } else {
             // Dynamic, so that it compares with both `text` and `uuid`.
             draft.add_column(id_name, SqlType::Dynamic, ID_FIELD, StoredForm::TextId);
-            draft.definition.declared_types = vec![aerodb_sql::BaseType::DocumentId.into()];
+            draft.table.declared_types = vec![aerodb_sql::BaseType::DocumentId.into()];
         }
-        draft.layout.primary_key = vec![0];
+        draft.primary_key = vec![0];
         let references = list_references(collection).filter(|(_, is_integer)| *is_integer);
         let references =
             references.map(|(field, _)| (field, SqlType::Dynamic, StoredForm::IntegerId));
         let date_times = list_date_times(collection).into_iter();
         let date_times = date_times.map(|field| (field, SqlType::TimestampTz, StoredForm::Plain));
         for (field, column_type, form) in references.chain(date_times) {
-            if let Some(TableField::Undeclared(_)) =
-                draft.layout.find_column(&draft.definition, field)
-            {
+            if let Some(TableField::Undeclared(_)) = draft.resolve_field(&draft.table, field) {
                 draft.add_column(field, column_type, field, form);
             }
         }
@@ -391,7 +405,7 @@ impl TableDraft {
     ) -> SqlResult<Self> {
         let mut draft = Self::named_after(collection);
         // The form needs feature level 10, at which the leader gives every table a declaration.
-        draft.layout.keeps_json_verbatim = table.declaration.is_some();
+        draft.keeps_json_verbatim = table.declaration.is_some();
         for column in &table.columns {
             let column_type = catalog.parse_type(&column.sql_type)?;
             let mut declared = catalog.parse_declared_type(&column.sql_type)?;
@@ -400,14 +414,14 @@ impl TableDraft {
                 SqlCollation::Linguistic => declared.collation = TextOrder::Inherited,
                 SqlCollation::Bytes => declared.collation = TextOrder::Bytes,
             }
-            draft.definition.declared_types.push(declared);
+            draft.table.declared_types.push(declared);
             let is_id = matches!(&table.primary_key[..], [only] if *only == column.name);
             let field = match column.field.as_str() {
                 _ if is_id => ID_FIELD,
                 "" => &column.name,
                 field => field,
             };
-            let is_taken = draft.layout.columns.iter().any(|other| other.field == field);
+            let is_taken = draft.columns.iter().any(|other| other.field == field);
             if is_taken || !is_id && (field == ID_FIELD || field.starts_with('_')) {
                 let message = format!("column \"{}\" cannot be stored as {field:?}", column.name);
                 return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, message));
@@ -431,13 +445,13 @@ impl TableDraft {
                 && column.source() != SqlColumnSource::Plain;
             let is_key = table.primary_key.contains(&column.name);
             if uses_id_counter {
-                let usual = || format!("{}_{}_seq", draft.definition.name, column.name);
+                let usual = || format!("{}_{}_seq", draft.table.name, column.name);
                 let name = find_column_sequence(table, &column.name).unwrap_or_else(usual);
-                draft.definition.id_sequence = Some(name);
+                draft.table.id_sequence = Some(name);
             }
             let is_exact = column.is_exact;
-            draft.layout.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact });
-            draft.definition.columns.push(ColumnDefinition {
+            draft.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact });
+            draft.table.columns.push(ColumnDefinition {
                 name: column.name.clone(),
                 column_type,
                 is_not_null: (column.not_null || is_key) && !uses_id_counter,
@@ -446,7 +460,7 @@ impl TableDraft {
         }
         for name in &table.primary_key {
             let at = table.columns.iter().position(|column| column.name == *name);
-            draft.layout.primary_key.push(at.ok_or_else(|| {
+            draft.primary_key.push(at.ok_or_else(|| {
                 SqlError::new(
                     sqlstate::UNDEFINED_COLUMN,
                     format!("column \"{name}\" named in key does not exist"),
@@ -458,7 +472,7 @@ impl TableDraft {
             let names = table.primary_key.iter().chain(&key.other_columns);
             let positions = names.map(|name| table.columns.iter().position(|it| it.name == *name));
             let fields: Option<Vec<_>> = positions.map(|at| at.map(TableField::Column)).collect();
-            draft.layout.implied_keys.extend(fields.map(|fields| IndexDefinition {
+            draft.implied_keys.extend(fields.map(|fields| IndexDefinition {
                 name: key.name.clone(),
                 fields,
                 kind: IndexKind::Unique,
@@ -470,13 +484,12 @@ impl TableDraft {
 
     /// Declares the primary key, and the native indexes whose fields are all columns.
     pub(crate) fn add_indexes(&mut self, indexes: &[Index]) {
-        let Self { definition, layout } = self;
-        let key: Vec<_> = layout.primary_key.iter().copied().map(TableField::Column).collect();
+        let key: Vec<_> = self.primary_key.iter().copied().map(TableField::Column).collect();
         if !key.is_empty() {
-            let (name, fields) = (layout.primary_key_name.clone(), key.clone());
+            let (name, fields) = (self.primary_key_name.clone(), key.clone());
             let kind = IndexKind::Primary;
-            definition.indexes.push(IndexDefinition { name, fields, kind, is_partial: false });
-            layout.native_indexes.push(None);
+            self.table.indexes.push(IndexDefinition { name, fields, kind, is_partial: false });
+            self.native_indexes.push(None);
         }
         for index in indexes {
             let is_partial = !index.filter.is_empty();
@@ -493,8 +506,8 @@ impl TableDraft {
                 let path = path.trim_end_matches(".$ascii");
                 // The index of a `citext` column holds its values in lowercase.
                 if let Some(field) = path.strip_suffix(".$lower")
-                    && let Some(TableField::Column(at)) = layout.find_column(definition, field)
-                    && definition.columns[at].column_type == SqlType::Citext
+                    && let Some(TableField::Column(at)) = self.resolve_field(&self.table, field)
+                    && self.table.columns[at].column_type == SqlType::Citext
                 {
                     return Some(TableField::Column(at));
                 }
@@ -503,7 +516,7 @@ impl TableDraft {
                     (has_key_function(path) || is_unique_path).then(|| path.to_owned());
                 expression
                     .map(TableField::Undeclared)
-                    .or_else(|| layout.find_column(definition, path))
+                    .or_else(|| self.resolve_field(&self.table, path))
             });
             let Some(fields) = fields.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
             else {
@@ -514,17 +527,17 @@ impl TableDraft {
             // from the key. A key of one interval has such an index too.
             let is_interval_id = index.fields.iter().all(|it| it.path == "id.$interval");
             if (key.len() > 1 || is_interval_id) && fields == key && index.unique && !is_partial {
-                layout.native_indexes[0] = Some(index.id);
-                layout.constraint_names.insert(index.name.clone(), layout.primary_key_name.clone());
+                self.native_indexes[0] = Some(index.id);
+                self.constraint_names.insert(index.name.clone(), self.primary_key_name.clone());
                 continue;
             }
-            let name = layout.constraint_names.get(&index.name).unwrap_or(&index.name).clone();
+            let name = self.constraint_names.get(&index.name).unwrap_or(&index.name).clone();
             let kind = if index.unique { IndexKind::Unique } else { IndexKind::Plain };
-            definition.indexes.push(IndexDefinition { name, fields, kind, is_partial });
-            layout.native_indexes.push(Some(index.id));
+            self.table.indexes.push(IndexDefinition { name, fields, kind, is_partial });
+            self.native_indexes.push(Some(index.id));
         }
-        layout.native_indexes.extend(layout.implied_keys.iter().map(|_| None));
-        definition.indexes.append(&mut layout.implied_keys);
+        self.native_indexes.extend(self.implied_keys.iter().map(|_| None));
+        self.table.indexes.append(&mut self.implied_keys);
     }
 }
 

@@ -32,7 +32,7 @@ impl MappedTable {
         collection: &'t Collection,
         name: &str,
     ) -> Option<TypedColumn<'t>> {
-        let mut columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        let mut columns = self.table.definition.columns.iter().zip(&self.columns);
         let (column, storage) = columns.find(|(column, _)| column.name == name)?;
         Some(TypedColumn {
             field: &storage.field,

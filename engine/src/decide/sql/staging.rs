@@ -149,7 +149,7 @@ impl OverlayHost<'_, '_> {
         values: &mut [SqlValue],
     ) -> Result<String, HostError> {
         // For these types, equal values have the same ID.
-        if let (Some(old), [at]) = (old, &table.layout.primary_key[..])
+        if let (Some(old), [at]) = (old, &table.primary_key[..])
             && table.kind == TableKind::Collection
             && matches!(values[*at], SqlValue::Int(_) | SqlValue::Uuid(_))
             && values[*at] == old.values[*at]

@@ -44,7 +44,7 @@ impl<'t> StoredField<'t> {
         let name = table.field_name(field);
         let (column_type, form) = match field {
             TableField::Column(at) => {
-                (&table.table.definition.columns[*at].column_type, table.layout.columns[*at].form)
+                (&table.table.definition.columns[*at].column_type, table.columns[*at].form)
             }
             // The name belongs to the ID or a system field, which rows do not expose as undeclared
             // fields. Marking it as computed prevents pushdown.
@@ -54,8 +54,7 @@ impl<'t> StoredField<'t> {
             TableField::Undeclared(_) => (&SqlType::Dynamic, StoredForm::Plain),
         };
         let is_date_time = collection.date_time_fields().iter().any(|path| path == name);
-        let is_exact =
-            matches!(field, TableField::Column(at) if table.layout.columns[*at].is_exact);
+        let is_exact = matches!(field, TableField::Column(at) if table.columns[*at].is_exact);
         Self { name, column_type, form, is_date_time, is_exact }
     }
 

@@ -117,7 +117,7 @@ impl RowCodec {
 
     /// Whether `column` is a part of the primary key.
     pub fn is_key(&self, column: &str) -> bool {
-        self.table.layout.primary_key.iter().any(|at| self.column(*at).name == column)
+        self.table.primary_key.iter().any(|at| self.column(*at).name == column)
     }
 
     fn column(&self, at: usize) -> &ColumnDefinition {
@@ -126,7 +126,7 @@ impl RowCodec {
 
     /// Renders only the columns whose document fields pass `is_kept`.
     pub fn retain_fields(&mut self, is_kept: impl Fn(&str) -> bool) {
-        self.shown.retain(|at| is_kept(&self.table.layout.columns[*at].field));
+        self.shown.retain(|at| is_kept(&self.table.columns[*at].field));
     }
 
     /// Omits the generated columns, as `COPY` does.
@@ -192,7 +192,7 @@ impl RowCodec {
             SYSTEM_FIELDS.contains(&name) && self.table.table.row_type.find(name).is_none()
         };
         let is_document = members.iter().any(|(name, _)| name == "_revision" && is_system(name));
-        let mut values = vec![SqlValue::Null; self.table.layout.columns.len()];
+        let mut values = vec![SqlValue::Null; self.table.columns.len()];
         let mut is_given = vec![false; values.len()];
         let mut fields = Vec::with_capacity(members.len());
         let mut id = None;
@@ -218,7 +218,7 @@ impl RowCodec {
                 error.message = format!("column \"{}\": {}", self.column(at).name, error.message);
                 error
             })?;
-            let field = &self.table.layout.columns[at].field;
+            let field = &self.table.columns[at].field;
             if field != ID_FIELD {
                 fields.push((field.clone(), self.table.write_column(at, &values[at])?));
             }
@@ -228,7 +228,7 @@ impl RowCodec {
             return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
         // A complete primary key takes precedence over a given document ID.
-        if self.table.layout.primary_key.iter().all(|at| !values[*at].is_null()) {
+        if self.table.primary_key.iter().all(|at| !values[*at].is_null()) {
             id = self.table.derive_id(&values)?.or(id);
         }
         Ok(ParsedRow { id, fields: Value::Object(fields) })
@@ -254,7 +254,7 @@ impl RowCodec {
         let read = || read_plain_value(given, column_type, &mut limit_conversion());
         match (given, input.form) {
             (Value::String(text), _)
-                if input.user_fields.contains(&self.table.layout.columns[at].field)
+                if input.user_fields.contains(&self.table.columns[at].field)
                     && text.contains('@') =>
             {
                 Ok(SqlValue::text(text.as_str()))
@@ -276,7 +276,7 @@ impl RowCodec {
     fn find_column(&self, name: &str) -> Option<usize> {
         self.table.table.row_type.find(name).or_else(|| {
             let folded = name.to_lowercase();
-            let positions = 0..self.table.layout.columns.len();
+            let positions = 0..self.table.columns.len();
             let mut similar = positions.filter(|at| self.column(*at).name.to_lowercase() == folded);
             match (similar.next(), similar.next()) {
                 (Some(at), None) => Some(at),

@@ -449,7 +449,7 @@ impl StatementHost for OverlayHost<'_, '_> {
 impl TransactionHost for OverlayHost<'_, '_> {
     fn is_constraint_deferrable(&self, table: &SqlTable, name: &str) -> bool {
         let stored = self.schema.table(table.definition.id);
-        stored.is_some_and(|it| it.layout.deferrable.contains_key(name))
+        stored.is_some_and(|it| it.deferrable.contains_key(name))
     }
 
     fn is_constraint_deferred(&self, table: &SqlTable, name: &str) -> bool {

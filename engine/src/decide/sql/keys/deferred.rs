@@ -112,8 +112,7 @@ impl OverlayHost<'_, '_> {
         name: &str,
         removal: Option<RowOperation>,
     ) -> bool {
-        let Some(deferral) = self.schema.table(table).and_then(|it| it.layout.deferrable.get(name))
-        else {
+        let Some(deferral) = self.schema.table(table).and_then(|it| it.deferrable.get(name)) else {
             return false;
         };
         // As in PostgreSQL, `RESTRICT` is never deferred.
@@ -140,7 +139,7 @@ impl OverlayHost<'_, '_> {
         for name in names {
             meter.spend(self.schema.tables().count())?;
             let mut triggers = self.schema.catalog().all_triggers();
-            if self.schema.tables().any(|it| it.layout.deferrable.contains_key(name))
+            if self.schema.tables().any(|it| it.deferrable.contains_key(name))
                 || triggers.any(|it| it.is_deferrable() && it.name() == name)
             {
                 modes.named.insert(name.clone(), is_deferred);

@@ -28,7 +28,7 @@ pub(crate) fn decode_row(
     body: BodyView<'_>,
     meter: &mut SqlMeter,
 ) -> SqlResult<StoredRow> {
-    let steps_min = table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
+    let steps_min = table.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
     meter.convert(steps_min, |charge| table.read_body_within(body, charge))
 }
 
@@ -72,7 +72,7 @@ impl ColumnDecoder {
     /// if rows need the whole document, for computed columns or undeclared fields.
     pub(super) fn new(table: &MappedTable, needed: Option<&[bool]>) -> Option<Self> {
         let is_needed = |at: &usize| needed.is_none_or(|all| all.get(*at) != Some(&false));
-        let declared = table.layout.columns.len();
+        let declared = table.columns.len();
         if table.kind != TableKind::Collection
             || (table.table.definition.is_schemaless && is_needed(&declared))
         {
@@ -143,7 +143,7 @@ impl ColumnDecoder {
     }
 
     pub(super) fn list_fields<'t>(&self, table: &'t MappedTable) -> Vec<&'t str> {
-        let fields = self.columns.iter().map(|at| table.layout.columns[*at].field.as_str());
+        let fields = self.columns.iter().map(|at| table.columns[*at].field.as_str());
         fields.chain(self.id_column.map(|_| ID_FIELD)).collect()
     }
 
@@ -154,7 +154,7 @@ impl ColumnDecoder {
         body: BodyView<'_>,
         meter: &mut SqlMeter,
     ) -> SqlResult<StoredRow> {
-        let bytes = body.len() * self.columns.len() / table.layout.columns.len().max(1);
+        let bytes = body.len() * self.columns.len() / table.columns.len().max(1);
         let steps_min = 1 + self.columns.len() + bytes / DECODED_BYTES_PER_STEP;
         let row = meter.convert(steps_min, |charge| {
             SqlResult::Ok(self.read_members(table, id, body, charge))
@@ -174,7 +174,7 @@ impl ColumnDecoder {
         let mut charge = aerodb_sql::limit_conversion();
         let mut row = self.begin_row(table, id, &mut charge)?;
         for &at in &self.columns {
-            let mut stored = fields.get(&table.layout.columns[at].field)?;
+            let mut stored = fields.get(&table.columns[at].field)?;
             // An index key stores `.123456Z` as `.123Z456`. Move the `Z` back to the end.
             if table.table.definition.columns[at].column_type.base() == SqlType::TimestampTz
                 && let Some((start, finer)) = stored.as_str().and_then(|it| it.split_once('Z'))
@@ -206,8 +206,7 @@ impl ColumnDecoder {
             self.cells.values.set_string(&mut row.key, id);
             row
         } else {
-            let width =
-                table.layout.columns.len() + usize::from(table.table.definition.is_schemaless);
+            let width = table.columns.len() + usize::from(table.table.definition.is_schemaless);
             let mut values = Vec::with_capacity(width);
             values.resize_with(width, || SqlValue::Null);
             StoredRow { key: id.into(), values }

@@ -51,7 +51,7 @@ impl ColumnLocator {
         {
             packed.row.name_block().clone_into(&mut self.name_block);
             self.slots.clear();
-            self.slots.resize(table.layout.columns.len(), None);
+            self.slots.resize(table.columns.len(), None);
             for (slot, name) in packed.row.names().enumerate() {
                 if let Some(at) = table.find_stored_column(name, slot) {
                     self.slots[at] = Some(slot);
@@ -86,7 +86,7 @@ impl ColumnLocator {
         body: &'b [u8],
         at: usize,
     ) -> Option<&'b [u8]> {
-        let columns = &table.layout.columns[..];
+        let columns = &table.columns[..];
         if self.position == 0 {
             self.skip_header(table, body)?;
         }
@@ -133,7 +133,7 @@ impl ColumnLocator {
     /// Moves to the end of the header. The first call also initializes the locator for `table`.
     fn skip_header(&mut self, table: &MappedTable, body: &[u8]) -> Option<()> {
         if self.spans.is_empty() {
-            let columns = &table.layout.columns;
+            let columns = &table.columns;
             self.spans = vec![ValueSpan::default(); columns.len()];
             self.id_column = table.id_column();
             self.has_plain_names = columns

@@ -244,7 +244,7 @@ impl<'a> PageReader<'a> {
             table.kind,
             TableKind::AuthUsers | TableKind::AuthIdentities | TableKind::AuthFactors
         ) {
-            let steps_min = table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
+            let steps_min = table.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
             let rows = read_user_rows(table, &body.to_json())?;
             let bytes = rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();
             // Counting the work after decoding is safe here, because the auth service limits the

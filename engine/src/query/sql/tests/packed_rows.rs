@@ -154,8 +154,8 @@ fn every_type_renders_the_same_json() {
         let mut mapped =
             MappedTable::clone(&map_with(Some(table(&[("a", sql_type)], &[])), &definitions));
         for is_exact in [false, true] {
-            mapped.layout.keeps_json_verbatim = is_exact;
-            mapped.layout.columns[0].is_exact = is_exact;
+            mapped.keeps_json_verbatim = is_exact;
+            mapped.columns[0].is_exact = is_exact;
             let null = write_row(&mapped, &[SqlValue::Null], None);
             for text in texts {
                 let column_type = &mapped.table.definition.columns[0].column_type;

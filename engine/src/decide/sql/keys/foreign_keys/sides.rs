@@ -70,7 +70,7 @@ impl KeySide {
     pub(super) fn of_columns(table: &Arc<MappedTable>, columns: Vec<usize>) -> Self {
         let mut members = MemberNames::default();
         for at in &columns {
-            members.add_name(&table.layout.columns[*at].field);
+            members.add_name(&table.columns[*at].field);
         }
         Self::Columns { table: table.clone(), columns, members }
     }

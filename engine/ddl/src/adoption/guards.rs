@@ -21,6 +21,7 @@ use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::plan::NoteSubject;
 use crate::model::table_parts::ROW_OPERATIONS;
+use crate::translation::layout::TableLayout;
 use crate::translation::policies::AccessRestriction;
 
 /// Trigger functions of PostgreSQL and its extensions that restrict nothing.
@@ -38,7 +39,7 @@ pub(super) struct GuardSearch<'s> {
     trusted: BTreeSet<(&'s FullName, &'s str)>,
 }
 
-impl SourceTable {
+impl TableLayout {
     /// Returns the tables, columns and functions that each policy condition uses.
     pub fn list_policy_facts(&self) -> impl Iterator<Item = CodeFacts> {
         let conditions = self.policies.iter().flat_map(|it| it.using.iter().chain(&it.check));

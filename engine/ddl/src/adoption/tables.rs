@@ -9,7 +9,6 @@
 //! a *place* is its file and line.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
 use std::sync::Arc;
 
 use aerodb_sql::FullName;
@@ -33,16 +32,7 @@ use crate::translation::references::{REFERRERS_MAX, list_distinct_keys, report_t
 use crate::translation::sql::type_text;
 
 /// A table of a source, as its rows are stored before any SQL is installed.
-#[derive(Clone)]
-pub struct SourceTable(pub(super) Arc<TableLayout>);
-
-impl Deref for SourceTable {
-    type Target = TableLayout;
-
-    fn deref(&self) -> &TableLayout {
-        &self.0
-    }
-}
+pub type SourceTable = Arc<TableLayout>;
 
 /// Builds a placeholder table with `text` columns. It has row-level security and no policies, so
 /// clients cannot access it.
@@ -209,7 +199,7 @@ impl SourceDatabase {
                 add_references(&model, &mut layout, &mut referrers);
             }
             self.add_grants(&mut layout);
-            tables.push(SourceTable(Arc::new(layout)));
+            tables.push(Arc::new(layout));
         }
         tables
     }

@@ -55,7 +55,7 @@ impl SourceDatabase {
         let facts = DatabaseFacts {
             model: &model,
             catalog: &catalog,
-            find_layout: &|key| self.find_table(key).map(|table| table.0.clone()),
+            find_layout: &|key| self.find_table(key).cloned(),
             // This mode allows a filter that is stricter than its SQL policy.
             policy_use: FilterUse::Fallback,
             memberships: self.settings.memberships.clone(),

@@ -11,8 +11,9 @@ use prost::Message;
 use super::Overlay;
 use super::transfer::needs_reindexing_at_commit;
 use super::truncation::ClearedBase;
+use crate::catalog::Catalog;
 use crate::catalog::marks::RevisionMarks;
-use crate::decide::base::error::{DecideError, refuse_lost_transaction};
+use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_lost_transaction};
 use crate::decide::hidden::{PlannedStep, StepAction, StepIndexes, TransactionSize};
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::write::audit::DocumentWrites;
@@ -86,6 +87,12 @@ impl OwnSteps {
     pub(in crate::decide) fn find_mark_revision(&self, collection: u32) -> Option<u64> {
         self.marks.get(&collection).map(|mark| mark.revision)
     }
+}
+
+/// The IDs of the indexes that writes to `table` maintain.
+fn list_kept_indexes(catalog: &Catalog, table: u32) -> Vec<u32> {
+    let kept = catalog.indexes(table).iter().filter(|index| index.is_kept());
+    kept.map(|index| index.definition.id).collect()
 }
 
 impl Overlay {
@@ -220,7 +227,21 @@ impl Overlay {
         if !matches!(self.locks.xmin, RunXmin::Reserved(_)) {
             self.locks.xmin = RunXmin::Reserved(revision);
         }
-        self.read_own_steps()
+        self.read_own_steps()?;
+        self.check_indexes_unchanged(collection)
+    }
+
+    /// Ends the attempt if its steps would maintain the wrong indexes. The end of a build or schema
+    /// check can add or remove one, and waits for marks but not for table locks.
+    fn check_indexes_unchanged(&mut self, table: u32) -> Result<(), DecideError> {
+        let latest = list_kept_indexes(&self.engine.catalog(), table);
+        if list_kept_indexes(&self.catalog, table) == latest {
+            Ok(())
+        } else if self.locks.has_fixed_snapshot() {
+            Err(refuse_concurrent("change of definitions").into())
+        } else {
+            Err(self.locks.stop().into())
+        }
     }
 
     /// Queues the mark of a detached run, which knows only a lower bound of its revision.

@@ -14,8 +14,7 @@ use prost::Message;
 use super::transfer::needs_reindexing_at_commit;
 use super::{Overlay, StepSummary};
 use crate::base::hash_maps::DocKey;
-use crate::catalog::Catalog;
-use crate::decide::base::error::{DecideError, refuse_concurrent};
+use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
 use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX, StepAction};
 use crate::decide::locks::LockTarget;
@@ -35,12 +34,6 @@ pub(super) struct ClearedBase {
     step: usize,
     key: DocKey,
     base: DocumentRecord,
-}
-
-/// The IDs of the indexes that writes to `table` maintain.
-fn list_kept_indexes(catalog: &Catalog, table: u32) -> Vec<u32> {
-    let kept = catalog.indexes(table).iter().filter(|index| index.is_kept());
-    kept.map(|index| index.definition.id).collect()
 }
 
 fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
@@ -154,12 +147,6 @@ impl Overlay {
         self.locks.acquire_requested();
         if self.locks.conflict.is_some() {
             return Err(self.locks.stop().into());
-        }
-        // The mark pauses builds, but one may have failed or replaced an index since the snapshot.
-        if list_kept_indexes(&self.catalog, table)
-            != list_kept_indexes(&self.engine.catalog(), table)
-        {
-            return Err(refuse_concurrent("change of definitions").into());
         }
         // Apply stops if a step names rows that are not stored.
         self.read_own_steps()

@@ -133,6 +133,32 @@ fn a_build_pauses_for_a_large_transaction() {
 }
 
 #[test]
+fn a_build_ends_between_a_snapshot_and_its_mark() {
+    for state in [IndexState::Ready, IndexState::Failed] {
+        let mut clients = start_with_rows();
+        clients.isolation = IsolationLevel::RepeatableRead;
+        clients.leader.submit(&create_index("c", PLAIN));
+        clients.play("a select count(*) from c");
+        let update = "a update c set n = n + 1000";
+        if state == IndexState::Ready {
+            clients.leader.build(1);
+            clients.play(&format!("{update} \n a commit"));
+        } else {
+            let mut step = clients.prepare_build_step().unwrap();
+            step.documents.push(proto::IndexableDocument {
+                id: "4".to_owned(),
+                entries: Vec::new(),
+                unfit: "the value is too long".to_owned(),
+            });
+            clients.leader.submit(&command(Op::BuildIndex(step)));
+            clients.play(&format!("{update} => error 40001"));
+        }
+        apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+        clients.finish_build(state);
+    }
+}
+
+#[test]
 fn uniqueness_is_decided_by_the_current_rows() {
     // Row 4 has this value.
     let duplicate = "http insert into c (id, n) values ('x', 147)";

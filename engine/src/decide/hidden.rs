@@ -228,8 +228,25 @@ impl Decider {
         {
             return Err(refuse_concurrent("update").into());
         }
-        let stored = self.engine.current().store.snapshot().get_many(DOC, &keys);
-        for (stored, (_, expected)) in stored.map_err(Error::from)?.iter().zip(replaced) {
+        let current = self.engine.current();
+        let mut uncached: Vec<&[u8]> = Vec::with_capacity(keys.len());
+        let mut revisions: Vec<u64> = Vec::with_capacity(keys.len());
+        for (key, (_, expected)) in keys.into_iter().zip(replaced) {
+            // Apply also takes the replaced versions from the cache.
+            if expected != 0
+                && let Some(cached) = current.document_cache.get(key)
+                && RecordView::parse(&cached).map_err(Error::from)?.revision == expected
+            {
+                continue;
+            }
+            uncached.push(key);
+            revisions.push(expected);
+        }
+        if uncached.is_empty() {
+            return Ok(());
+        }
+        let stored = current.store.snapshot().get_many(DOC, &uncached);
+        for (stored, expected) in stored.map_err(Error::from)?.iter().zip(revisions) {
             let version = stored.as_deref().map(RecordView::parse).transpose();
             if version.map_err(Error::from)?.map_or(0, |it| it.revision) != expected {
                 return Err(refuse_concurrent("update").into());

@@ -401,15 +401,22 @@ impl SqlMeter {
     /// Counts a written row, for which the session holds `bytes`.
     pub fn count_write(&mut self, bytes: usize) -> SqlResult<()> {
         self.written_rows += 1;
-        if self.written_rows > self.limits.written_rows_max {
+        self.check_written_rows(self.written_rows)?;
+        self.hold_for_session(bytes)?;
+        self.spend(64)
+    }
+
+    /// Fails if a call may not write `count` rows in total.
+    #[inline]
+    pub fn check_written_rows(&self, count: u64) -> SqlResult<()> {
+        if count > self.limits.written_rows_max {
             return Err(SqlError::limit(
                 sqlstate::PROGRAM_LIMIT_EXCEEDED,
                 "written_rows_max",
                 self.limits.written_rows_max,
             ));
         }
-        self.hold_for_session(bytes)?;
-        self.spend(64)
+        Ok(())
     }
 
     /// Counts a write to a table, whose old and new rows have `bytes`.

@@ -251,6 +251,15 @@ impl<'h> OverlayHost<'h, '_> {
             Some(ids) => ids,
             None => self.queue_referrers(&task, meter)?,
         };
+        // Give up early, so that the retry with higher limits repeats little. A trigger could skip
+        // the rows, and those of a native request raise the limit.
+        if let Err(exceeded) = meter.check_written_rows(ids.len() as u64)
+            && !self.statement.constraints.is_native
+            && let Some(table) = self.schema.table(task.key.referencing.collection())
+            && self.schema.catalog().triggers(&table.table).is_empty()
+        {
+            return Err(exceeded.into());
+        }
         let running = Box::new(RunningAction {
             task,
             ids,

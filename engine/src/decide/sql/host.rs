@@ -56,6 +56,8 @@ pub(super) struct RunningStatement {
     pub(super) blind_table: Option<u32>,
     /// The collection of the row that was written last.
     pub(super) last_target: Option<TargetCollection>,
+    /// An uncommitted table and its highest inserted key, which its ID counter may still lack.
+    pub(super) highest_key: Option<(u32, u64)>,
     /// The row being written, if it was converted for the policies.
     pub(super) proposed: Option<Box<ProposedRow>>,
     /// Set while the row of a native request is written.

@@ -20,9 +20,9 @@ use crate::decide::base::detachable::BATCH_ADVICE;
 use crate::decide::base::error::{DecideError, already_exists};
 use crate::decide::base::refusal;
 use crate::decide::locks::TRANSACTIONS_BYTES_MAX;
-use crate::decide::write::numbers::IdOrigin;
+use crate::decide::write::numbers::{IdOrigin, NUMBER_MAX, format_counter_id};
 use crate::decide::write::target::TargetCollection;
-use crate::document::ids::format_integer_id;
+use crate::document::ids::{format_integer_id, parse_integer_id};
 use crate::document::json::Value;
 use crate::document::{body, input};
 use crate::storage::state::body::{RecordBody, RowStamp};
@@ -368,7 +368,17 @@ impl OverlayHost<'_, '_> {
         let ProposedRow { id, unvalidated_fields, record, old, .. } = row;
 
         let replaced = old.as_ref().filter(|old| old.id == id).map(|it| it.record.clone());
-        if replaced.is_none() && !has_callers_id {
+        if self.writer.overlay.spill.is_allowed
+            && target.integer_ids
+            && origin == IdOrigin::SqlInsert
+            && !has_callers_id
+            && self.writer.overlay.decided_catalog().by_id(target.id).is_none()
+            && let Some(key @ 1..=NUMBER_MAX) = parse_integer_id(&id).map(i64::cast_unsigned)
+            && self.statement.highest_key.is_none_or(|(table, _)| table == target.id)
+        {
+            // The counter of an uncommitted table is a document, so write it once per statement.
+            self.statement.highest_key = self.statement.highest_key.max(Some((target.id, key)));
+        } else if replaced.is_none() && !has_callers_id {
             // A default or a `SECURITY DEFINER` function may choose any integer ID, so check it
             // without the caller's policy guard.
             let guard = self.writer.guard.take();
@@ -394,6 +404,19 @@ impl OverlayHost<'_, '_> {
         let new = DocumentVersion { id, record };
         self.statement.constraints.add(self.writer.overlay.catalog(), target.id, old, Some(new));
         Ok(())
+    }
+
+    /// Advances the ID counter for the rows whose check [`Self::stage_proposed`] has postponed.
+    #[inline]
+    pub(super) fn check_highest_key(&mut self) -> Result<(), DecideError> {
+        let Some((table, key)) = self.statement.highest_key.take() else { return Ok(()) };
+        let Some(table) = self.writer.overlay.catalog().by_id(table) else { return Ok(()) };
+        let target = TargetCollection::from(&**table);
+        let guard = self.writer.guard.take();
+        let checked =
+            self.writer.check_new_id(&target, &format_counter_id(key), IdOrigin::SqlInsert);
+        self.writer.guard = guard;
+        checked
     }
 
     pub(super) fn stage_deletion(&mut self, collection: u32, old: DocumentVersion) {

@@ -438,7 +438,10 @@ impl StatementHost for OverlayHost<'_, '_> {
     }
 
     fn check_constraints(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<()> {
-        self.attempt(|host| host.check_last_keys(meter))
+        self.attempt(|host| {
+            host.check_highest_key()?;
+            host.check_last_keys(meter)
+        })
     }
 
     fn find_spool(&self) -> Option<aerodb_sql::SpoolTarget<'_>> {

@@ -404,6 +404,23 @@ async fn a_dropped_table_survives_an_atomic_file_and_returns_with_a_revert() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_an_atomic_file_restarts_the_identity_of_a_table_with_rows() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let project = TestProject::create(&cluster, 0).await;
+    let script = "
+        create table slips (id text primary key, turn serial);
+        insert into slips (id) values ('a'), ('b')";
+    cluster.define_sql(script).await.unwrap();
+    let reset = "truncate slips restart identity; insert into slips (id) values ('c');";
+    project.write("20_reset.sql", format!("{reset}\n-- aerodb:no-transaction"));
+    project.run(&cluster, &["up"], 1, &["needs an atomic migration"]).await;
+    project.write("20_reset.sql", reset);
+    project.run(&cluster, &["up"], 0, &["applied 20"]).await;
+    let rows = cluster.client(1).query_rows("select * from slips").await.unwrap();
+    assert_eq!(rows, json!([["c", 1]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn integer_foreign_keys_change_on_a_table_with_rows() {
     let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let project = TestProject::create(&cluster, 2).await;

@@ -9,7 +9,7 @@ use aerodb_proto as proto;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::super::errors::has_sqlstate;
+use super::super::errors::{has_sqlstate, sql_problem};
 use super::super::transaction::PlannedTransaction;
 use super::super::{builds, run_planner};
 use super::below_level_11::{self, SimpleFile};
@@ -84,6 +84,18 @@ pub(super) fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<()
     }
 }
 
+/// Refuses a file that would run in steps for `reason`, if it is safe only as one transaction.
+pub(super) fn check_allows_steps(plan: &MigrationPlan, reason: &str) -> Result<(), Problem> {
+    if !plan.script.restarts_identity {
+        return Ok(());
+    }
+    let message = format!(
+        "RESTART IDENTITY of a table with rows needs an atomic migration, but {reason}: move the \
+         TRUNCATE to a separate file"
+    );
+    Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message))
+}
+
 pub(super) fn describe_atomicity(
     version: &str,
     plan: &MigrationPlan,
@@ -112,6 +124,7 @@ impl MigrationRunner<'_> {
             return Ok(AtomicOutcome::NeedsSteps);
         }
         if let Err(reason) = check_settled(view, plan) {
+            check_allows_steps(plan, &reason)?;
             return Ok(AtomicOutcome::Prevented(reason));
         }
         let mut ledger = MigrationLedger::read(view)?;
@@ -126,6 +139,7 @@ impl MigrationRunner<'_> {
             self.apply_simple_file(view, file, record, progress).await
         };
         match result {
+            Err(problem) if plan.script.restarts_identity => Err(problem),
             // An attempt that timed out cannot commit once the steps have started, because that
             // changes the ledger.
             Err(problem)
@@ -134,7 +148,7 @@ impl MigrationRunner<'_> {
                 Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
             }
             // From feature level 11, only work that stays in memory has such a limit, for example
-            // transition tables. Version 0.3.0 applied these files, so they cannot be refused.
+            // rows of `auth.users`. Version 0.3.0 applied these files, so they cannot be refused.
             Err(problem) if exceeds_limit(&problem) => {
                 let reason = format!("it does not fit into one transaction ({})", problem.detail());
                 Ok(AtomicOutcome::Prevented(reason))

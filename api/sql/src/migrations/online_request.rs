@@ -37,6 +37,7 @@ impl OnlineRequest {
         }
         let script = &plan.script;
         if view.feature_level() < aerodb_proto::FEATURE_LEVEL_11
+            || script.restarts_identity
             || !(script.builds_concurrently || has_line(BATCHED))
         {
             return Ok(None);

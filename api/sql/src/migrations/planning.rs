@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::super::errors::{convert_error, sql_problem};
 use super::super::online::undo::DefinitionUndo;
 use super::super::{builds, changes, stored};
-use super::atomic::describe_atomicity;
+use super::atomic::{check_allows_steps, check_contents, describe_atomicity};
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::online_request::OnlineRequest;
 use super::records::MigrationPlan;
@@ -360,6 +360,10 @@ impl<'a> SimulatedCluster<'a> {
         planned.file_policies = file_policies.unwrap_or_default();
         let rows_max = state.limits().large_documents_max;
         planned.online_request = OnlineRequest::find(view, catalog, &planned, sql, rows_max)?;
+        if let Err(reason) = check_contents(view, &planned) {
+            check_allows_steps(&planned, &reason)
+                .map_err(|problem| problem.with("version", file.version.as_str()))?;
+        }
         Ok(planned)
     }
 }

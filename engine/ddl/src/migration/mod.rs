@@ -206,6 +206,10 @@ pub struct MigrationSteps {
     /// Whether the script has a `LOCK`, which cannot last from one step to the next.
     #[serde(skip)]
     pub locks_tables: bool,
+    /// Whether the script truncates a table with rows and restarts its sequence. It must then run
+    /// as one transaction.
+    #[serde(skip)]
+    pub restarts_identity: bool,
     /// Whether the script has `CREATE INDEX CONCURRENTLY`.
     #[serde(skip)]
     pub builds_concurrently: bool,

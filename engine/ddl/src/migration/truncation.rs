@@ -213,7 +213,7 @@ impl MigrationPlanner<'_, '_> {
             // that may also be empty.
             if self.inputs.populated.contains(&collection) {
                 if restarts_identity {
-                    self.check_restart_is_safe(model, table)?;
+                    self.require_atomic_restart(model, table)?;
                 }
                 // The table is not certainly empty afterwards, because clients can insert rows.
                 self.inputs.uncertain.insert(collection);
@@ -296,12 +296,20 @@ impl MigrationPlanner<'_, '_> {
     /// Outside a transaction, a client can insert a row between the deletion and the restart, and
     /// the sequence would later repeat that row's number. Only a collection's counter of document
     /// IDs is safe, because it skips numbers that are in use.
-    fn check_restart_is_safe(&self, model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
+    fn require_atomic_restart(
+        &mut self,
+        model: &DefinitionModel,
+        table: &ModelTable,
+    ) -> SqlResult<()> {
         let mut sequences = table.columns.iter().filter_map(|it| it.source.sequence());
         if self.inputs.is_transaction || sequences.all(|sequence| is_id_counter(model, sequence)) {
             return Ok(());
         }
-        Err(refuse("RESTART IDENTITY of a table with rows", "Omit it."))
+        if self.catalog.is_below_level_11 {
+            return Err(refuse("RESTART IDENTITY of a table with rows", "Omit it."));
+        }
+        self.planned.restarts_identity = true;
+        Ok(())
     }
 
     /// Restarts the sequences that `table` owns. Below feature level 9, a counter of document IDs

@@ -114,7 +114,7 @@ fn percent_encode(text: &str) -> String {
 /// Sends the request of a job.
 pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
-        let is_sent_once = state.catalog().has_postgres_rules();
+        let is_sent_once = state.catalog().behavior().sends_requests_once;
         if is_sent_once && job.was_interrupted() {
             let error = "the attempt was interrupted, and the request may have been sent";
             return JobOutcome::Hopeless(error.to_owned());

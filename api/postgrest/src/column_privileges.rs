@@ -34,7 +34,7 @@ pub(super) fn is_limited_service_write(
     collection: &str,
     action: AccessOperation,
 ) -> bool {
-    if !caller.is_service() || !catalog.has_postgres_rules() {
+    if !caller.is_service() || !catalog.behavior().enforces_service_grants {
         return false;
     }
     let has_columns = |operation| has_service_columns(catalog, collection, operation);
@@ -120,7 +120,7 @@ fn check_selected(
 impl Embedder<'_> {
     fn needs_privileges(&self) -> bool {
         self.caller.is_bound_by_policies()
-            || (self.caller.is_service() && self.state.catalog().has_postgres_rules())
+            || (self.caller.is_service() && self.state.catalog().behavior().enforces_service_grants)
     }
 
     /// Checks everything that `items` select from `collection` and from embedded resources.

@@ -240,7 +240,8 @@ pub(super) fn attach_request(
     collection: &str,
 ) -> Caller {
     let time_zone = find_time_zone(&parts.headers);
-    if !catalog.has_postgres_rules() && !catalog.sql().reads_request() && time_zone.is_none() {
+    if !catalog.behavior().exposes_request && !catalog.sql().reads_request() && time_zone.is_none()
+    {
         return caller;
     }
     let path = format!("/{}", split_name(catalog, collection).1);

@@ -14,7 +14,9 @@ pub(super) fn cap_rows(catalog: &Catalog, limit: usize) -> usize {
 /// Refuses aggregate functions if they are disabled.
 pub(super) fn check_aggregates(catalog: &Catalog, items: &[SelectItem]) -> Result<(), RestError> {
     let configured = catalog.sql().api_settings().allows_aggregates;
-    if !calls_aggregate(items) || configured.unwrap_or_else(|| !catalog.has_postgres_rules()) {
+    if !calls_aggregate(items)
+        || configured.unwrap_or_else(|| !catalog.behavior().disables_rest_aggregates)
+    {
         return Ok(());
     }
     Err(RestError::new(400, "PGRST123", "Use of aggregate functions is not allowed")

@@ -43,8 +43,8 @@ pub use catalog::temporary_functions::TemporaryFunctions;
 pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
     EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, ScanFunction,
-    SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition, TableField,
-    TablePartition, TriggerMode, TriggerState, ViewDefinition, is_absent_type,
+    SqlBehavior, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition,
+    TableField, TablePartition, TriggerMode, TriggerState, ViewDefinition, is_absent_type,
 };
 pub use plan::host::{
     AccessCounts, AccessedObject, AdvisoryKey, CascadeAction, CatalogHost, ChannelMessage,

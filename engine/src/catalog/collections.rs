@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, ColumnChange, SqlDefinitions, StateMeta};
-use aerodb_sql::RowOperation;
+use aerodb_sql::{RowOperation, SqlBehavior};
 use prost::Message;
 
 use crate::catalog::credential::USERS;
@@ -172,9 +172,11 @@ impl Catalog {
         self.get(SQL_COLLECTION)?.sql_definitions.as_deref()
     }
 
-    /// Whether the setting `aerodb.postgres_rules` is on.
-    pub fn has_postgres_rules(&self) -> bool {
-        self.sql_definitions().is_some_and(|definitions| definitions.postgres_rules)
+    /// The behaviors that `aerodb.postgres_rules` selects.
+    pub fn behavior(&self) -> &'static SqlBehavior {
+        SqlBehavior::of(
+            self.sql_definitions().is_some_and(|definitions| definitions.postgres_rules),
+        )
     }
 
     /// Whether this kind of write must go through the SQL interpreter, because of typed columns,
@@ -213,7 +215,7 @@ impl Catalog {
         let may_confirm = || {
             operation == RowOperation::Insert
                 && collection.name == USERS.name
-                && self.has_postgres_rules()
+                && self.behavior().confirms_users_by_update
         };
         // `auth.identities` and `auth.mfa_factors` are stored in the user's document, so any write
         // to it can fire their triggers.

@@ -98,7 +98,8 @@ impl<'a> RowWrite<'a> {
             return Ok(None);
         }
         // Without PostgreSQL's rules, the statement would evaluate the failing read policies.
-        if matches!(self.scope, WriteScope::Unread(_)) && !self.state.catalog().has_postgres_rules()
+        if matches!(self.scope, WriteScope::Unread(_))
+            && !self.state.catalog().behavior().allows_blind_writes
         {
             return Ok(None);
         }

@@ -31,7 +31,7 @@ pub async fn evaluate_channel_policies(
 ) -> Result<Option<ChannelVerdict>, Problem> {
     let (view, (schema, name)) = (state.local()?, CHANNEL_POLICY_FUNCTION);
     if !caller.is_bound_by_policies()
-        || !view.has_postgres_rules()
+        || !view.behavior().applies_service_policies
         || !view.sql_schema().has_function(schema, name)
     {
         return Ok(None);

@@ -78,7 +78,7 @@ fn describe_foreign_table(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
 
 fn describe_service_policy(
     mut cursor: TokenCursor<'_>,
-    has_postgres_rules: bool,
+    applies_service_policies: bool,
 ) -> Option<PlanNote> {
     cursor.eat("create policy").then_some(())?;
     cursor.take_until(&["on"]);
@@ -86,7 +86,7 @@ fn describe_service_policy(
     let FullName { schema, name: table } = cursor.qualified_name()?.resolve();
     let advice = match (schema.as_str(), table.as_str()) {
         ("storage", "objects") => return None,
-        ("realtime", "messages") if has_postgres_rules => return None,
+        ("realtime", "messages") if applies_service_policies => return None,
         ("realtime", _) => "set policies on the collection `_messages`",
         ("auth" | "storage", _) => "use the service key, or a security definer function",
         _ => return None,

@@ -90,7 +90,7 @@ impl DefinitionReader {
         let is_of_connections = role.is_none_or(can_be_login);
         if !is_of_connections && name == STATEMENT_TIMEOUT {
             let stored = self.store_default(role, assignment);
-            return if self.model.postgres_rules { stored } else { Ok(()) };
+            return if self.model.behavior().applies_role_timeouts { stored } else { Ok(()) };
         }
         if !is_of_connections || !ConnectionSettings::can_have_default(&name) {
             return ignored;

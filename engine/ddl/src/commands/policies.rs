@@ -47,7 +47,8 @@ impl DefinitionReader {
         policies.push(policy);
         let is_for_channels = is_key(&key, "realtime", "messages");
         let lists_buckets = is_key(&key, "storage", "buckets") && is_for_select;
-        let is_applied = (is_for_channels || lists_buckets) && self.model.postgres_rules;
+        let is_applied =
+            (is_for_channels || lists_buckets) && self.model.behavior().applies_service_policies;
         if self.model.service_policies.contains_key(&key) && !is_applied {
             let alternative = if is_for_channels {
                 "turn on aerodb.postgres_rules, or use policies on the collection _messages"

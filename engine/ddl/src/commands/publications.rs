@@ -58,7 +58,7 @@ impl DefinitionReader {
         if name != PUBLICATION {
             return self.alter_inert_publication(cursor, &name, action);
         }
-        if action != "add" && !self.model.postgres_rules {
+        if action != "add" && !self.model.behavior().restricts_changes_and_history {
             let message = "without aerodb.postgres_rules, realtime serves every table to the \
                            callers that its policies allow";
             self.notify("warning", message.to_owned());
@@ -115,7 +115,7 @@ impl DefinitionReader {
             return Err(report_missing_relation(&key));
         }
         let is_partial = cursor.is_at("(") || cursor.is_at("where");
-        if is_partial && self.model.postgres_rules {
+        if is_partial && self.model.behavior().restricts_changes_and_history {
             let what = "a publication with a column list or a row filter";
             return Err(cursor.locate(refuse(what, "Use column privileges and policies.")));
         }
@@ -126,7 +126,10 @@ impl DefinitionReader {
         } else if let Some(table) = self.model.tables.get_mut(&key) {
             table.is_published = is_added;
         }
-        if !is_added && self.model.postgres_rules && self.model.is_published(&key) {
+        if !is_added
+            && self.model.behavior().restricts_changes_and_history
+            && self.model.is_published(&key)
+        {
             let name = describe_key(&key);
             let message = format!("{PUBLICATION} publishes all tables of the schema of {name}");
             return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

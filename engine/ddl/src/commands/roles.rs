@@ -95,7 +95,9 @@ impl DefinitionReader {
                 for role in read_roles(cursor)? {
                     self.change_membership(&role, name, true)?;
                 }
-            } else if name == "postgres" && self.model.postgres_rules && cursor.is_at("nobypassrls")
+            } else if name == "postgres"
+                && self.model.behavior().enforces_service_grants
+                && cursor.is_at("nobypassrls")
             {
                 return Err(cursor.refuse_next("Use security invoker functions and views."));
             } else if cursor.eat("nobypassrls") {
@@ -178,7 +180,7 @@ impl DefinitionReader {
     fn change_membership(&mut self, role: &str, member: &str, is_granted: bool) -> SqlResult<()> {
         let is_default = matches!(role, "anon" | "authenticated");
         let is_for_clients = is_default || !is_built_in(role) && !role.starts_with("pg_");
-        let has_rules = self.model.postgres_rules;
+        let resolves_membership = self.model.behavior().resolves_role_membership;
         if member == AUTHENTICATOR && is_for_clients {
             self.model.roles.change_membership(role, member, is_granted);
         }
@@ -187,7 +189,7 @@ impl DefinitionReader {
                 return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
             }
         } else if member == AUTHENTICATOR {
-            if is_default || (is_for_clients && has_rules) {
+            if is_default || (is_for_clients && resolves_membership) {
                 self.warn_of_native_collections();
             } else {
                 let unless = if is_for_clients { " without aerodb.postgres_rules" } else { "" };
@@ -206,7 +208,7 @@ impl DefinitionReader {
         }
         // Without `aerodb.postgres_rules`, every custom role is a member of `authenticated` only.
         let is_implied = is_granted && role == "authenticated";
-        if !has_rules && !is_implied && !self.model.roles.get(member).is_confined() {
+        if !resolves_membership && !is_implied && !self.model.roles.get(member).is_confined() {
             return Err(refuse("this role membership", "Turn aerodb.postgres_rules on."));
         }
         self.model.roles.change_membership(role, member, is_granted);

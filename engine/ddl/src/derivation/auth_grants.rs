@@ -25,7 +25,7 @@ pub(super) fn describe_auth_grants(
     let usage = model.grants.list_usage().filter(|(_, role)| grantees.contains(*role));
     let schemas: BTreeSet<_> = usage.map(|(schema, _)| schema).collect();
     for &(key, table) in tables {
-        if !model.postgres_rules
+        if !model.behavior().enforces_service_grants
             || !table.grants.list_roles().any(|role| GRANTEES.contains(&role))
             || !schemas.contains(key.schema.as_str())
         {

@@ -114,7 +114,7 @@ impl CatalogDerivation {
             has_reached_limit: !excess_references.is_empty(),
         };
         // Without `aerodb.postgres_rules`, note that `authenticated` policies skip custom roles.
-        if !derivation.model.postgres_rules {
+        if !derivation.model.behavior().resolves_role_membership {
             derivation.notes.extend(derivation.user_roles.iter().map(|it| describe_user_role(it)));
         }
         let affected = if let Some((earlier, differences)) = &base

@@ -110,7 +110,7 @@ fn add_policies(
     let granting_policies: &[_] = if is_storage_objects { &[] } else { &native.policies };
     *closed_access = list_closed_access(facts, table, &native.name, &access, granting_policies);
     // In PostgreSQL, `authenticated` does not include the users with custom roles.
-    if facts.model.postgres_rules {
+    if facts.model.behavior().resolves_role_membership {
         exclude_custom_roles(&mut native.policies);
     }
 }

@@ -117,7 +117,7 @@ impl DefinitionModel {
                 // An insert also needs the privilege on the sequence that generates the table's
                 // IDs.
                 if operation == "insert"
-                    && (self.postgres_rules || self.roles.get(role).can_log_in)
+                    && (self.behavior().enforces_sequence_grants || self.roles.get(role).can_log_in)
                     && !self.can_use_id_counter(key, &grantees)
                 {
                     continue;

@@ -93,7 +93,7 @@ pub(crate) fn describe_definitions(
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
         database_settings: model.database_settings.iter().cloned().collect(),
         postgres_rules: model.postgres_rules,
-        extensions: if model.postgres_rules {
+        extensions: if model.behavior().tracks_extensions {
             model.extensions.iter().cloned().collect()
         } else {
             Vec::new()
@@ -200,8 +200,10 @@ pub(super) fn extend_table(
         .collect();
     checks.extend(table.columns.iter().flat_map(|column| list_domain_checks(model, column)));
 
-    let standalone =
-        table.indexes.iter().filter(|it| model.postgres_rules && it.is_unique && !it.is_constraint);
+    let standalone = table
+        .indexes
+        .iter()
+        .filter(|it| model.behavior().records_key_details && it.is_unique && !it.is_constraint);
     let triggers = list_triggers(model, &model.name_collection(key));
     SqlTableSchema {
         schema,
@@ -257,7 +259,10 @@ fn list_constraint_names(
         // A repeated key shares the reference, but PostgREST takes it for another relationship.
         if let Some(native) = targets.get(&(column, &foreign_key.table)) {
             let name = &foreign_key.name;
-            return model.postgres_rules.then(|| (format!("{native} {name}"), name));
+            return model
+                .behavior()
+                .records_key_details
+                .then(|| (format!("{native} {name}"), name));
         }
         let field = find_own_field(table, column).unwrap_or_else(|| column.clone());
         let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };

@@ -27,7 +27,7 @@ impl DefinitionModel {
 
     /// The custom roles that get their own native policies under PostgreSQL's rules.
     fn list_resolved_roles(&self) -> Vec<&str> {
-        if !self.postgres_rules {
+        if !self.behavior().resolves_role_membership {
             return Vec::new();
         }
         self.list_client_roles().into_iter().filter(|role| is_policy_role(role)).collect()
@@ -68,7 +68,7 @@ impl DefinitionModel {
     /// inherits from a role that has lost the privilege.
     pub(crate) fn can_use_storage(&self, role: &str) -> bool {
         let mut grantees = self.list_grantees(role);
-        if role != ANON && !self.postgres_rules {
+        if role != ANON && !self.behavior().resolves_role_membership {
             grantees.insert(AUTHENTICATED);
         }
         let mut is_revoked = false;
@@ -89,7 +89,7 @@ impl DefinitionModel {
     pub(super) fn describe_storage_usage(&self) -> Option<SqlSchemaUsage> {
         let is_revoked = |role: &str| self.is_usage_revoked("storage", role);
         let is_restricted = is_revoked(ANON) || is_revoked(AUTHENTICATED);
-        if !self.postgres_rules || !is_restricted {
+        if !self.behavior().checks_call_privileges || !is_restricted {
             return None;
         }
         let initial = [ANON, AUTHENTICATED, "service_role", AUTH_SERVICE_ROLE].into_iter();
@@ -104,7 +104,7 @@ impl DefinitionModel {
         let revoked = self.roles.list_revoked().into_iter().map(str::to_owned);
         let mut roles: Vec<_> =
             revoked.map(|name| SqlRole { name, grantees: Vec::new() }).collect();
-        if self.postgres_rules {
+        if self.behavior().resolves_role_membership {
             let others = self.list_client_roles().into_iter();
             roles.extend(others.filter(|it| !self.roles.is_revoked(it)).map(|role| SqlRole {
                 name: role.to_owned(),
@@ -117,7 +117,7 @@ impl DefinitionModel {
 
 /// Gives each role its privileges on a table.
 pub(super) fn add_grants(model: &DefinitionModel, layout: &mut TableLayout) {
-    if model.postgres_rules {
+    if model.behavior().resolves_role_membership {
         for role in [ANON, AUTHENTICATED].into_iter().chain(model.list_resolved_roles()) {
             inherit_access(model, role, layout);
         }

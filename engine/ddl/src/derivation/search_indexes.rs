@@ -82,7 +82,7 @@ fn describe_index(
         let analysis = if find_type(column) == Some("tsvector") {
             TextAnalysis::load_for_vectors(language)
         } else {
-            TextAnalysis::load(language, model.postgres_rules)
+            TextAnalysis::load(language, model.behavior().indexes_only_lexemes)
         };
         let fields = vec![TextField { path: column.name.clone(), weight: 1 }];
         let text = define_text_index(analysis.language(), analysis.version(), fields);

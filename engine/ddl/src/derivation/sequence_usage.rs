@@ -27,7 +27,7 @@ impl DefinitionModel {
         let mut records = Vec::new();
         for (key, sequence) in &self.sequences {
             let grants = &sequence.grants;
-            if !self.postgres_rules
+            if !self.behavior().enforces_sequence_grants
                 && grants.list_roles().all(|role| role != BACKEND_ROLE)
                 && self.find_relation_owner(key).is_none()
             {

@@ -65,7 +65,7 @@ impl DefinitionModel {
     /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only under PostgreSQL's
     /// rules, and never for `extensions` or the queries of materialized views.
     pub(crate) fn can_service_use(&self, schema: &str) -> bool {
-        !self.postgres_rules
+        !self.behavior().enforces_service_grants
             || (schema == "public" && !self.is_usage_revoked(schema, SERVICE_ROLE))
             || [EXTENSIONS_SCHEMA, aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
             || self.grants.has_usage(schema, SERVICE_ROLE)

@@ -48,7 +48,7 @@ use aerodb_proto::{
 };
 use aerodb_sql::base::{SharedMap, sqlstate};
 pub(crate) use aerodb_sql::catalog::names::choose_name;
-use aerodb_sql::{FullName, SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlBehavior, SqlError, SqlResult};
 
 pub use copy_on_write::CopyOnWrite;
 pub(crate) use identities::{
@@ -275,6 +275,11 @@ impl DefinitionModel {
     /// The state of a new Supabase project.
     pub(crate) fn new() -> Self {
         Self { grants: GrantSet::of_new_project(), ..Self::default() }
+    }
+
+    /// The behaviors that `aerodb.postgres_rules` selects.
+    pub(crate) fn behavior(&self) -> &'static SqlBehavior {
+        SqlBehavior::of(self.postgres_rules)
     }
 
     pub(crate) fn is_exposed(&self, schema: &str) -> bool {

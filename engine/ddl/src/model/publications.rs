@@ -40,7 +40,8 @@ impl DefinitionModel {
         tables: &[(&FullName, &ModelTable)],
     ) -> Vec<SqlClientRules> {
         let tables = tables.iter().copied().filter(|(key, table)| {
-            self.postgres_rules && (table.has_client_history || self.is_published(key))
+            self.behavior().restricts_changes_and_history
+                && (table.has_client_history || self.is_published(key))
         });
         let records = tables.map(|(key, table)| {
             let list_columns = |includes_all_columns: bool| {

@@ -560,7 +560,7 @@ pub(super) fn list_table_notices(
     model: &DefinitionModel,
 ) -> Vec<(&'static str, String)> {
     let name = describe_key(key);
-    let has_postgres_rules = model.postgres_rules;
+    let resolves_membership = model.behavior().resolves_role_membership;
     let is_client = |role: &str| {
         let is_backend =
             model.roles.get(role).is_confined() || model.find_relation_owner(key) == Some(role);
@@ -570,7 +570,7 @@ pub(super) fn list_table_notices(
         let mut notices = Vec::new();
         let roles: BTreeSet<_> = table.grants.list_roles().filter(|role| is_client(role)).collect();
         let (roles, others): (Vec<_>, Vec<_>) =
-            roles.into_iter().partition(|role| has_postgres_rules || API_ROLES.contains(role));
+            roles.into_iter().partition(|role| resolves_membership || API_ROLES.contains(role));
         if let Some(role) = others.first()
             && !table.has_row_security
         {
@@ -607,8 +607,10 @@ pub(super) fn list_table_notices(
 
 /// Warns when custom roles come to exist without PostgreSQL's rules.
 fn add_role_notice(old: &StoredState<'_>, reader: &mut DefinitionReader) {
-    let is_affected = |role: &String| old.model.postgres_rules || !old.model.roles.contains(role);
-    if !reader.model.postgres_rules
+    let is_affected = |role: &String| {
+        old.model.behavior().resolves_role_membership || !old.model.roles.contains(role)
+    };
+    if !reader.model.behavior().resolves_role_membership
         && reader.model.roles.select(|role| role.is_created && !role.can_log_in).any(is_affected)
     {
         let message = "without aerodb.postgres_rules, users with a custom role also have the \

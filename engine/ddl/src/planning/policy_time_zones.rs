@@ -65,7 +65,7 @@ pub(super) fn list_time_zone_warnings(
     new: &CatalogDerivation,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    if new.model.postgres_rules {
+    if new.model.behavior().policies_use_session_zone {
         return warnings;
     }
     let mut review =

@@ -16,7 +16,8 @@ impl ModelSequence {
         restored.retain(|privilege| !revoked.contains(privilege));
         if restored.is_empty()
             && self.grants == GrantSet::of_open_sequence()
-            && (!model.postgres_rules || list_sequence_defaults(model, &key.schema) == self.grants)
+            && (!model.behavior().enforces_sequence_grants
+                || list_sequence_defaults(model, &key.schema) == self.grants)
         {
             return Vec::new();
         }

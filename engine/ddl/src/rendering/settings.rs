@@ -20,7 +20,7 @@ pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres
 /// The timeouts to store, in milliseconds by role.
 pub(crate) fn list_timeouts(model: &DefinitionModel) -> BTreeMap<String, u64> {
     let mut timeouts = model.statement_timeouts_ms.clone();
-    timeouts.retain(|role, _| model.postgres_rules || can_be_login(role));
+    timeouts.retain(|role, _| model.behavior().applies_role_timeouts || can_be_login(role));
     timeouts
 }
 

@@ -51,7 +51,7 @@ impl SqlCatalog {
         }
         // Report pgsodium tables as unsupported only if PostgreSQL may have them. If the app is
         // known not to have created the extension, they are ordinary missing relations.
-        if !self.has_postgres_rules || self.extensions.iter().any(|it| it == "pgsodium") {
+        if !self.behavior().tracks_extensions || self.extensions.iter().any(|it| it == "pgsodium") {
             builtins::refuse_pgsodium_object(name)?;
         }
         if let Some(table) = expand_search_path(name, path).find_map(|key| self.tables.get(&key)) {

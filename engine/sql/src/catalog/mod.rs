@@ -5,6 +5,7 @@
 //! share it without changing its definitions.
 
 pub(crate) mod absent;
+mod behavior;
 mod call_analysis;
 mod condition_inputs;
 mod define;
@@ -31,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 pub use self::absent::is_absent_type;
+pub use self::behavior::SqlBehavior;
 pub use self::expression_keys::ExpressionKey;
 pub use self::table::{
     ColumnDefinition, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, ScanFunction, SqlTable,
@@ -310,6 +312,11 @@ impl SqlCatalog {
     /// [`Self::add_role`] has defined it.
     pub fn set_postgres_rules(&mut self, is_on: bool) {
         self.has_postgres_rules = is_on;
+    }
+
+    /// The behaviors that `aerodb.postgres_rules` selects.
+    pub(crate) fn behavior(&self) -> &'static SqlBehavior {
+        SqlBehavior::of(self.has_postgres_rules)
     }
 
     /// Sets the extensions that the app has created.

@@ -379,8 +379,10 @@ pub(crate) fn identify<E: From<Error>>(
             .ok_or(CredentialError::Login));
     }
     if !external_claims.is_empty() {
-        let has_postgres_rules = definitions.is_some_and(|it| it.postgres_rules);
-        return third_party::identify_third_party(external_claims, has_postgres_rules, find);
+        let requires_role = definitions.is_some_and(|it| {
+            aerodb_sql::SqlBehavior::of(it.postgres_rules).resolves_role_membership
+        });
+        return third_party::identify_third_party(external_claims, requires_role, find);
     }
     if !client_key_id.is_empty() {
         let Some(key) = find(CLIENT_KEYS.name, client_key_id)? else {

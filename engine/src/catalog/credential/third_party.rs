@@ -23,7 +23,7 @@ static SETTINGS_MEMBERS: LazyLock<MemberNames> = LazyLock::new(|| members(&["thi
 /// Identifies the user that the verified `claims` describe. That user is never an operator.
 pub(super) fn identify_third_party<E: From<Error>>(
     claims: &str,
-    has_postgres_rules: bool,
+    requires_role: bool,
     find: impl Fn(&str, &str) -> Result<Option<Bytes>, E>,
 ) -> Result<Result<Principal, CredentialError>, E> {
     let claims = json::parse(claims.as_bytes(), &json::STORED).unwrap_or(Value::Null);
@@ -53,7 +53,7 @@ pub(super) fn identify_third_party<E: From<Error>>(
     // `authenticated`, except under PostgreSQL's rules: there, a token without a role is anonymous,
     // and any other unlisted role is refused.
     let role = text("role").filter(|role| *role != ADMIN && roles.iter().any(|it| it == role));
-    if has_postgres_rules && role.is_none() {
+    if requires_role && role.is_none() {
         match text("role") {
             None => return Ok(Ok(Principal::Anonymous)),
             Some(AUTHENTICATED) => {}

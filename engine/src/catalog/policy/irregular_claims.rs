@@ -46,11 +46,7 @@ pub(super) struct ClaimReads {
 }
 
 /// The reads that filters can get wrong for `user`, who is the caller `who`.
-fn list_irregular_reads(
-    who: &Principal,
-    user: &SessionUser,
-    has_postgres_rules: bool,
-) -> Vec<ClaimRead> {
+fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool) -> Vec<ClaimRead> {
     let mut reads = Vec::new();
     if !user.session_id.is_empty() {
         return reads;
@@ -76,7 +72,7 @@ fn list_irregular_reads(
         Ok(id) if id == user.id => {}
         Err(_) if !user.id.is_empty() => {
             // Without `postgres_rules`, filters compare a third party's other IDs as strings.
-            let is_strict = has_postgres_rules || user.assumed.is_some();
+            let is_strict = checks_types || user.assumed.is_some();
             reads.extend(is_strict.then_some(ClaimRead::UserId));
         }
         _ => reads.extend([ClaimRead::UserId, ClaimRead::Token]),
@@ -142,7 +138,7 @@ impl Catalog {
         let Some(translated) = self.list_translated_policies(collection) else {
             return Some(stored.clone());
         };
-        let irregular = list_irregular_reads(who, user, self.has_postgres_rules());
+        let irregular = list_irregular_reads(who, user, self.behavior().checks_policy_types);
         if irregular.is_empty() {
             return Some(stored.clone());
         }

@@ -507,8 +507,10 @@ impl OverlayWriter<'_> {
         document: &DocumentRecord,
         operation: AccessOperation,
     ) -> Result<bool, DecideError> {
-        let guard = self.guard(target).filter(|_| self.overlay.catalog().has_postgres_rules());
-        let Some(guard) = guard else { return Ok(true) };
+        let Some(guard) = self.guard(target) else { return Ok(true) };
+        if !self.overlay.catalog().behavior().policies_see_own_writes {
+            return Ok(true);
+        }
         let access = guard.access(self.overlay, target, operation, PolicySide::Before)?;
         Ok(!access.runs_sql() || guard.test_access(self.overlay, &access, document.body.view())?)
     }

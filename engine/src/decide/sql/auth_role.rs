@@ -31,7 +31,7 @@ impl OverlayHost<'_, '_> {
         let overlay = &*self.writer.overlay;
         overlay.sql.native.writes_user
             && self.request.is_none()
-            && overlay.catalog().has_postgres_rules()
+            && overlay.catalog().behavior().enforces_service_grants
             && is_auth_table(table)
     }
 

@@ -469,7 +469,7 @@ impl MembershipLookup for PredicateRun<'_> {
     ) -> Result<PredicateOutcome, QueryError> {
         let described = sql::describe_caller(who);
         // A caller can choose its time zone, which the policies of other apps do not expect.
-        let zone = if self.scans.catalog().has_postgres_rules() {
+        let zone = if self.scans.catalog().behavior().policies_use_session_zone {
             self.session.zone.clone()
         } else {
             SessionZone::default()

@@ -244,7 +244,9 @@ fn find_closed_access<'c>(
     let roles = match who {
         Principal::Anonymous => [ANON; 2],
         Principal::User(user) if user.is_assumed_anon() => [ANON; 2],
-        Principal::User(user) if who.is_bound_by_policies() && catalog.has_postgres_rules() => {
+        Principal::User(user)
+            if who.is_bound_by_policies() && catalog.behavior().resolves_role_membership =>
+        {
             [find_custom_role(user).unwrap_or(AUTHENTICATED); 2]
         }
         Principal::User(user) if who.is_bound_by_policies() => [user.role.as_str(), AUTHENTICATED],
@@ -313,7 +315,8 @@ pub fn check_privilege(
     if let Principal::User(user) = who
         && !user.is_assumed_anon()
         && let Some(role) = find_custom_role(user)
-        && let Some(definitions) = catalog.sql_definitions().filter(|it| it.postgres_rules)
+        && catalog.behavior().resolves_role_membership
+        && let Some(definitions) = catalog.sql_definitions()
         && definitions.roles.iter().all(|known| known.name != role)
         && let Some(table) = catalog.get(collection).filter(|it| !list_sql_columns(it).is_empty())
         && !catalog

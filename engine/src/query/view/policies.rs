@@ -124,9 +124,9 @@ impl StateView {
         crate::query::sql::is_delete_unread(&self.catalog, collection, who)
     }
 
-    /// Whether the setting `aerodb.postgres_rules` is on.
-    pub fn has_postgres_rules(&self) -> bool {
-        self.catalog.has_postgres_rules()
+    /// The behaviors that `aerodb.postgres_rules` selects.
+    pub fn behavior(&self) -> &'static aerodb_sql::SqlBehavior {
+        self.catalog.behavior()
     }
 
     /// Whether SQL has defined a policy on `storage.objects`.

@@ -34,7 +34,7 @@ pub(super) fn list_issues(
 }
 
 fn check_postgres_rules(view: &StateView) -> Result<Option<ReadinessIssue>, Problem> {
-    if view.has_postgres_rules() {
+    if view.sql_definitions().postgres_rules {
         return Ok(None);
     }
     let has_tables = (view.sql_schema().tables())

@@ -28,7 +28,7 @@ pub fn describe_request(
     let mut headers = describe_headers(&parts.headers, caller.has_app_credential());
     // Expose `Authorization`, because triggers forward it to functions. A preauthenticated request
     // is excluded, because its header was never verified.
-    if catalog.has_postgres_rules()
+    if catalog.behavior().exposes_request
         && caller.has_app_credential()
         && parts.extensions.get::<Preauthenticated>().is_none()
         && let Some(Ok(verified)) = parts.headers.get(AUTHORIZATION).map(|it| it.to_str())

@@ -17,8 +17,10 @@ impl ApiState {
             return None;
         }
         let catalog = self.catalog();
-        let stored =
-            &catalog.sql_definitions().filter(|it| it.postgres_rules)?.statement_timeouts_ms;
+        if !catalog.behavior().applies_role_timeouts {
+            return None;
+        }
+        let stored = &catalog.sql_definitions()?.statement_timeouts_ms;
         // PostgREST connects as `authenticator`, whose timeout applies to roles without one.
         let milliseconds = [caller.role(), "authenticator"].into_iter().find_map(|role| {
             let default = DEFAULTS_MS.iter().find(|it| it.0 == role).map(|it| it.1);

@@ -50,7 +50,8 @@ impl DefinitionReader {
             objects.retain(|key| model.tables.contains_key(key) || model.views.contains_key(key));
         }
         let mut column_roles = change.roles.clone();
-        column_roles.retain(|role| self.model.postgres_rules || role != "service_role");
+        column_roles
+            .retain(|role| self.model.behavior().enforces_service_grants || role != "service_role");
         let grants = change.list_table_grants();
         let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
         self.spend(objects.len() * (1 + entries) / 8)?;
@@ -69,7 +70,7 @@ impl DefinitionReader {
     /// Records what `service_role` loses or regains on tables and views.
     fn change_service_revocations(&mut self, objects: &[FullName], change: &PrivilegeChange) {
         let operations = change.list_service_privileges(&ROW_OPERATIONS);
-        if !self.model.postgres_rules || operations.is_empty() {
+        if !self.model.behavior().enforces_service_grants || operations.is_empty() {
             return;
         }
         // Outside `public`, the file of a table starts by undoing the default privileges.
@@ -99,7 +100,7 @@ impl DefinitionReader {
         is_named: impl Fn(&FullName) -> bool,
     ) -> SqlResult<()> {
         let entries = change.list_sequence_grants();
-        let service_privileges = if self.model.postgres_rules {
+        let service_privileges = if self.model.behavior().enforces_service_grants {
             change.list_service_privileges(&SEQUENCE_PRIVILEGES)
         } else {
             Vec::new()
@@ -166,7 +167,10 @@ impl DefinitionReader {
                 roles.map(|role| (role, "usage")),
                 change.is_granted,
             );
-            if schema == "public" && change.names("service_role") && self.model.postgres_rules {
+            if schema == "public"
+                && change.names("service_role")
+                && self.model.behavior().enforces_service_grants
+            {
                 self.model.grants.change_implied(
                     object,
                     SERVICE_ROLE,

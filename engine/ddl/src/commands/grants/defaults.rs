@@ -70,7 +70,10 @@ impl DefinitionReader {
         change.refuse_columns()?;
         let objects = FutureKind::read(cursor)?;
         change.read_grantees(cursor, self)?;
-        if !is_granted && change.names("service_role") && !self.model.postgres_rules {
+        if !is_granted
+            && change.names("service_role")
+            && !self.model.behavior().enforces_service_grants
+        {
             self.warn_of_service_role();
         }
         for creator in creators.iter().filter(|role| !is_internal_role(role)) {
@@ -110,7 +113,7 @@ impl DefinitionReader {
                     self.model.grants.change(object.clone(), [(role, privilege)], is_granted);
                 }
             }
-            if self.model.postgres_rules {
+            if self.model.behavior().enforces_service_grants {
                 self.change_service_defaults(objects, schema, &change);
             }
         }

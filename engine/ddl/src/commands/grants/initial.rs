@@ -20,14 +20,15 @@ impl DefinitionReader {
 
     /// The grants that a sequence in `schema` starts with.
     pub(in crate::commands) fn list_initial_sequence_grants(&self, schema: &str) -> GrantSet {
-        let has_rules = self.model.postgres_rules || self.author.login().is_some();
-        if self.is_loading() || (!has_rules && self.initial_grants == InitialGrants::All) {
+        let is_enforced =
+            self.model.behavior().enforces_sequence_grants || self.author.login().is_some();
+        if self.is_loading() || (!is_enforced && self.initial_grants == InitialGrants::All) {
             return GrantSet::of_open_sequence();
         }
         let mut grants = self.list_initial_grants(FutureKind::Sequences, schema);
         grants.remove_if(|grant| grant.role == SERVICE_ROLE);
         // Without the setting, every role could otherwise use the sequence.
-        if !has_rules {
+        if !is_enforced {
             grants.grant(GrantObject::Relation, ["update", "usage"].map(|it| (BACKEND_ROLE, it)));
         }
         grants

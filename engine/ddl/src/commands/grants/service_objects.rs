@@ -69,7 +69,7 @@ impl DefinitionReader {
         }
         self.is_stale = true;
         let names_clients = change.names("anon") || change.names("authenticated");
-        if names_clients && !change.is_granted && !self.model.postgres_rules {
+        if names_clients && !change.is_granted && !self.model.behavior().checks_call_privileges {
             let message = "functions in storage need no USAGE without aerodb.postgres_rules";
             self.notify("warning", message.to_owned());
         }

@@ -31,7 +31,7 @@ impl DefinitionReader {
         cursor.expect("from")?;
         let roles = read_roles(&mut cursor)?;
         let names = |role: &str| roles.iter().any(|it| it == role);
-        if names("service_role") && !self.model.postgres_rules {
+        if names("service_role") && !self.model.behavior().enforces_service_grants {
             self.warn_of_service_role();
         }
         if !schemas.iter().any(|name| name == EXTENSIONS_SCHEMA || name == "net") {
@@ -44,7 +44,7 @@ impl DefinitionReader {
         } else {
             names_clients || names("public")
         };
-        if closes && self.model.postgres_rules {
+        if closes && self.model.behavior().checks_call_privileges {
             let alternative = "Revoke EXECUTE on your own functions that call them.";
             return Err(refuse("revoking access to the functions of extensions", alternative));
         }
@@ -71,7 +71,10 @@ impl DefinitionReader {
     }
 
     pub(super) fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
-        if !change.is_granted && !change.roles.is_empty() && !self.model.postgres_rules {
+        if !change.is_granted
+            && !change.roles.is_empty()
+            && !self.model.behavior().enforces_sequence_grants
+        {
             let message = "REVOKE on sequences is not enforced without aerodb.postgres_rules";
             self.notify("warning", message.to_owned());
         }

@@ -219,7 +219,7 @@ impl LoginChange<'_> {
         }
         // Without PostgreSQL's rules, naming a role changes the policies of its users everywhere.
         for role in table.policies.iter().flat_map(|policy| &policy.roles) {
-            let is_known = self.before.postgres_rules
+            let is_known = self.before.behavior().resolves_role_membership
                 || is_built_in(role)
                 || self.grantees.contains(role.as_str())
                 || self.before.roles.get(role).is_confined()

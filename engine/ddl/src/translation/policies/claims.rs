@@ -72,7 +72,7 @@ impl FilterTranslator<'_> {
     /// apply to users with custom roles.
     fn read_role(&self) -> FilterValue {
         let role = self.caller.role();
-        if role == "authenticated" && !self.facts.model.postgres_rules {
+        if role == "authenticated" && !self.facts.model.behavior().resolves_role_membership {
             self.read_variable("$auth.role", VariableKind::Required)
         } else {
             FilterValue::Constant(SqlValue::text(role))

@@ -89,7 +89,9 @@ impl DatabaseFacts<'_> {
     /// Whether `role` has a privilege. Without PostgreSQL's rules, custom roles count as members of
     /// `authenticated`.
     fn holds(&self, role: &str, is_granted: impl Fn(&str) -> bool) -> bool {
-        (role != "anon" && !self.model.postgres_rules && is_granted("authenticated"))
+        (role != "anon"
+            && !self.model.behavior().resolves_role_membership
+            && is_granted("authenticated"))
             || list_inherited_roles(&self.memberships, role).into_iter().any(is_granted)
     }
 

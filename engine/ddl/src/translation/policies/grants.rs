@@ -58,7 +58,7 @@ impl TableAccess {
             failures: Vec::new(),
             is_unexposed: false,
             assumes_grants: false,
-            assumes_membership: !model.postgres_rules,
+            assumes_membership: !model.behavior().resolves_role_membership,
         }
     }
 

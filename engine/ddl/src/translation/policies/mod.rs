@@ -208,13 +208,14 @@ fn limit_to_grants(
 ) -> Vec<PolicyRule> {
     // A native policy for `authenticated` applies to all users, but in PostgreSQL it excludes those
     // who have a custom role.
-    let role_condition = if role == "authenticated" && !facts.model.postgres_rules {
-        let other_roles = facts.user_roles.iter().filter(|it| !is_for(policy, it));
-        let is_wanted = false;
-        about_roles(other_roles, is_wanted)
-    } else {
-        Formula::ALWAYS
-    };
+    let role_condition =
+        if role == "authenticated" && !facts.model.behavior().resolves_role_membership {
+            let other_roles = facts.user_roles.iter().filter(|it| !is_for(policy, it));
+            let is_wanted = false;
+            about_roles(other_roles, is_wanted)
+        } else {
+            Formula::ALWAYS
+        };
     let granted = rules.into_iter().flat_map(|rule| access.bound(rule, role));
     granted.map(|rule| rule.restrict_to(&role_condition)).collect()
 }
@@ -371,7 +372,7 @@ fn sees_own_statement(
     table: &TableLayout,
     policy: &PolicyStatement,
 ) -> bool {
-    if !facts.model.postgres_rules || policy.operation == "select" {
+    if !facts.model.behavior().policies_see_own_writes || policy.operation == "select" {
         return false;
     }
     let catalog = facts.catalog;

@@ -42,7 +42,7 @@ pub(super) fn readable_updates<'t>(
     let users = std::iter::once("authenticated").chain(custom_roles);
     let to_class = |role: &str| CallerClass::User(role.to_owned());
     let mut kinds = vec![("anon", vec![CallerClass::Anonymous])];
-    if facts.model.postgres_rules {
+    if facts.model.behavior().resolves_role_membership {
         let users: BTreeSet<&str> = users.collect();
         kinds.extend(users.into_iter().map(|role| (role, vec![to_class(role)])));
     } else {
@@ -131,7 +131,7 @@ impl UpdateScope<'_> {
                 let text = check.or(policy.using.as_deref());
                 let condition = text.and_then(|text| translate(&translation, text));
                 conditions.extend(condition.map(|condition| match caller {
-                    _ if facts.model.postgres_rules => condition,
+                    _ if facts.model.behavior().resolves_role_membership => condition,
                     CallerClass::User(role) if role != "authenticated" => {
                         let has_role = Formula::test("$auth.role", json!({ "$eq": role }));
                         Formula::all([has_role, condition])

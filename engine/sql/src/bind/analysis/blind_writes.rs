@@ -11,7 +11,7 @@ impl QueryBinder<'_> {
         // The read policies still apply if the statement reads its rows (as with `RETURNING`), if
         // `aerodb.postgres_rules` is off, or if the table is schemaless.
         if plan.is_returned
-            || !(self.catalog.has_postgres_rules || plan.table.is_temporary)
+            || !(self.catalog.behavior().allows_blind_writes || plan.table.is_temporary)
             || plan.table.definition.is_schemaless
         {
             return;

@@ -41,7 +41,7 @@ fn convert_range_offset(offset: BoundExpr, key: &SqlType) -> SqlResult<BoundExpr
 
 /// Rejects the calls that PostgreSQL rejects although they have a meaning here. Stored definitions
 /// can contain them, so this applies only under `aerodb.postgres_rules`.
-fn check_postgres_rules(call: &CallSyntax, bound: &AggregateCall) -> SqlResult<()> {
+fn reject_lenient_call(call: &CallSyntax, bound: &AggregateCall) -> SqlResult<()> {
     if matches!(bound.function.body, FunctionBody::Aggregate(_))
         && bound.arguments.is_empty()
         && !call.is_star
@@ -132,7 +132,11 @@ impl QueryBinder<'_> {
                     "DISTINCT and ORDER BY are not implemented for window functions"
                 )
             }
-            Some(_) if needs_window && call.filter.is_some() && self.catalog.has_postgres_rules => {
+            Some(_)
+                if needs_window
+                    && call.filter.is_some()
+                    && self.catalog.behavior().rejects_lenient_sql =>
+            {
                 bail!(
                     FEATURE_NOT_SUPPORTED,
                     "FILTER is not implemented for non-aggregate window functions"
@@ -186,8 +190,8 @@ impl QueryBinder<'_> {
         {
             refuse!("WITHIN GROUP over the columns of an outer query", "Compute it there.");
         }
-        if self.catalog.has_postgres_rules {
-            check_postgres_rules(call, &aggregate)?;
+        if self.catalog.behavior().rejects_lenient_sql {
+            reject_lenient_call(call, &aggregate)?;
         }
 
         for (at, direction) in &mut aggregate.directions {

@@ -108,7 +108,7 @@ impl QueryBinder<'_> {
         candidates.dedup();
         // Without `aerodb.postgres_rules`, a single matching constraint is accepted whatever the
         // `WHERE` says, as in earlier releases of AeroDB.
-        if candidates.len() == 1 && !self.catalog.has_postgres_rules {
+        if candidates.len() == 1 && !self.catalog.behavior().rejects_lenient_sql {
             return Ok(SelectedConstraints { names: candidates, runtime_conditions: Vec::new() });
         }
         self.scopes.push(scope.clone());

@@ -68,7 +68,7 @@ impl SqlSession<'_> {
             && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some());
         // With `aerodb.postgres_rules` on, a user with an undefined role has no privileges.
         // Administrators are exempt: their role, `admin`, is never defined in SQL.
-        if is_user && catalog.has_postgres_rules && caller.role != "admin" {
+        if is_user && catalog.behavior().resolves_role_membership && caller.role != "admin" {
             return false;
         }
         grantees.contains("public")
@@ -110,7 +110,7 @@ impl SqlSession<'_> {
     pub(crate) fn authorize_argument(&self, declared: &TypeSyntax) -> SqlResult<()> {
         match declared {
             TypeSyntax::Array(element) => self.authorize_argument(element),
-            TypeSyntax::Named(name, _) if self.catalog.has_postgres_rules => {
+            TypeSyntax::Named(name, _) if self.catalog.behavior().checks_call_privileges => {
                 name.schema.as_ref().map_or(Ok(()), |schema| self.authorize_schema(schema))
             }
             _ => Ok(()),

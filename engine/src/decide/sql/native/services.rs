@@ -189,7 +189,7 @@ impl OverlayWriter<'_> {
     ) -> Result<ServiceRow, DecideError> {
         let splits_confirmation = table.kind == TableKind::AuthUsers
             && write.old.is_none()
-            && self.overlay.catalog().has_postgres_rules();
+            && self.overlay.catalog().behavior().confirms_users_by_update;
         let row =
             ServiceRow { old: write.old.clone(), splits_confirmation, ..ServiceRow::default() };
         self.overlay.sql.budget.rows += 1;

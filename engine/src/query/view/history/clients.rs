@@ -25,8 +25,9 @@ impl Catalog {
     /// Returns the table's rules for clients if they are restricted to its current rows and its
     /// published changes. Returns `None` if clients can read the history of `collection`.
     pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
-        let definitions = self.sql_definitions().filter(|it| it.postgres_rules)?;
-        if list_sql_columns(collection).is_empty() {
+        let definitions = self.sql_definitions()?;
+        let behavior = aerodb_sql::SqlBehavior::of(definitions.postgres_rules);
+        if !behavior.restricts_changes_and_history || list_sql_columns(collection).is_empty() {
             return None;
         }
         let table_rules =

@@ -51,7 +51,7 @@ fn compare(
         let column = types.find_typed_column(compared.column())?;
         // PostgreSQL cannot search an array. Without its rules, the native search does.
         if let Some(column) = column
-            && (types.has_postgres_rules || !matches!(column.column_type, SqlType::Array(_)))
+            && (types.rejects_array_search || !matches!(column.column_type, SqlType::Array(_)))
             && let Some(search) = compared.to_postgres_search(column.column_type)?
         {
             if let Some(comparison) = compared.to_json_search(column.column_type, &search) {

@@ -24,6 +24,8 @@ pub(super) struct BlockScript {
     line_count: u64,
     /// The first line of each statement, and its position in the transaction.
     starts: Vec<(u64, usize)>,
+    /// Whether the planner runs the functions that execute definitions.
+    pub(super) expands_calls: bool,
 }
 
 /// The result of [`BlockScript::plan`].
@@ -71,7 +73,8 @@ impl BlockScript {
         catalog: &mut StoredCatalog,
         inputs: MigrationInputs,
     ) -> Result<BlockPlan, Problem> {
-        let mut inputs = MigrationInputs { is_transaction: true, ..inputs };
+        let mut inputs =
+            MigrationInputs { is_transaction: true, expands_calls: self.expands_calls, ..inputs };
         let mut summary = DefinitionPlan::default();
         // The planner calls this for each DDL step, to validate it and get the resulting catalog.
         let mut review = |before: &StoredCatalog, plan: &DefinitionPlan| -> SqlResult<_> {

@@ -444,10 +444,23 @@ impl ScriptRunner<'_> {
             Err(problem) if can_use_transaction && has_sqlstate(&problem, needs_transaction) => {
                 return self.run_steps(transaction, sets, response).await;
             }
+            Err(problem) if self.needs_expanded_calls(&problem) => {
+                return self.run_steps(transaction, sets, response).await;
+            }
             result => result?,
         };
         response.add_transaction(outcome.at.revision, outcome.results, &mut sets[range]);
         Ok(())
+    }
+
+    /// Whether a function has reached a definition, which the planner can run for this script.
+    fn needs_expanded_calls(&self, problem: &Problem) -> bool {
+        let routine = problem.sql().and_then(|failure| failure.object_names.get("routine"));
+        routine.is_some_and(|name| name == aerodb_engine::sql::interpreter::UNPLANNED_DEFINITION)
+            && self.state.feature_level() >= proto::FEATURE_LEVEL_11
+            && self.mode == SqlMode::Inferred
+            && !self.inspection.is_active()
+            && self.parameters.is_empty()
     }
 
     async fn run_rewrite(
@@ -491,7 +504,14 @@ impl ScriptRunner<'_> {
     ) -> Result<(), Problem> {
         let range = transaction.statements.clone();
         let block = Arc::new(self.script.render_block(range.clone()));
-        let committed = retry_conflicts(|| self.commit_block(&block, transaction)).boxed().await?;
+        let mut result = retry_conflicts(|| self.commit_block(&block, transaction)).boxed().await;
+        if result.as_ref().is_err_and(|problem| self.needs_expanded_calls(problem)) {
+            let mut block = self.script.render_block(range.clone());
+            block.expands_calls = true;
+            let block = Arc::new(block);
+            result = retry_conflicts(|| self.commit_block(&block, transaction)).boxed().await;
+        }
+        let committed = result?;
         response.add_transaction(committed.revision, committed.sql, &mut sets[range]);
         response.add_notices(committed.build_warnings);
         Ok(())
@@ -504,7 +524,7 @@ impl ScriptRunner<'_> {
         transaction: &ScriptTransaction,
     ) -> Result<(PlannedTransaction, Vec<proto::SqlNotice>), Problem> {
         let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
-        if transaction.kind == TransactionKind::Data {
+        if transaction.kind == TransactionKind::Data && !block.expands_calls {
             let statements = &self.script.statements[transaction.statements.clone()];
             let step = proto::SqlStatementStep {
                 statements: statements.iter().map(|statement| statement.text.clone()).collect(),
@@ -542,7 +562,7 @@ impl ScriptRunner<'_> {
             let (_, position) = block.find_statement(line);
             (!statements[position].is_planned()).then_some(position)
         });
-        let defines = statements.iter().any(OwnedStatement::is_definition);
+        let defines = block.expands_calls || statements.iter().any(OwnedStatement::is_definition);
         let action = if defines { "sql_defined" } else { "sql_executed" };
         let detail = transaction.audit_detail.clone();
         let entry = with_audit_entry(SystemWrite::new(), self.caller, action, "sql", detail)?;

@@ -68,6 +68,7 @@ pub use run::eval::scalar::ScalarExpression;
 pub use run::portal::{PortalFetch, SuspendedPortals};
 pub use run::prepared::PreparedStatement;
 pub use run::program::dynamic::BlockQuery;
+pub use run::program::postponed::{PostponedStatement, UNPLANNED_DEFINITION};
 pub use run::session_state::SessionState;
 pub use run::stream::ResultSink;
 pub use run::temporary_tables::saved::{SavedTable, SavedTables};

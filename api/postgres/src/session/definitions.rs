@@ -156,7 +156,7 @@ impl DatabaseSession {
     }
 
     /// Plans one DDL statement. The first one in a transaction takes the catalog lock.
-    async fn plan_definition(&mut self, text: &str) -> SqlResult<PlannedDefinition> {
+    pub(super) async fn plan_definition(&mut self, text: &str) -> SqlResult<PlannedDefinition> {
         let earlier = match self.transaction.effects.definitions.clone() {
             Some(earlier) => earlier,
             None => {
@@ -181,7 +181,7 @@ impl DatabaseSession {
     }
 
     /// Runs the steps of `planned` in the transaction on the leader.
-    async fn stage_definition(&mut self, planned: PlannedDefinition) -> SqlResult<()> {
+    pub(super) async fn stage_definition(&mut self, planned: PlannedDefinition) -> SqlResult<()> {
         let PlannedDefinition { mut operation, notices, staged, .. } = planned;
         operation.time_zone = self.variables.settings.encode_zone();
         let results = self.attempt_step(Action::Define(operation)).await?;

@@ -20,6 +20,7 @@ mod notifications;
 mod origins;
 mod parameter_parts;
 mod point_lookups;
+mod postponed;
 mod queries;
 mod reads;
 mod result_parts;

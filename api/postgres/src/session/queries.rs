@@ -163,6 +163,7 @@ impl DatabaseSession {
         let mut effect = QueryEffect::Write;
         if let Some(prepared) = prepared
             && !prepared.can_write()
+            && (is_read_only || !prepared.can_define())
         {
             let functions = self.variables.temporary_functions.list_needed(query.text);
             let catalog = view.sql_schema().catalog().with_temporary_functions(&functions);
@@ -312,7 +313,7 @@ impl DatabaseSession {
         if !self.commits_alone() {
             self.transaction.effects.has_written |= effect == QueryEffect::Write;
             let is_point = self.is_point_statement(query, effect).await;
-            return self.run_in_transaction(query, is_point).await;
+            return self.run_with_postponed(query, is_point).await;
         }
         if query.verb == "LOCK TABLE" && self.transaction.is_autocommit {
             let message = "LOCK TABLE can only be used in transaction blocks";
@@ -404,12 +405,12 @@ impl DatabaseSession {
     /// Runs an autocommit statement in a transaction of its own, and commits it.
     async fn run_as_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
         let is_point = false;
-        let result = self.run_in_transaction(query, is_point).await?;
+        let result = self.run_with_postponed(query, is_point).await?;
         self.commit_on_leader().await.map(|()| result)
     }
 
     /// Runs a statement in the leader's transaction. Large parameters are sent ahead in parts.
-    async fn run_in_transaction(
+    pub(super) async fn run_in_transaction(
         &mut self,
         query: &BoundQuery<'_>,
         is_point: bool,
@@ -466,6 +467,7 @@ impl DatabaseSession {
             rows_max: query.rows_max,
             fetch: query.fetch.cloned(),
             row_type: query.columns.map(pack_columns).unwrap_or_default(),
+            accepts_postponed: query.statement.is_some(),
             accepts_segments: self.state.feature_level() >= FEATURE_LEVEL_11,
             temporary_functions: self.variables.temporary_functions.list_needed(query.text),
             ..SqlConnectionCall::default()

@@ -100,6 +100,11 @@ async fn temporary_objects_behave_as_in_postgres() -> Result<()> {
 }
 
 #[tokio::test]
+async fn functions_can_run_definitions() -> Result<()> {
+    ScenarioRunner::start().await?.run_file(include_str!("function_definitions.txt"), 0).await
+}
+
+#[tokio::test]
 async fn parameters_behave_as_in_postgres() -> Result<()> {
     ScenarioRunner::start().await?.run_file(include_str!("parameters.txt"), 0).await
 }

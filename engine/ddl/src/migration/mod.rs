@@ -230,6 +230,8 @@ pub struct MigrationInputs {
     pub blocks: BlockContext,
     /// The steps only ever run as one transaction, which returns the results of its statements.
     pub is_transaction: bool,
+    /// Whether even a transaction replaces the calls of functions that execute definitions.
+    pub expands_calls: bool,
 }
 
 /// Checks a plan, and returns the catalog that it leaves.

@@ -133,6 +133,7 @@ struct QueryBinder<'a> {
     /// The locking clause that covers the view or subquery that is bound next.
     next_query_lock: Option<crate::syntax::locking::LockingClause>,
     locks_rows: bool,
+    uses_tables: bool,
     has_effects: bool,
     needs_declared_types: bool,
     /// What `anyelement` stands for in the function whose body is bound.
@@ -232,6 +233,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         tracks_written_rows: binder.has_upsert && binder.has_writing_cte,
         writes_while_reading: binder.writing_calls > 0,
         locks_rows: binder.locks_rows,
+        uses_tables: binder.uses_tables || !binder.written_tables.is_empty(),
         has_effects: binder.has_effects,
         needs_declared_types: binder.needs_declared_types,
         is_volatile: binder.volatile_calls > 0,
@@ -375,6 +377,7 @@ impl<'a> QueryBinder<'a> {
             locks: Vec::new(),
             next_query_lock: None,
             locks_rows: false,
+            uses_tables: false,
             has_effects: false,
             needs_declared_types: false,
             declared_element: crate::value::DeclaredType::default(),

@@ -85,6 +85,15 @@ impl SqlCatalog {
         }
     }
 
+    /// Whether `statement` calls a function that has a definition.
+    pub(crate) fn can_statement_define(&self, statement: &SqlStatement) -> bool {
+        let (TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program)) = &statement.0 else {
+            return false;
+        };
+        !program.summary.calls.is_empty()
+            && self.reaches(vec![&program.summary], |summary| !summary.refused_verbs.is_empty())
+    }
+
     /// Whether `statement` can take or release a lock other than by writing.
     pub fn can_statement_lock(&self, statement: &SqlStatement) -> bool {
         match &statement.0 {

@@ -46,6 +46,8 @@ pub(crate) struct BoundQuery {
     pub(crate) writes_while_reading: bool,
     /// Whether a locking clause covers one of its tables.
     pub(crate) locks_rows: bool,
+    /// Whether it reads or writes any table.
+    pub(crate) uses_tables: bool,
     /// Whether it calls a volatile function that can write, lock, notify or change a setting.
     pub(crate) has_effects: bool,
     /// Whether it calls a volatile function, so that the order of evaluation can be observed.

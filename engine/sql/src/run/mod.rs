@@ -177,7 +177,7 @@ impl SqlSession<'_> {
             &tables,
         );
         self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
-        let query = Arc::new(bound?);
+        let query = Arc::new(bound.map_err(|error| self.blame_postponed(error))?);
         if !context.cache.plans.is_empty() {
             self.temporary.plans.insert(key, query.clone());
         }
@@ -225,7 +225,7 @@ impl SqlSession<'_> {
                 if !matches!(bound, Ok(None)) {
                     self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
                 }
-                uncached = bound?;
+                uncached = bound.map_err(|error| self.blame_postponed(error))?;
                 let cached =
                     || variants.iter().map_while(|it| it.get().map(|it| &**it)).find(matches_types);
                 uncached
@@ -234,6 +234,9 @@ impl SqlSession<'_> {
                     .ok_or_else(|| error!(sqlstate::INTERNAL_ERROR, "a plan was lost"))?
             }
         };
+        if !self.postponed.is_empty() {
+            self.check_postponed_effects(context, query)?;
+        }
         if query.is_write && context.is_stable {
             bail!(
                 sqlstate::FEATURE_NOT_SUPPORTED,

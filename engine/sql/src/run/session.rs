@@ -11,6 +11,7 @@ use crate::base::{SqlLimits, SqlMeter, SqlResult, contain_panics, sqlstate};
 use crate::catalog::{SqlCatalog, SqlFunction};
 use crate::plan::host::{QueryResult, SqlHost};
 use crate::run::QueryContext;
+use crate::run::program::postponed::{DefinitionRunner, PostponedStatement};
 use crate::run::write::{PendingTrigger, TransitionTable};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
 use crate::value::{JsonText, JsonValue, RowType, SessionZone, SpooledList, SqlType, SqlValue};
@@ -86,6 +87,9 @@ pub struct SqlSession<'a> {
     /// The rows of `COPY ... FROM`, if they have arrived in batches.
     pub(crate) copy_rows: Option<crate::value::ParameterSpool>,
     open_savepoints: usize,
+    pub(crate) definition_runner: DefinitionRunner,
+    /// What the connection must run after this statement.
+    pub(crate) postponed: Vec<PostponedStatement>,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
 }
@@ -103,6 +107,8 @@ impl<'a> SqlSession<'a> {
             trigger_depth: 0,
             call_stack: Vec::new(),
             temporary: Default::default(),
+            definition_runner: DefinitionRunner::Absent,
+            postponed: Vec::new(),
             is_definer: false,
             is_in_stored_expression: false,
             is_in_script: false,
@@ -342,9 +348,11 @@ impl<'a> SqlSession<'a> {
         let (settings, zone) = (self.settings.clone(), self.meter.zone.clone());
         let deferred = self.deferred_triggers.len();
         let replaced = self.replaced_triggers.len();
+        let postponed = self.postponed.len();
         let temporary_time = self.temporary.now();
         let mut result = run(self);
         if result.is_err() {
+            self.postponed.truncate(postponed);
             self.temporary.roll_back(temporary_time);
             if let Some(earlier) = self.replaced_triggers.drain(replaced..).next() {
                 self.deferred_triggers = earlier;

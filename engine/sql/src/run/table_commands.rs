@@ -60,6 +60,10 @@ impl SqlSession<'_> {
         context: &QueryContext<'_>,
         command: &TableCommand,
     ) -> SqlResult<Option<u64>> {
+        // It must follow the definitions that are still to run.
+        if !self.postponed.is_empty() {
+            return Ok(None);
+        }
         self.allow_large_tables();
         match command {
             TableCommand::Create(syntax) => {

@@ -26,7 +26,7 @@ use crate::value::parts::PartStep;
 /// The first words of statements that are accepted in a function, but fail if they are reached.
 /// They are usually behind a check for an administrator, and refusing the function would fail its
 /// whole migration.
-const ADMINISTRATIVE_VERBS: [&str; 8] =
+pub(crate) const ADMINISTRATIVE_VERBS: [&str; 8] =
     ["create", "alter", "drop", "grant", "revoke", "comment", "truncate", "reindex"];
 
 /// Which forms of `RETURN` a body can use.

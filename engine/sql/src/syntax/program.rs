@@ -220,8 +220,8 @@ pub(crate) enum StatementKind {
     ReturnNext(Option<QueryId>),
     /// `RETURN QUERY`, or the last statement of an SQL function.
     ReturnQuery(RowCommand),
-    /// A statement such as `CREATE` or `GRANT`, which fails when it is reached. Holds its first
-    /// word.
+    /// A statement such as `CREATE` or `GRANT`, which fails unless the session can run
+    /// definitions. Holds its first word.
     Refused(&'static str),
     /// The source of a DDL statement in a migration's `DO` block, which the host runs.
     Definition(String),

@@ -58,8 +58,8 @@ pub(crate) struct SyntaxSummary {
     pub(crate) is_dynamic: bool,
     /// Whether it has the name `old` or `new`.
     pub(crate) names_row_versions: bool,
-    /// The first words of statements such as `CREATE` and `GRANT`, which a function can contain but
-    /// not run.
+    /// The first words of statements such as `CREATE` and `GRANT`, which a function can run only
+    /// for a connection or a script.
     pub(crate) refused_verbs: BTreeSet<&'static str>,
     /// Whether the SQL is a PL/pgSQL function body, whose names are resolved only when it runs.
     pub(crate) is_resolved_late: bool,

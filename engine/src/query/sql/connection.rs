@@ -9,7 +9,8 @@ use std::sync::Arc;
 use aerodb_proto::sql_temporary_table::OnCommit;
 use aerodb_proto::{
     Refusal, RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings,
-    SqlConnectionState, SqlLateRead, SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
+    SqlConnectionState, SqlLateRead, SqlPostponedStatement, SqlResultSet, SqlTemporaryTable,
+    SqlTemporaryTables,
 };
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::{
@@ -277,6 +278,9 @@ impl ConnectionStatement<'_> {
         let _scope = SettingScope::inherit(settings.clone());
         let mut result = SqlConnectionResult::default();
         let mut row_count = 0;
+        if self.call.accepts_postponed && !matches!(mode, StatementMode::Read(_)) {
+            session.allow_definitions();
+        }
         if let Some(source) = self.run.statements.first() {
             session.set_has_next_statement(matches!(mode, StatementMode::Step(_)));
             row_count =
@@ -294,6 +298,16 @@ impl ConnectionStatement<'_> {
             state.temporary_tables = SavedTables::default();
         }
         let mut result_bytes = result.rows.len();
+        for statement in session.take_postponed() {
+            // The parts would have to wait in the spool while further statements use it.
+            if !result.leading_parts.is_empty() {
+                let what = "a definition in a statement that has a large result";
+                return Err(SqlError::unsupported(what, "Return fewer rows."));
+            }
+            result_bytes += statement.source.len() + statement.settings.count_bytes();
+            let settings = statement.settings.to_map();
+            result.postponed.push(SqlPostponedStatement { source: statement.source, settings });
+        }
         if matches!(mode, StatementMode::Autocommit) && state.temporary_tables != tables {
             state.temporary_tables.commit();
             result_bytes += state.temporary_tables.count_bytes();
@@ -307,7 +321,9 @@ impl ConnectionStatement<'_> {
             StatementMode::Autocommit if is_too_large || context.sleep_micros > 0 => {
                 return Err(require_transaction());
             }
-            StatementMode::Autocommit if !written.is_empty() => return Err(require_transaction()),
+            StatementMode::Autocommit if !written.is_empty() || !result.postponed.is_empty() => {
+                return Err(require_transaction());
+            }
             StatementMode::Step(_) if is_too_large => return Err(self.refuse_large_result()),
             StatementMode::Step(transaction) => {
                 result.has_deferred_triggers = transaction.has_deferred_triggers();

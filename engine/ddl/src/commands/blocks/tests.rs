@@ -270,6 +270,17 @@ fn a_handler_cannot_hide_syntax_that_the_planner_lacks() {
 }
 
 #[test]
+fn a_called_function_can_define_and_write() {
+    let mut cluster = TestCluster::default();
+    let script = "create function add_log(n int) returns void language plpgsql as $$ begin
+          create table log (id int primary key); insert into log values (n);
+        end $$;
+        select add_log(1)";
+    cluster.migrate(script).unwrap();
+    cluster.assert_true("to_regclass('log') is not null");
+}
+
+#[test]
 fn temporary_functions_last_until_the_end_of_their_file() {
     let mut cluster = TestCluster::create();
     let before = cluster.0.definitions.clone();

@@ -149,6 +149,7 @@ impl QueryBinder<'_> {
         name: &str,
     ) -> SqlResult<BoundRelation> {
         let base = self.allocate_slots(table.width() + 1)?;
+        self.uses_tables = true;
         // Track the table for column privileges, unless a view reads it with its owner's rights.
         if !self.reads_as_owner(table) && !table.is_system && !table.is_temporary {
             self.field_uses.tables.push((base, table.clone()));

@@ -52,6 +52,7 @@ struct StatementPlan {
     /// The columns of the result, or why the statement does not bind.
     columns: SqlResult<Option<Arc<RowType>>>,
     can_write: bool,
+    can_define: bool,
     /// The estimated size in memory.
     bytes: usize,
     /// The part of `bytes` that the plan takes.
@@ -70,6 +71,7 @@ impl StatementPlan {
         let path_bytes: usize = schemas.iter().map(|it| size_of::<String>() + it.len()).sum();
         Self {
             can_write: catalog.can_statement_write(&statement),
+            can_define: catalog.can_statement_define(&statement),
             statement,
             search_path: search_path.map(<[String]>::to_vec),
             program_cache: ProgramCache::default(),
@@ -140,6 +142,11 @@ impl PreparedStatement {
     /// Whether it can write, directly or through a function.
     pub fn can_write(&self) -> bool {
         self.plan.can_write
+    }
+
+    /// Whether it calls a function that has a definition.
+    pub fn can_define(&self) -> bool {
+        self.plan.can_define
     }
 
     /// Whether the query can have side effects for the rows after its first `row_count`.

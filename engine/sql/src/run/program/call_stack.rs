@@ -130,6 +130,11 @@ impl SqlSession<'_> {
         }
     }
 
+    /// The source of the running statement, if it is SQL.
+    pub(super) fn find_active_sql(&self) -> Option<Arc<str>> {
+        self.call_stack.last()?.statement.sql.clone()
+    }
+
     /// Records the call stack in a new error, if a running function reads `PG_EXCEPTION_CONTEXT`.
     pub(in crate::run) fn add_error_context(&mut self, mut error: SqlError) -> SqlError {
         if error.context.is_none() && self.call_stack.iter().any(|it| it.reads_error_context) {

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use super::postponed::DefinitionRunner;
 use crate::base::limits::{DYNAMIC_SOURCE_BYTES_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::{ProgramCache, SearchPath};
@@ -64,6 +65,7 @@ impl BlockQuery<'_> {
     /// `session` need not be the one with which the block started.
     pub fn run(&self, session: &mut SqlSession<'_>, source: &str) -> SqlResult<QueryResult> {
         let query = BlockQuery { source, ..*self };
+        session.definition_runner = DefinitionRunner::Planner;
         session.enter(|session| Ok(session.run_source(&query, usize::MAX)?.0))
     }
 
@@ -191,6 +193,8 @@ impl SqlSession<'_> {
                 self.run_definition(context, &query).map(Some)
             } else if is_delegated {
                 self.delegate(&query, rows_max).map(Some)
+            } else if self.postpone_dynamic_write(context, source, &values, &types)? {
+                Ok(None)
             } else {
                 self.with_source(&query, context.path, context.is_stable, run).map(Some)
             };
@@ -241,8 +245,7 @@ impl SqlSession<'_> {
             row_count = self.run_table_command(&context, &command)?;
         }
         if row_count.is_none() {
-            self.refuse_other_authors("run a definition")?;
-            self.host.apply_definition(query.source)?;
+            self.define_dynamic(outer, query.source)?;
         }
         let row_type = RowType::new(Vec::new())?;
         Ok((

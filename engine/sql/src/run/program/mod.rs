@@ -12,6 +12,7 @@ pub(crate) mod dynamic;
 pub(super) mod function;
 mod iteration;
 pub(super) mod path_owner;
+pub(crate) mod postponed;
 pub(super) mod vector_trigger;
 
 use std::collections::BTreeMap;
@@ -228,7 +229,7 @@ impl SqlSession<'_> {
                 self.push_result(run, value)?;
             }
             StatementKind::ReturnQuery(query) => self.return_query(run, query)?,
-            StatementKind::Refused(verb) => return Err(refuse_in_function(verb)),
+            StatementKind::Refused(verb) => self.define_static(&run.context(), verb)?,
             StatementKind::Definition(source) => {
                 self.refuse_other_authors("run a definition")?;
                 self.host.apply_definition(source)?;
@@ -236,10 +237,10 @@ impl SqlSession<'_> {
             StatementKind::Open(cursor, query) => self.open_cursor(run, *cursor, query)?,
             StatementKind::Fetch(fetch) => self.run_fetch(run, fetch)?,
             StatementKind::Table(command) => {
-                let Some(row_count) = self.run_table_command(&run.context(), command)? else {
-                    return Err(refuse_in_function(command.verb()));
-                };
-                self.set_row_count(row_count);
+                match self.run_table_command(&run.context(), command)? {
+                    Some(row_count) => self.set_row_count(row_count),
+                    None => self.define_static(&run.context(), command.verb())?,
+                }
             }
             StatementKind::Close(cursor) => {
                 let cursor = run.cursors.remove(cursor).ok_or_else(report_closed_cursor)?;
@@ -290,6 +291,12 @@ impl SqlSession<'_> {
         is_strict: bool,
         discards_rows: bool,
     ) -> SqlResult<()> {
+        if self.delays_writes()
+            && let RowCommand::Static(id) = query
+            && self.postpone_static_write(run, *id)?
+        {
+            return Ok(());
+        }
         let counts_rows = run.program.reads_row_count;
         let is_inlined = run.function.is_some_and(SqlFunction::is_inlined_void);
         let rows_max = match query {

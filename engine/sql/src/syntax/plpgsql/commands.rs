@@ -8,14 +8,17 @@ use crate::syntax::program::*;
 use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::{TokenCursor, is_token, tokenize};
 
-/// The SQL of the statement at `start`, if it is a query or a write.
+/// The SQL of the statement at `start`, if it is a query, a write or a definition.
 pub(super) fn describe_sql(
     kind: &StatementKind,
     mut start: TokenCursor<'_>,
 ) -> Option<StatementSql> {
     if !matches!(
         kind,
-        StatementKind::Query { query: RowCommand::Static(_), .. } | StatementKind::Utility(_)
+        StatementKind::Query { query: RowCommand::Static(_), .. }
+            | StatementKind::Utility(_)
+            | StatementKind::Refused(_)
+            | StatementKind::Table(_)
     ) {
         return None;
     }

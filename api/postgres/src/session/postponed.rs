@@ -1,0 +1,52 @@
+//! Runs the definitions that the functions of a statement have reached, and the writes that follow
+//! them. Each is authorized as if the client had sent it.
+
+use aerodb_proto::{SqlPostponedStatement, SqlResultSet};
+use aerodb_sql::{ConnectionSettings, SqlResult, TemporaryFunctions};
+use futures::FutureExt;
+
+use super::DatabaseSession;
+use super::queries::BoundQuery;
+use super::statement::StatementAction;
+
+impl DatabaseSession {
+    /// Runs a statement in the leader's transaction, and then those that it has postponed.
+    pub(super) async fn run_with_postponed(
+        &mut self,
+        query: &BoundQuery<'_>,
+        is_point: bool,
+    ) -> SqlResult<SqlResultSet> {
+        let result = self.run_in_transaction(query, is_point).await?;
+        let Some(wire_result) = &result.connection else { return Ok(result) };
+        for SqlPostponedStatement { source, settings } in &wire_result.postponed {
+            self.transaction.effects.has_written = true;
+            let settings = ConnectionSettings::from_map(settings);
+            let own_settings = std::mem::replace(&mut self.variables.settings, settings);
+            let outcome = self.run_postponed(source).boxed().await;
+            self.variables.settings = own_settings;
+            outcome?;
+        }
+        Ok(result)
+    }
+
+    async fn run_postponed(&mut self, source: &str) -> SqlResult<()> {
+        let statement = self.parse(source).await?.pop();
+        let mut text = source.to_owned();
+        if let Some(statement) = &statement
+            && let StatementAction::Definition(tag) = &statement.action
+        {
+            self.authorize_definition(tag)?;
+            if TemporaryFunctions::is_changed_by(source) {
+                return self.define_temporary_function(source, tag).await;
+            }
+            let Some(block) = self.variables.temporary_tables.redirect_definition(source)? else {
+                let planned = self.plan_definition(source).await?;
+                return self.stage_definition(planned).await;
+            };
+            text = block;
+        }
+        let query = BoundQuery { verb: "DO", text: &text, ..BoundQuery::default() };
+        let is_point = false;
+        self.run_in_transaction(&query, is_point).await.map(drop)
+    }
+}

@@ -86,7 +86,7 @@ pub use syntax::keywords::{
 };
 pub use syntax::memory::estimate_parsing_bytes;
 pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
-pub use syntax::tokens::{SQL_THREAD_STACK_BYTES, check_nesting, split_script};
+pub use syntax::tokens::{SQL_THREAD_STACK_BYTES, parse_string_literal, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use value::{
     BaseType, DeclaredDomain, DeclaredType, EnumType, ExactDecimal, ItemDecoder, ItemEncoder,

@@ -21,7 +21,6 @@ use serde_json::{Map, Value};
 
 use super::reader::DefinitionReader;
 use super::script::{ScriptStatement, StatementKind, find_block_body, shift_error};
-use crate::syntax::cursor::{START, advance_position};
 use crate::system_catalog::uses_catalog;
 pub(crate) use deferral::calls_defining;
 use deferral::{DividedBlock, calls_with_effects};
@@ -69,10 +68,9 @@ impl DefinitionReader {
             is_definition || (has_calls && calls_defining(&facts, self.compile()?.catalog()));
 
         // Run a `DO` block that executes DDL. The host collects its statements in `effects`.
-        if executes_ddl && let Some(range) = find_block_body(text) {
-            let body_start = advance_position(START, &text[..range.start]);
+        if executes_ddl && let Some(body) = find_block_body(text) {
             let mut host = BlockHost::new(self, Some(context));
-            host.run_body(&text[range]).map_err(|error| shift_error(error, body_start))?;
+            host.run_body(&body.code).map_err(|error| shift_error(error, body.start))?;
             return Ok(Some(host.effects));
         }
 

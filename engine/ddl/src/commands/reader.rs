@@ -25,7 +25,7 @@ use crate::model::{
     describe_key, is_key, report_missing_relation,
 };
 use crate::syntax::current_path::capture_current_path;
-use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
+use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::tokens::{TokenKind, tokenize};
 use crate::syntax::vacuum::read_full_vacuum;
@@ -191,9 +191,9 @@ impl DefinitionReader {
             return Err(exceed("statement_bytes_max", STATEMENT_BYTES_MAX));
         }
         match find_definition_block(text) {
-            Some(body) => self
-                .apply_block(&text[body.clone()])
-                .map_err(|error| shift_error(error, advance_position(START, &text[..body.start]))),
+            Some(body) => {
+                self.apply_block(&body.code).map_err(|error| shift_error(error, body.start))
+            }
             None => {
                 let truncated = self.truncate_identifiers(text)?;
                 self.apply_with_event_triggers(&truncated)?;

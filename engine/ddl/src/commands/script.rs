@@ -1,7 +1,8 @@
 //! Splits a script into statements and classifies them.
 
 use aerodb_sql::{
-    CodeFeature, SourcePosition, SqlError, SqlResult, StatementOutline, split_script,
+    CodeFeature, SourcePosition, SqlError, SqlResult, StatementOutline, parse_string_literal,
+    split_script,
 };
 
 use super::table_copies::{creates_temporary_object, expand_table};
@@ -61,7 +62,7 @@ impl ScriptStatement<'_> {
         }
         let Some(body) = find_block_body(self.text) else { return false };
         let separators = [";", "begin", "then", "else", "loop"];
-        let tokens = tokenize(&self.text[body]);
+        let tokens = tokenize(&body.code);
         let executes_lock = TokenCursor(&tokens)
             .literals()
             .any(|text| text.trim_start().to_ascii_lowercase().starts_with("lock table "));
@@ -210,32 +211,45 @@ pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
         && statement.literals().eq(["search_path", ""])
 }
 
-/// The byte range of a `DO` block's dollar-quoted body, if it has a definition or reads the
-/// catalog.
-pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>> {
-    let range = find_block_body(text)?;
-    // A block that does not parse can have definitions too. The planner reports its error.
-    let Ok(outline) = StatementOutline::parse_block(&text[range.clone()]) else {
-        return Some(range);
-    };
-    let facts = outline.collect_facts();
-    (facts.has(CodeFeature::Definition) || uses_catalog(&facts)).then_some(range)
+/// The body of a `DO` block.
+pub(crate) struct BlockBody {
+    /// The code, without the quotes and escapes of its literal.
+    pub(crate) code: String,
+    /// Where the code starts in the statement.
+    pub(super) start: SourcePosition,
 }
 
-/// The byte range of a `DO` block's dollar-quoted body.
-pub(crate) fn find_block_body(text: &str) -> Option<std::ops::Range<usize>> {
+/// The body of a `DO` block, if it has a definition or reads the catalog.
+pub(super) fn find_definition_block(text: &str) -> Option<BlockBody> {
+    let body = find_block_body(text)?;
+    // A block that does not parse can have definitions too. The planner reports its error.
+    let Ok(outline) = StatementOutline::parse_block(&body.code) else { return Some(body) };
+    let facts = outline.collect_facts();
+    (facts.has(CodeFeature::Definition) || uses_catalog(&facts)).then_some(body)
+}
+
+/// The body of a `DO` block in PL/pgSQL, in any kind of string literal.
+pub(crate) fn find_block_body(text: &str) -> Option<BlockBody> {
     let tokens = tokenize(text);
     let mut cursor = TokenCursor(&tokens);
-    if !cursor.eat_any(&["do language plpgsql", "do"]) {
+    if !cursor.eat("do") {
         return None;
     }
-    let (quoted, rest) = cursor.0.split_first()?;
-    let mut rest = TokenCursor(rest);
-    rest.eat("language plpgsql");
-    // The body starts after the opening `$tag$`.
-    let start = quoted.offset + 2 + text[quoted.offset..].strip_prefix('$')?.find('$')?;
-    let range = start..start + quoted.text.len();
-    (rest.0.is_empty() && text.get(range.clone()).is_some()).then_some(range)
+    let literal = match cursor.0 {
+        [keyword, name, literal @ ..] | [literal @ .., keyword, name]
+            if keyword.is("language") && name.text == "plpgsql" =>
+        {
+            literal
+        }
+        literal => literal,
+    };
+    let offset = literal.first()?.offset;
+    let written = &text[offset..literal.last()?.end];
+    let (code, opening_bytes) = match (literal, written.strip_prefix('$')) {
+        ([quoted], Some(tagged)) => (quoted.text.clone(), tagged.find('$')? + 2),
+        _ => (parse_string_literal(written).ok()?, written.find('\'')? + 1),
+    };
+    Some(BlockBody { code, start: advance_position(START, &text[..offset + opening_bytes]) })
 }
 
 #[cfg(test)]

@@ -366,8 +366,8 @@ fn release_names(
 /// The statements of a `DO` block may not run, so no name that they affect is dropped at the end.
 /// At worst, a temporary table remains, without privileges.
 fn release_block_names(text: &str, temporary: &mut BTreeSet<String>) {
-    let Some(range) = find_block_body(text) else { return };
-    let body = &text[range];
+    let Some(block) = find_block_body(text) else { return };
+    let body = block.code.as_str();
     let mut pending = Vec::from_iter(StatementOutline::parse_block(body));
     while let Some(statement) = pending.pop() {
         if statement.kind == OutlineKind::Definition

@@ -229,8 +229,8 @@ fn read_action(
         _ if sets_search_path(cursor) => return Ok(None),
         StatementKind::Definition => TestAction::Define(sql),
         StatementKind::Data => match find_block_body(&sql) {
-            Some(range) => {
-                let body = &sql[range];
+            Some(found) => {
+                let body = found.code.as_str();
                 let outline = aerodb_sql::StatementOutline::parse_block(body).ok();
                 let has_queries = outline.is_none_or(|block| has_queries(&block, body));
                 TestAction::RunBlock { body: body.to_owned(), has_queries }

@@ -121,9 +121,12 @@ pub(crate) fn tokenize(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
     tokenize_at(source, SourcePosition { line: 1, column: 1 })
 }
 
-/// Fails if parsing `source` with `sqlparser` could build a tree that is too deep to drop.
-pub fn check_nesting(source: &str) -> SqlResult<()> {
-    check_chain_length(&tokenize(source)?)
+/// The value of `source`, which must be one string literal.
+pub fn parse_string_literal(source: &str) -> SqlResult<String> {
+    let tokens = tokenize(source)?;
+    let mut cursor = TokenCursor::new(&tokens);
+    let value = cursor.read_string()?;
+    cursor.expect_end().map(|()| value)
 }
 
 /// Splits a script into its statements, without the semicolons.

@@ -566,7 +566,7 @@ impl DefinitionHost for BlockHost<'_> {
         for statement in classify_script(source)? {
             let text = statement.text;
             if let Some(body) = find_definition_block(text) {
-                self.run_body(&text[body])?;
+                self.run_body(&body.code)?;
             } else if let Some(both) = split_creation(text) {
                 self.apply_definition(&both.join("; "))?;
             } else if statement.kind == StatementKind::Definition {

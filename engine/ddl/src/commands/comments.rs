@@ -189,9 +189,9 @@ impl DefinitionReader {
     }
 
     /// Reads `schema.table.column` or `table.column`. A single name is read as a column of the
-    /// table `public`, because `read_key` supplies that qualifier.
+    /// table `public`, which is the default qualifier.
     fn read_commented_column(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<CommentTarget> {
-        let leading_names = cursor.read_key()?;
+        let leading_names = cursor.read_leading_names()?;
         let (key, column) = if cursor.eat(".") {
             (leading_names, cursor.read_name()?)
         } else {

@@ -11,6 +11,7 @@ use aerodb_engine::view::InitialGrants;
 use aerodb_proto::SqlNotice;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::has_long_identifier;
+use aerodb_sql::syntax::DATABASE_NAME;
 use aerodb_sql::{FullName, SessionZone, SqlError, SqlResult, is_tuning_setting};
 
 use super::database_settings::read_setting_name;
@@ -26,6 +27,7 @@ use crate::model::{
 };
 use crate::syntax::current_path::capture_current_path;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
+use crate::syntax::names::remove_database;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::tokens::{TokenKind, tokenize};
 use crate::syntax::vacuum::read_full_vacuum;
@@ -195,6 +197,8 @@ impl DefinitionReader {
                 self.apply_block(&body.code).map_err(|error| shift_error(error, body.start))
             }
             None => {
+                let local = self.localize_names(text);
+                let text: &str = &local;
                 let truncated = self.truncate_identifiers(text)?;
                 self.apply_with_event_triggers(&truncated)?;
                 if truncated != text {
@@ -203,6 +207,15 @@ impl DefinitionReader {
                 Ok(())
             }
         }
+    }
+
+    /// Removes the database from the names of a new statement, so that an export loads into any
+    /// database. If a schema has the same name, three parts can also mean a column.
+    fn localize_names<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        if self.is_loading() || self.model.schemas.contains(DATABASE_NAME) {
+            return Cow::Borrowed(text);
+        }
+        Cow::Owned(remove_database(text))
     }
 
     /// Truncates the identifiers of a new statement. Stored definitions keep their long names.

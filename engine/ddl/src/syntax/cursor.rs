@@ -4,7 +4,7 @@
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ErrorKind, FullName, SourcePosition, SqlError, SqlResult, SqlStatement};
 
-use super::names::truncate_name;
+use super::names::{starts_with_database, truncate_name};
 use super::tokens::{SqlToken, TokenCursor, TokenKind};
 
 /// An error with an alternative.
@@ -96,7 +96,7 @@ impl<'t> StatementCursor<'t> {
         let words = self.tokens.0.iter().take(3).take_while(|it| it.kind == TokenKind::Word);
         let words: Vec<_> = words.map(|token| truncate_name(&token.text, 0)).collect();
         if self.is_at(".") {
-            return self.locate(refuse("a name with a database", "Write schema.name."));
+            return self.locate(refuse("a name in another database", "Write schema.name."));
         }
         if words.is_empty() {
             return self.reject("a keyword or the end of the statement");
@@ -142,8 +142,21 @@ impl<'t> StatementCursor<'t> {
         Ok(truncate_name(&name, 0).to_owned())
     }
 
+    /// Skips the first part of `database.schema.name` if it names this database.
+    pub(crate) fn skip_database(&mut self) {
+        if starts_with_database(self.tokens.0) {
+            self.tokens.0 = &self.tokens.0[2..];
+        }
+    }
+
     /// Reads a name, which is in `public` unless it has a schema.
     pub(crate) fn read_key(&mut self) -> SqlResult<FullName> {
+        self.skip_database();
+        self.read_leading_names()
+    }
+
+    /// Like [`Self::read_key`], where a third part would be a column.
+    pub(crate) fn read_leading_names(&mut self) -> SqlResult<FullName> {
         let first = self.read_name()?;
         Ok(if self.eat(".") {
             FullName::new(first, self.read_name()?)

@@ -19,7 +19,7 @@ pub(super) type Oid = u32;
 pub(crate) const PG_CATALOG: &str = "pg_catalog";
 pub(super) const INFORMATION_SCHEMA: &str = "information_schema";
 pub(super) const DATABASE_OID: Oid = 5;
-pub(super) const DATABASE_NAME: &str = "postgres";
+pub(super) const DATABASE_NAME: &str = aerodb_sql::syntax::DATABASE_NAME;
 /// System views are numbered from this OID. They have no fixed OIDs in PostgreSQL either.
 const FIRST_VIEW_OID: Oid = 12_000;
 /// Added to an OID to give a table ID that no collection or view has.

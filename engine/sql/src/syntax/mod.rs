@@ -22,3 +22,6 @@ pub(crate) mod tokens;
 pub(crate) mod tree;
 mod unicode_strings;
 pub(crate) mod window_frame;
+
+/// The name of the only database, which can precede the schema in a name.
+pub const DATABASE_NAME: &str = "postgres";

@@ -690,7 +690,7 @@ impl<'a> TokenCursor<'a> {
 impl QualifiedName {
     pub(crate) fn from_parts(mut parts: Vec<String>) -> SqlResult<Self> {
         match (parts.pop(), parts.pop()) {
-            (Some(name), schema) if parts.is_empty() || parts == ["postgres"] => {
+            (Some(name), schema) if parts.is_empty() || parts == [super::DATABASE_NAME] => {
                 Ok(Self { schema, name })
             }
             _ => bail!(

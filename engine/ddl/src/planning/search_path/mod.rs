@@ -123,6 +123,7 @@ impl NameQualifier<'_> {
 
     /// Reads the name of an object that the statement creates or needs.
     fn read_object(&mut self, class: NameClass) -> SqlResult<FullName> {
+        self.cursor.skip_database();
         let offset = self.cursor.offset();
         let name = self.cursor.read_name()?;
         if self.cursor.eat(".") {
@@ -135,6 +136,7 @@ impl NameQualifier<'_> {
 
     /// Reads the name of a type or a function, which can be built in.
     fn read_reference(&mut self, class: NameClass) -> SqlResult<()> {
+        self.cursor.skip_database();
         let offset = self.cursor.offset();
         let name = self.cursor.read_name()?;
         if self.cursor.eat(".") {
@@ -151,7 +153,7 @@ impl NameQualifier<'_> {
     fn read_column(&mut self) -> SqlResult<()> {
         let offset = self.cursor.offset();
         // Read two names. They are `table.column`, unless a third follows.
-        let FullName { schema: table, .. } = self.cursor.read_key()?;
+        let FullName { schema: table, .. } = self.cursor.read_leading_names()?;
         if !self.cursor.is_at(".") {
             let key = self.resolve_name(NameClass::Relation, &table)?;
             self.insert_schema(offset, &key);

@@ -36,17 +36,6 @@ pub(super) fn report_missing(class: ObjectClass, written: &str) -> SqlError {
     SqlError::new(code, format!("{kind} \"{written}\" does not exist"))
 }
 
-/// Skips the first part of `database.schema.name` if it names this database.
-fn skip_database(cursor: &mut StatementCursor<'_>) {
-    let mut ahead = *cursor;
-    if ahead.read_name().is_ok_and(|name| name == DATABASE_NAME) && ahead.eat(".") {
-        let at_schema = ahead;
-        if ahead.read_name().is_ok() && ahead.is_at(".") {
-            *cursor = at_schema;
-        }
-    }
-}
-
 impl FunctionCall<'_> {
     /// Whether an argument identifies this database. Another name, unlike another OID, is an error.
     pub(super) fn find_database(&self, position: usize) -> SqlResult<bool> {
@@ -65,7 +54,7 @@ impl FunctionCall<'_> {
         let catalog = self.catalog;
         let tokens = tokenize(written);
         let mut cursor = StatementCursor::new(written, &tokens);
-        skip_database(&mut cursor);
+        cursor.skip_database();
         let written = &written[cursor.offset()..];
         let Ok(mut name) = cursor.read_name() else { return Ok(Vec::new()) };
         let mut schema = None;

@@ -28,6 +28,7 @@ use crate::model::{
 use crate::syntax::current_path::capture_current_path;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::names::remove_database;
+use crate::syntax::object_kinds::check_object_kind;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::tokens::{TokenKind, tokenize};
 use crate::syntax::vacuum::read_full_vacuum;
@@ -268,6 +269,7 @@ impl DefinitionReader {
         let text = captured.as_deref().unwrap_or(text);
         let tokens = tokenize(text);
         let cursor = &mut StatementCursor::new(text, &tokens);
+        check_object_kind(*cursor)?;
         self.track_search_path(*cursor);
         if clears_search_path(cursor.tokens) {
             return Ok(());

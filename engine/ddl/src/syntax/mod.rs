@@ -3,6 +3,7 @@
 pub(crate) mod current_path;
 pub(crate) mod cursor;
 pub(crate) mod names;
+pub(crate) mod object_kinds;
 pub(crate) mod options;
 pub(crate) mod restarts;
 pub(crate) mod signatures;

@@ -69,6 +69,11 @@ const FOREIGN_KEYWORDS: [Keyword; 42] = {
         FIXEDSTRING,
     ]
 };
+/// The first words of PostgreSQL's statements, apart from those of [`starts_query`].
+const COMMAND_VERBS: &str = "abort alter analyse analyze begin checkpoint close cluster comment \
+    commit copy create deallocate declare discard do drop end execute explain fetch grant import \
+    listen load move prepare reassign reindex release reset revoke rollback savepoint security \
+    set show start truncate unlisten vacuum";
 /// The tokens of one statement that are kept while a script is split.
 const KEPT_TOKENS_MAX: usize = SOURCE_BYTES_MAX / 2;
 /// Stack for `sqlparser`, whose frames are large.
@@ -319,6 +324,9 @@ pub(crate) fn parse_query(
     let cursor = TokenCursor::new(&tokens);
     let start = cursor.position();
     if !starts_query(&cursor) {
+        if !COMMAND_VERBS.split(' ').any(|verb| cursor.is_at(verb)) {
+            return Err(cursor.reject("a statement"));
+        }
         let alternative = "Use SELECT, INSERT, UPDATE or DELETE.";
         return Err(cursor.refuse(&format!("the statement {}", cursor.peek()), alternative));
     }

@@ -11,7 +11,7 @@ use crate::syntax::keywords::{LockMode, LockPolicy};
 
 /// `sqlparser` lacks `FOR NO KEY UPDATE` and `FOR KEY SHARE`. They become `FOR UPDATE` and
 /// `FOR SHARE`, with this as the first part of the name after `OF`.
-const WEAKER_STRENGTH: &str = "weaker strength";
+const WEAKER_STRENGTH: &str = marker!("weaker strength");
 
 /// The modes of `LOCK`, in the order of [`LockMode::ALL`].
 const TABLE_MODES: [&str; 8] = [

@@ -1,6 +1,14 @@
 //! Parsing. `sqlparser` reads queries, and its tree is lowered to the smaller one in [`tree`],
 //! which can express only what the interpreter supports. Definitions and PL/pgSQL are parsed here.
 
+/// A name that carries syntax through `sqlparser`. It starts with a Unicode noncharacter, with
+/// which the tokenizer lets no name start, so it never equals a name in the source.
+macro_rules! marker {
+    ($name:literal) => {
+        concat!("\u{fdd0}", $name)
+    };
+}
+
 pub mod commands;
 pub(crate) mod conditions;
 pub(crate) mod dialect;
@@ -25,3 +33,5 @@ pub(crate) mod window_frame;
 
 /// The name of the only database, which can precede the schema in a name.
 pub const DATABASE_NAME: &str = "postgres";
+/// The start of every marker.
+const MARKER_PREFIX: &str = marker!("");

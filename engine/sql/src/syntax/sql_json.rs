@@ -12,9 +12,9 @@ use super::tokens::is_token;
 use super::tree::{CallSyntax, SyntaxExpr};
 
 /// The function that marks an operand with `FORMAT JSON`.
-pub(crate) const FORMATTED_JSON: &str = "format json";
+pub(crate) const FORMATTED_JSON: &str = marker!("format json");
 /// The function that encloses `JSON_TABLE (...)`, so that `sqlparser` reads it as an expression.
-pub(crate) const JSON_TABLE: &str = "json table";
+pub(crate) const JSON_TABLE: &str = marker!("json table");
 /// The names of the calls that this module produces.
 pub(crate) const SQL_JSON_FUNCTIONS: [&str; 12] = [
     "json",
@@ -30,7 +30,7 @@ pub(crate) const SQL_JSON_FUNCTIONS: [&str; 12] = [
     FORMATTED_JSON,
     JSON_TABLE,
 ];
-const CLAUSE_PREFIX: &str = "SQL/JSON ";
+const CLAUSE_PREFIX: &str = marker!("SQL/JSON ");
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum JsonClause {

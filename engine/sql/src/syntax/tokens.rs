@@ -5,6 +5,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
+use super::MARKER_PREFIX;
 use super::dialect::MeteredDialect;
 use super::lower::expr::TreeLowering;
 use super::memory::{SMALL_QUERY_TOKENS_MAX, SMALL_SOURCE_BYTES_MAX, check_tree_size};
@@ -115,6 +116,10 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
     tokens.dedup_by(|next, first| string_literals::append_continuation(first, next));
     for token in &mut tokens {
         token.span = Span::new(shift(token.span.start), shift(token.span.end));
+        if matches!(&token.token, Token::Word(word) if word.value.starts_with(MARKER_PREFIX)) {
+            let error = error!(sqlstate::SYNTAX_ERROR, "a name cannot start with a noncharacter");
+            return Err(error.at(locate(token.span)));
+        }
     }
     super::unicode_strings::decode_unicode_strings(tokens)
 }

@@ -7,19 +7,20 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::syntax::MARKER_PREFIX;
 use crate::syntax::tokens::{TokenCursor, is_token};
 use crate::syntax::window_frame::FrameExclusion;
 
-/// The `EXCLUDE` clauses. Each is replaced by a quoted name with the same text.
+/// The `EXCLUDE` clauses. Each is replaced by a marker with the same words.
 pub(in crate::syntax) const EXCLUSIONS: [(&str, FrameExclusion); 4] = [
-    ("exclude current row", FrameExclusion::CurrentRow),
-    ("exclude group", FrameExclusion::Group),
-    ("exclude ties", FrameExclusion::Ties),
-    ("exclude no others", FrameExclusion::NoOthers),
+    (marker!("exclude current row"), FrameExclusion::CurrentRow),
+    (marker!("exclude group"), FrameExclusion::Group),
+    (marker!("exclude ties"), FrameExclusion::Ties),
+    (marker!("exclude no others"), FrameExclusion::NoOthers),
 ];
 /// The offsets that stand for `CURRENT ROW` and `UNBOUNDED` before `EXCLUDE`.
-pub(in crate::syntax) const CURRENT_ROW: &str = "current row";
-pub(in crate::syntax) const UNBOUNDED_OFFSET: &str = "unbounded offset";
+pub(in crate::syntax) const CURRENT_ROW: &str = marker!("current row");
+pub(in crate::syntax) const UNBOUNDED_OFFSET: &str = marker!("unbounded offset");
 
 /// The `FOR length` clause of an unfinished `SUBSTRING` call.
 struct LengthClause {
@@ -53,7 +54,7 @@ fn read_exclusion(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
         tokens.extend(ahead.eat("unbounded").then(|| quote(UNBOUNDED_OFFSET)));
         side = ahead.eat_any(&["preceding", "following"])?;
     }
-    let clause = ahead.eat_any(&EXCLUSIONS.map(|it| it.0))?;
+    let (clause, _) = EXCLUSIONS.into_iter().find(|it| ahead.eat(&it.0[MARKER_PREFIX.len()..]))?;
     if !ahead.is_at(")") {
         return None;
     }

@@ -12,7 +12,7 @@ use crate::syntax::sql_json::JSON_TABLE;
 use crate::syntax::tokens::{TokenCursor, is_token};
 
 /// The function that encloses a target such as `a[1].b`.
-pub(in crate::syntax) const ASSIGNED_PART: &str = "assigned part";
+pub(in crate::syntax) const ASSIGNED_PART: &str = marker!("assigned part");
 
 /// The clause that is being read within one pair of brackets.
 #[derive(Clone, Copy, PartialEq)]

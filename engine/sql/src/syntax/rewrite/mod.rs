@@ -1,8 +1,8 @@
 //! Rewrites valid PostgreSQL that `sqlparser` rejects into forms that it reads, and writes tokens
 //! back as source.
 //!
-//! Some syntax is encoded as a reserved quoted name, which later stages recognize. For example,
-//! `(row).*` becomes `(row)."all fields"`.
+//! Some syntax is encoded as a *marker*: a name that no source can contain, which later stages
+//! recognize. For example, `(row).*` becomes `(row)."all fields"`, with the prefix of `marker!`.
 
 pub(super) mod calls;
 pub(super) mod enclose;
@@ -16,11 +16,11 @@ use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use super::tokens::TokenCursor;
 
 /// The name that marks the argument after `VARIADIC`.
-pub(crate) const VARIADIC_ARGUMENT: &str = "variadic argument";
+pub(crate) const VARIADIC_ARGUMENT: &str = marker!("variadic argument");
 /// The field that stands for the `*` of `(row).*`.
-pub(crate) const ALL_FIELDS: &str = "all fields";
+pub(crate) const ALL_FIELDS: &str = marker!("all fields");
 /// Precedes the source of an expression in the target list of `ON CONFLICT`.
-pub(crate) const KEY_EXPRESSION: &str = "key expression ";
+pub(crate) const KEY_EXPRESSION: &str = marker!("key expression ");
 
 /// The source of `tokens`, without comments.
 pub(crate) fn write_tokens(tokens: &[TokenWithSpan]) -> String {

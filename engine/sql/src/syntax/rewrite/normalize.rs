@@ -18,23 +18,23 @@ use crate::base::SqlResult;
 use crate::syntax::tokens::{TokenCursor, is_token};
 
 /// The function that stands for `GROUPING SETS`.
-pub(crate) const GROUPING_SETS: &str = "grouping sets";
+pub(crate) const GROUPING_SETS: &str = marker!("grouping sets");
 /// The first key of `GROUP BY DISTINCT`.
-pub(crate) const DISTINCT_SETS: &str = "distinct sets";
+pub(crate) const DISTINCT_SETS: &str = marker!("distinct sets");
 /// The function that marks the count of `FETCH ... WITH TIES`.
-pub(crate) const WITH_TIES: &str = "with ties";
+pub(crate) const WITH_TIES: &str = marker!("with ties");
 /// The function that stands for `ROWS FROM`.
-pub(in crate::syntax) const ROWS_FROM: &str = "rows from";
+pub(in crate::syntax) const ROWS_FROM: &str = marker!("rows from");
 /// The alias before a column definition list that has none.
-pub(crate) const OMITTED_ALIAS: &str = "omitted alias";
+pub(crate) const OMITTED_ALIAS: &str = marker!("omitted alias");
 /// A CTE whose `WITH` tells `sqlparser` that parentheses contain a query.
-pub(crate) const QUERY_MARKER: &str = "query marker";
+pub(crate) const QUERY_MARKER: &str = marker!("query marker");
 /// The prefixes that stand for `ANY` and `ALL` after an operator that is not a comparison.
-pub(in crate::syntax) const ANY_ELEMENT: &str = "any element";
-pub(crate) const ALL_ELEMENTS: &str = "all elements";
+pub(in crate::syntax) const ANY_ELEMENT: &str = marker!("any element");
+pub(crate) const ALL_ELEMENTS: &str = marker!("all elements");
 /// The columns that stand for these clauses in the `INSERT` of `MERGE`.
-pub(in crate::syntax) const DEFAULT_VALUES: &str = "default values";
-pub(in crate::syntax) const OVERRIDING_SYSTEM: &str = "overriding system value";
+pub(in crate::syntax) const DEFAULT_VALUES: &str = marker!("default values");
+pub(in crate::syntax) const OVERRIDING_SYSTEM: &str = marker!("overriding system value");
 
 const QUERY_STARTS: [&str; 9] =
     ["select", "with", "values", "table", "insert", "update", "delete", "merge", "("];
@@ -471,7 +471,7 @@ impl ClauseNormalizer<'_> {
                 return Err(self.cursor.refuse("OVERRIDING USER VALUE", "Omit the column."));
             }
             // The clause becomes a marker at the end of the column list, which is added if absent.
-            (Keyword::OVERRIDING, _) if self.cursor.eat(OVERRIDING_SYSTEM) => {
+            (Keyword::OVERRIDING, _) if self.cursor.eat("overriding system value") => {
                 if *self.previous() == Token::RParen {
                     self.insert(self.output.len() - 1, [Token::Comma, quote(OVERRIDING_SYSTEM)]);
                 } else {

@@ -255,7 +255,7 @@ impl<'a> ClientConnection<'a> {
         match frame.decode()? {
             ClientMessage::Query(text) => Box::pin(self.run_simple_query(&text)).await?,
             ClientMessage::Parse(message) => Box::pin(self.parse_statement(message)).await?,
-            ClientMessage::Bind(message) => self.bind_portal(message)?,
+            ClientMessage::Bind(message) => self.bind_portal(message).await?,
             ClientMessage::Describe(MessageTarget::Statement(name)) => {
                 self.describe_statement(&name)?
             }

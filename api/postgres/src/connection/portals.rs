@@ -182,13 +182,18 @@ impl ClientConnection<'_> {
     }
 
     /// Handles `Bind`, which creates a portal from a prepared statement and parameter values.
-    pub(super) fn bind_portal(&mut self, message: Bind) -> SqlResult<()> {
+    pub(super) async fn bind_portal(&mut self, message: Bind) -> SqlResult<()> {
         let statement =
             self.find_statement(message.statement_name.as_deref().unwrap_or_default())?;
         if statement.source.as_ref().is_some_and(|source| !source.can_run_after_failure()) {
             self.session.check_usable()?;
         }
         let parameters = self.decode_parameters(&statement, &message)?;
+        if let (Some(source), Some(description)) = (&statement.source, &statement.description)
+            && self.session.has_newer_definitions(source)
+        {
+            Box::pin(self.session.revalidate_description(source, description)).await?;
+        }
         let name = message.portal_name.unwrap_or_default();
         if name.is_empty() {
             self.portals.remove("");

@@ -4,11 +4,13 @@
 //! describes an unnamed statement locally, because the next step reveals the leader's catalog.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use aerodb_engine::sql::check_columns;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{DeclaredType, PreparedStatement, SqlError, SqlResult, SqlType};
 
-use super::{DatabaseSession, StatementDescription};
+use super::{DatabaseSession, SessionStatement, StatementDescription};
 
 /// How long a client relies on a description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +58,34 @@ impl DatabaseSession {
             parameters: prepared.parameter_types().to_vec(),
             declared_parameters: declared_parameters.collect(),
         })
+    }
+
+    /// Records that the client knows the current columns of `statement`.
+    pub(super) fn record_description(&self, statement: &SessionStatement) -> SqlResult<()> {
+        statement.described_revision.store(self.view()?.catalog_revision(), Relaxed);
+        Ok(())
+    }
+
+    /// Whether this node has seen DDL since it described the columns of `statement`.
+    pub(crate) fn has_newer_definitions(&self, statement: &SessionStatement) -> bool {
+        let described = statement.described_revision.load(Relaxed);
+        described != u64::MAX && self.view().is_ok_and(|view| view.catalog_revision() > described)
+    }
+
+    /// Fails if `statement` no longer returns the columns of `description`. Its execution checks
+    /// this too, but drivers that pipeline statements expect the error before `BindComplete`.
+    pub(crate) async fn revalidate_description(
+        &mut self,
+        statement: &SessionStatement,
+        description: &StatementDescription,
+    ) -> SqlResult<()> {
+        let StatementDescription { parameters, declared_parameters, columns } = description;
+        let usage = DescriptionUse::Lasting;
+        let prepared = self
+            .prepare_description(statement.text(), parameters, declared_parameters, usage)
+            .await?;
+        check_columns(columns.clone(), prepared.describe()?)?;
+        self.record_description(statement)
     }
 
     /// Prepares a statement in order to describe it. The local catalog is enough if it is recent

@@ -118,6 +118,9 @@ impl DatabaseSession {
                 if !returns_rows(verb) {
                     description.columns = None;
                 }
+                if usage == DescriptionUse::Lasting && description.columns.is_some() {
+                    self.record_description(statement)?;
+                }
             }
             SessionCommand::Explain { is_analyzed, query_offset } => {
                 description = self

@@ -27,6 +27,9 @@ pub struct SessionStatement {
     pub(super) action: StatementAction,
     /// The latest catalog revision at which it was found to write one row, or else `u64::MAX`.
     pub(super) point_write_revision: AtomicU64,
+    /// The catalog revision at which its columns were last described, or `u64::MAX` if no
+    /// client keeps a description.
+    pub(super) described_revision: AtomicU64,
 }
 
 /// How a statement is executed.
@@ -145,6 +148,7 @@ fn split_statements(script: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
             preceding_characters,
             action,
             point_write_revision: AtomicU64::new(u64::MAX),
+            described_revision: AtomicU64::new(u64::MAX),
         }));
     }
     Ok(statements)

@@ -203,7 +203,10 @@ fn is_same_wire_type(expected: &SqlType, current: &SqlType) -> bool {
 }
 
 /// Fails if the client expects columns, and cannot decode the `current` ones as those.
-fn check_columns(expected: Option<Arc<RowType>>, current: Option<Arc<RowType>>) -> SqlResult<()> {
+pub fn check_columns(
+    expected: Option<Arc<RowType>>,
+    current: Option<Arc<RowType>>,
+) -> SqlResult<()> {
     let Some(expected) = expected.map(SqlType::Row) else { return Ok(()) };
     if current.is_some_and(|it| is_same_wire_type(&expected, &SqlType::Row(it))) {
         return Ok(());

@@ -36,7 +36,8 @@ pub use aerodb_sql as interpreter;
 pub use aerodb_sql::catalog::names::{quote_always, quote_string};
 pub(crate) use connection::{ConnectionStatement, StatementMode, attach_lasting_changes};
 pub use connection::{
-    PreparedRead, encode_connection_state, pack_columns, unpack_columns, update_connection_state,
+    PreparedRead, check_columns, encode_connection_state, pack_columns, unpack_columns,
+    update_connection_state,
 };
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX};
 pub(crate) use execute::{PARSE_STEPS_PER_BYTE, check_row_counts, execute, execute_with_state};

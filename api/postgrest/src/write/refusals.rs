@@ -2,6 +2,7 @@
 //! of constraints in them.
 
 use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::index::DeclaredKey;
 use aerodb_engine::json::Value;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
@@ -72,12 +73,17 @@ impl RowWrite<'_> {
                 let ReasonKind::UniqueIndex(name) = problem.reason()? else { return None };
                 let collection = catalog.get(self.collection)?;
                 let index = collection.indexes.iter().find(|it| it.name == *name)?;
-                let mut columns = Vec::new();
-                for field in &index.fields {
-                    let mut declared = collection.sql_table.iter().flat_map(|it| &it.columns);
-                    let column = declared.find(|it| it.field == field.path);
-                    columns.push(column.map_or(field.path.as_str(), |it| it.name.as_str()));
-                }
+                let declared = collection
+                    .sql_table
+                    .as_ref()
+                    .map(|it| it.columns.as_slice())
+                    .unwrap_or_default();
+                let keys: Vec<_> = index
+                    .fields
+                    .iter()
+                    .map(|it| DeclaredKey::new(&it.path, declared).render())
+                    .collect();
+                let columns: Vec<_> = keys.iter().map(String::as_str).collect();
                 (index.name.clone(), self.key(&columns, problem))
             }
         };

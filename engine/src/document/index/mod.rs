@@ -17,6 +17,7 @@
 pub(crate) mod bounds;
 mod compact;
 mod coverage;
+mod declared_key;
 mod decode;
 pub(crate) mod encode;
 mod expiry;
@@ -34,6 +35,7 @@ mod typed;
 mod vector;
 
 pub(crate) use crate::storage::state::entry_role::{EntryRole, EntryRoles};
+pub use declared_key::DeclaredKey;
 pub(crate) use decode::EntryDecoder;
 pub(crate) use functions::{
     KeyFunction, TextTransform, apply_key_functions, find_function_level, find_function_problem,

@@ -19,9 +19,7 @@ use crate::decide::locks::LockTarget;
 use crate::decide::overlay::index_entries::{read_unique_value, refuse_duplicate};
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::document::ids::parse_integer_id;
-use crate::document::index::{
-    CompiledIndex, KeyFunction, apply_key_functions, split_key_functions,
-};
+use crate::document::index::{CompiledIndex, DeclaredKey, apply_key_functions};
 use crate::document::json::{JsonType, Value};
 use crate::storage::error::Error;
 use crate::storage::state::keys;
@@ -337,16 +335,6 @@ impl OverlayHost<'_, '_> {
     }
 }
 
-/// An index key as SQL, such as `lower(email)`.
-fn render_key_expression(column: &str, functions: &[KeyFunction]) -> String {
-    functions.iter().fold(column.to_owned(), |inner, function| match function {
-        KeyFunction::Lower => format!("lower({inner})"),
-        KeyFunction::Upper => format!("upper({inner})"),
-        KeyFunction::Trim => format!("TRIM(BOTH FROM {inner})"),
-        _ => inner,
-    })
-}
-
 /// A document's values in an index, as in `Key (email)=(ann@example.com)`.
 pub(in crate::decide::sql) fn describe_key(
     index: &CompiledIndex,
@@ -366,18 +354,10 @@ pub(in crate::decide::sql) fn describe_key(
     let mut names = Vec::new();
     let mut values = Vec::new();
     for field in &index.definition.fields {
-        let (path, mut functions) = split_key_functions(&field.path);
-        let column =
-            columns.iter().find(|it| it.field == path || (it.field.is_empty() && it.name == path));
-        // These functions implement the equality of a type, and are not part of the declared key.
-        if functions.contains(&KeyFunction::Interval)
-            || column.is_some_and(|it| it.sql_type == "citext")
-        {
-            functions.clear();
-        }
-        names.push(render_key_expression(column.map_or(path, |it| it.name.as_str()), &functions));
-        let stored = members.get(path);
-        let computed = stored.and_then(|value| apply_key_functions(&functions, value));
+        let key = DeclaredKey::new(&field.path, columns);
+        names.push(key.render());
+        let stored = members.get(key.path);
+        let computed = stored.and_then(|value| apply_key_functions(&key.functions, value));
         values.push(describe(computed.as_ref().or(stored)));
     }
     Ok(format!("Key ({})=({})", names.join(", "), values.join(", ")))

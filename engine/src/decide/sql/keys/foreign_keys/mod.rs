@@ -18,7 +18,7 @@ use aerodb_sql::{LockMode, RowOperation, SqlError, SqlMeter};
 pub(in crate::decide::sql) use actions::ActionState;
 pub(in crate::decide::sql) use definitions::{ForeignKey, KeyDirection, find_table};
 pub(in crate::decide::sql) use found::FoundKeys;
-use sides::KeyValue;
+use sides::{KeySide, KeyValue};
 
 use super::changes::{ChangeOrigin, DocumentChange};
 use super::constraints::ConstraintScope;
@@ -26,6 +26,7 @@ use super::unique_keys::describe_key;
 use crate::catalog::sql::errors::unsupported;
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::write::references;
+use crate::document::ids::parse_integer_id;
 
 /// A value that a write has added to an outgoing key, or removed from an incoming one.
 pub(in crate::decide::sql) struct KeyTask {
@@ -241,9 +242,45 @@ impl OverlayHost<'_, '_> {
         parts.flat_map(|it| &it.annotations).any(|it| it.kind() == SqlAnnotationKind::DisabledKeys)
     }
 
+    /// The value of `task`, as in `Key (team)=(9)`, if the caller can read the whole written table.
+    fn describe_value(&self, task: &KeyTask) -> Result<Option<String>, HostError> {
+        let KeyTask { change, key, value, direction } = task;
+        if !self.is_privileged(change.collection) {
+            return Ok(None);
+        }
+        let side = match (direction, &key.index, &change.new) {
+            (KeyDirection::Outgoing, Some(index), Some(new)) => {
+                let columns = self.list_declared_columns(change.collection);
+                return Ok(Some(describe_key(index, columns, &new.record)?));
+            }
+            (KeyDirection::Outgoing, ..) => &key.referencing,
+            (KeyDirection::Incoming, ..) => &key.referenced,
+        };
+        let Some(table) = self.schema.table(side.collection()) else { return Ok(None) };
+        let (positions, values) = match (side, value, table.id_column()) {
+            (KeySide::Columns { columns, .. }, KeyValue::Columns(values), _) => {
+                (columns.clone(), values.iter().map(ToString::to_string).collect::<Vec<_>>())
+            }
+            (KeySide::DocumentId { .. }, KeyValue::Id(id), Some(position)) => {
+                let reference = key.index.as_ref().and_then(|it| it.definition.reference.as_ref());
+                let shown = match parse_integer_id(id) {
+                    Some(number) if reference.is_some_and(|it| it.integer_ids) => {
+                        number.to_string()
+                    }
+                    _ => id.clone(),
+                };
+                (vec![position], vec![shown])
+            }
+            _ => return Ok(None),
+        };
+        let columns = &table.table.definition.columns;
+        let names: Vec<_> = positions.iter().map(|at| columns[*at].name.as_str()).collect();
+        Ok(Some(format!("Key ({})=({})", names.join(", "), values.join(", "))))
+    }
+
     /// As in PostgreSQL with row-level security, the error reveals no other row.
     fn report_violation(&self, task: &KeyTask) -> Result<SqlError, HostError> {
-        let KeyTask { change, key, .. } = task;
+        let key = &task.key;
         let referrer = self.name_table(key.referencing.collection());
         let target = self.name_table(key.referenced.collection());
         if task.is_suspended() {
@@ -253,21 +290,15 @@ impl OverlayHost<'_, '_> {
             return Ok(unsupported(message, hint).with_constraint(&key.name));
         }
         let violates = format!("violates foreign key constraint \"{}\"", key.name);
+        let value = self.describe_value(task)?.unwrap_or_else(|| "Key".to_owned());
         let message;
         let detail;
         if task.direction == KeyDirection::Incoming {
             message = format!(
                 "update or delete on table \"{target}\" {violates} on table \"{referrer}\""
             );
-            detail = format!("Key is still referenced from table \"{referrer}\".");
+            detail = format!("{value} is still referenced from table \"{referrer}\".");
         } else {
-            let value = match (&key.index, &change.new) {
-                (Some(index), Some(new)) if self.is_privileged(change.collection) => {
-                    let columns = self.list_declared_columns(change.collection);
-                    describe_key(index, columns, &new.record)?
-                }
-                _ => "Key".to_owned(),
-            };
             message = format!("insert or update on table \"{referrer}\" {violates}");
             detail = format!("{value} is not present in table \"{target}\".");
         }

@@ -36,6 +36,9 @@ pub(crate) struct KeySearch {
     pub(crate) keys: Vec<ProgramSyntax>,
     /// Returns the storage key of a conflicting row. Its variables are the values of `keys`.
     pub(crate) query: ProgramSyntax,
+    /// Like `query`, but returns an array of up to two keys, because a stored row finds itself.
+    pub(crate) pair_query: ProgramSyntax,
+    pub(crate) definition: ExpressionKey,
 }
 
 impl KeySearch {
@@ -55,7 +58,7 @@ impl KeySearch {
             variables.push(variable);
         }
         let query = format!(
-            "(select {} from {}.{} where {} limit 1)",
+            "select {} from {}.{} where {}",
             quote_always(DOCUMENT_ID_COLUMN),
             quote_always(&table.schema),
             quote_always(&table.name),
@@ -67,7 +70,12 @@ impl KeySearch {
             is_exclusion: !key.operators.is_empty(),
             predicate: key.predicate.as_deref().map(&parse).transpose()?,
             keys: key.expressions.iter().map(|it| parse(it)).collect::<SqlResult<_>>()?,
-            query: parse_standalone(&tokenize(&query)?, &variables)?,
+            query: parse_standalone(&tokenize(&format!("({query} limit 1)"))?, &variables)?,
+            pair_query: parse_standalone(
+                &tokenize(&format!("array({query} limit 2)"))?,
+                &variables,
+            )?,
+            definition: key.clone(),
         })
     }
 }

@@ -11,6 +11,7 @@
 
 mod column_order;
 mod conflicts;
+mod constraint_triggers;
 mod generated;
 mod inputs;
 mod merge;

@@ -87,8 +87,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) has_auth_role: bool,
     /// The table whose locked rows are about to be deleted, and not updated.
     pub(super) locked_for_delete: Option<u32>,
-    /// The constraint whose trigger is running, if locks are tracked.
-    pub(super) searched_constraint: Option<String>,
+    /// The hash of the constraint and key that a trigger is searching for, if locks are tracked.
+    pub(super) searched_key: Option<u64>,
     /// Set for a script that may switch roles.
     pub(super) assumed: Option<super::AssumedCallers<'w>>,
     /// The innermost statement, and those that enclose it.
@@ -128,7 +128,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
                 .map_or(TriggerMode::Off, |run| TriggerMode::of_skipping_request(&run.settings)),
             has_auth_role: false,
             locked_for_delete: None,
-            searched_constraint: None,
+            searched_key: None,
             assumed: None,
             statement: RunningStatement::default(),
             outer_statements: Vec::new(),

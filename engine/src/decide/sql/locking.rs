@@ -221,16 +221,16 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Locks what a constraint's search for a conflicting row examines. Two rows can only conflict
-    /// if their searches have the same equality conditions, so those name the lock.
+    /// if their searches have the same key and equality conditions, so those name the lock.
     fn lock_searched_values(&self, request: &ScanRequest<'_>) {
-        let Some(constraint) = &self.searched_constraint else { return };
+        let Some(key) = self.searched_key else { return };
         // Tests can enable this deliberate bug, to verify that they detect a missing lock.
         if planted!("constraint-unlocked") {
             return;
         }
         let mut values: Vec<_> = request.conditions.iter().filter_map(describe_equality).collect();
         values.sort_unstable();
-        let target = LockTarget::of_value(request.table.definition.id, (constraint, values));
+        let target = LockTarget::of_value(request.table.definition.id, (key, values));
         self.writer.overlay.request_lock(target, LockMode::Exclusive);
     }
 }

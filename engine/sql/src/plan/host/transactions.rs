@@ -72,9 +72,15 @@ pub trait TransactionHost {
     /// Whether the transaction stays open after this call, concurrently with other writes.
     fn is_interactive(&self) -> bool;
 
-    /// Names the constraint whose trigger is about to search its table for a conflicting row.
-    /// `None` follows the search.
-    fn set_searched_constraint(&mut self, name: Option<&str>);
+    /// Announces that a constraint's trigger is about to search its table. Rows can conflict only
+    /// if their searches have the same `hash`. `None` follows the search.
+    fn set_searched_key(&mut self, hash: Option<u64>);
+
+    /// Lets the statement wait and run again if another transaction is changing the row `key`.
+    fn await_conflicting_row(&self, table: &SqlTable, key: &str);
+
+    /// Whether an error may show the caller the values of any row of `table`.
+    fn can_reveal_keys(&self, table: &SqlTable) -> bool;
 }
 
 /// A host that commits nothing, so it assigns no IDs or revisions and defers no constraints.
@@ -146,7 +152,13 @@ impl<Host: WithoutTransactions> TransactionHost for Host {
         false
     }
 
-    fn set_searched_constraint(&mut self, _: Option<&str>) {}
+    fn set_searched_key(&mut self, _: Option<u64>) {}
+
+    fn await_conflicting_row(&self, _: &SqlTable, _: &str) {}
+
+    fn can_reveal_keys(&self, _: &SqlTable) -> bool {
+        false
+    }
 }
 
 /// The revision at which a transaction commits.

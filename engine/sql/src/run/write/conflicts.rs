@@ -12,6 +12,12 @@ use crate::run::{QueryContext, QueryFrame, SqlSession};
 use crate::syntax::program::ProgramSyntax;
 use crate::value::{SqlType, SqlValue};
 
+/// The key of a row under a constraint without an index.
+pub(super) struct SearchedKey {
+    pub(super) values: Vec<SqlValue>,
+    pub(super) types: Vec<SqlType>,
+}
+
 impl SqlSession<'_> {
     /// Returns the first stored row that conflicts with `proposed` under the constraints of
     /// `conflict`. `base` is the first slot of the table's row.
@@ -69,22 +75,50 @@ impl SqlSession<'_> {
         search: &KeySearch,
         proposed: &[SqlValue],
     ) -> SqlResult<Option<StoredRow>> {
+        let Some(key) = self.compute_key(table, search, proposed)? else { return Ok(None) };
+        let (storage_key, _) = self.evaluate_now(&search.query, &key.values, &key.types)?;
+        if storage_key.is_null() {
+            return Ok(None);
+        }
+        self.host.await_conflicting_row(table, storage_key.str());
+        self.host.read_row(table, storage_key.str())
+    }
+
+    /// The key of `row`, or `None` if it is outside a partial constraint.
+    pub(super) fn compute_key(
+        &mut self,
+        table: &SqlTable,
+        search: &KeySearch,
+        row: &[SqlValue],
+    ) -> SqlResult<Option<SearchedKey>> {
         let row_types = &table.field_types;
         if let Some(predicate) = &search.predicate {
-            let (is_covered, _) = self.evaluate_now(predicate, proposed, row_types)?;
+            let (is_covered, _) = self.evaluate_now(predicate, row, row_types)?;
             if !is_covered.is_true() {
                 return Ok(None);
             }
         }
-        let keys = search.keys.iter().map(|key| self.evaluate_now(key, proposed, row_types));
+        let keys = search.keys.iter().map(|key| self.evaluate_now(key, row, row_types));
         let (values, types): (Vec<_>, Vec<_>) = keys.collect::<SqlResult<_>>()?;
-        let (storage_key, _) = self.evaluate_now(&search.query, &values, &types)?;
-        if storage_key.is_null() { Ok(None) } else { self.host.read_row(table, storage_key.str()) }
+        Ok(Some(SearchedKey { values, types }))
+    }
+
+    /// Runs a part of a key search on `table`. Like an index, it ignores the caller's policies.
+    pub(super) fn run_search<T>(
+        &mut self,
+        table: &SqlTable,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let was_definer = self.set_definer(true);
+        let author = self.find_table_author(table);
+        let result = self.run_as_author(author, run);
+        self.set_definer(was_definer);
+        result
     }
 
     /// Returns the value and type of the only expression in `program`, whose variables have
     /// `values`. It sees the rows that the statement has already written.
-    fn evaluate_now(
+    pub(super) fn evaluate_now(
         &mut self,
         program: &ProgramSyntax,
         values: &[SqlValue],

@@ -9,10 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::constraint_triggers::is_conflict;
 use super::row_events::{PendingTrigger, RowEvent, TransitionTable};
 use super::row_set::RowSet;
 use super::{PendingWrite, RowChange, WriteCause, matches_trigger_event};
-use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::base::SqlResult;
 use crate::catalog::{SqlTable, SqlTrigger, TableField};
 use crate::plan::host::CascadeAction;
 use crate::run::SqlSession;
@@ -82,11 +83,6 @@ impl StatementEvents {
         let (at, target) = waiting.min_by_key(|(_, it)| it.position)?;
         written.is_none_or(|it| target.position < it).then_some(at)
     }
-}
-
-/// Whether the trigger of a unique or exclusion constraint has found a conflicting row.
-fn is_conflict(error: &SqlError) -> bool {
-    matches!(error.code, sqlstate::UNIQUE_VIOLATION | sqlstate::EXCLUSION_VIOLATION)
 }
 
 impl SqlSession<'_> {
@@ -310,9 +306,11 @@ impl SqlSession<'_> {
             return self.defer_trigger(pending);
         }
         let constraint = trigger.enforced_constraint();
-        self.host.set_searched_constraint(constraint);
+        if let Some(name) = constraint {
+            self.announce_search(name, change)?;
+        }
         let fired = self.fire_trigger(trigger, change, SqlValue::Null).map(drop);
-        self.host.set_searched_constraint(None);
+        self.host.set_searched_key(None);
         // As in PostgreSQL, a deferred constraint queues a second check only after a conflict.
         if let Err(error) = &fired
             && is_conflict(error)
@@ -320,7 +318,7 @@ impl SqlSession<'_> {
         {
             return self.defer_trigger(pending);
         }
-        fired
+        self.report_conflict(trigger, change, fired)
     }
 
     /// Fires the deferred triggers, including those that they queue.
@@ -331,7 +329,8 @@ impl SqlSession<'_> {
             for at in 0..queued.len() {
                 let pending = queued.read(at)?;
                 let trigger = &self.catalog.triggers(&pending.change.table)[pending.trigger];
-                self.fire_trigger(trigger, &pending.change, SqlValue::Null)?;
+                let fired = self.fire_trigger(trigger, &pending.change, SqlValue::Null).map(drop);
+                self.report_conflict(trigger, &pending.change, fired)?;
                 self.meter.computed_bytes = computed_bytes;
             }
         }

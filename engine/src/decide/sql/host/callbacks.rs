@@ -565,10 +565,20 @@ impl TransactionHost for OverlayHost<'_, '_> {
         self.is_connection_transaction()
     }
 
-    fn set_searched_constraint(&mut self, name: Option<&str>) {
+    fn set_searched_key(&mut self, hash: Option<u64>) {
         if self.writer.overlay.locks.is_tracked() {
-            self.searched_constraint = name.map(str::to_owned);
+            self.searched_key = hash;
         }
+    }
+
+    fn await_conflicting_row(&self, table: &SqlTable, key: &str) {
+        if let Ok(table) = self.schema.mapped(table) {
+            self.writer.overlay.await_row(table.id(), key, aerodb_sql::LockMode::RowShare);
+        }
+    }
+
+    fn can_reveal_keys(&self, table: &SqlTable) -> bool {
+        self.schema.mapped(table).is_ok_and(|table| self.is_privileged(table.id()))
     }
 }
 

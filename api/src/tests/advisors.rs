@@ -312,3 +312,20 @@ async fn a_policy_helper_is_reported_if_its_limit_picks_any_row() {
     }
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_that_serves_no_query_is_reported() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table events (id int primary key, kind text, payload jsonb);
+         create index by_kind on events (kind);
+         create index by_payload on events using gin (payload);
+         insert into events (id) select generate_series(1, 300)",
+    )
+    .await;
+    let findings = list_items(&api, "/admin/advisors", "skipped_index").await;
+    assert_eq!(findings.len(), 1, "{findings:?}");
+    assert_eq!(findings[0]["object"], "public.by_payload");
+    assert_eq!(findings[0]["severity"], "warning");
+    api.end().await;
+}

@@ -47,6 +47,7 @@ const KINDS: Record<Finding['kind'], { title: string; tab?: string; danger?: str
     danger: 'Apps can no longer call this function before a user signs in.',
   },
   missing_index: { title: 'Missing index', tab: 'indexes' },
+  skipped_index: { title: 'Index serves no query', tab: 'indexes' },
   unindexed_policy: { title: 'Policy without an index', tab: 'policies' },
   unused_index: {
     title: 'Unused index',

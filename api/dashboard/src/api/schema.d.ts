@@ -4210,7 +4210,7 @@ export interface components {
          * @description The kind of a problem.
          * @enum {string}
          */
-        AdvisorKind: "query_near_limit" | "rls_disabled" | "auth_users_exposed" | "security_definer_view" | "materialized_view_in_api" | "recursive_policy" | "anonymous_definer" | "unordered_policy_limit" | "policy_translation_kept" | "policy_owner_unknown" | "function_call_changed" | "index_translation_changed" | "unique_key_outdated" | "generated_value_stale" | "policy_translation_changed" | "missing_index" | "unindexed_policy" | "unused_index";
+        AdvisorKind: "query_near_limit" | "rls_disabled" | "auth_users_exposed" | "security_definer_view" | "materialized_view_in_api" | "recursive_policy" | "anonymous_definer" | "unordered_policy_limit" | "policy_translation_kept" | "policy_owner_unknown" | "function_call_changed" | "index_translation_changed" | "unique_key_outdated" | "generated_value_stale" | "policy_translation_changed" | "missing_index" | "skipped_index" | "unindexed_policy" | "unused_index";
         /** @description The problems that the advisors have found. */
         AdvisorReport: {
             /** @description The problems, most severe first. */

@@ -18,9 +18,11 @@ use super::join_materialized_views;
 use super::routines::describe_function;
 use crate::model::grants::GrantObject;
 use crate::model::names::free_name;
+use crate::model::plan::{NoteCause, NoteKind, NoteSubject};
 use crate::model::roles::CLIENT_ROLES;
 use crate::model::{DefinitionModel, describe_key};
 use crate::planning::load::load_stored;
+use crate::planning::stored_state::StoredState;
 use crate::planning::{StoredCatalog, run_guarded};
 use crate::rendering::{quote_key, quote_name};
 use usage::{FollowedCalls, SchemaUsage, bind_relation};
@@ -205,6 +207,27 @@ impl<'s> SchemaAdvisor<'s> {
             add(facts, format!("view {}", describe_key(key)));
         }
         dependents
+    }
+
+    /// The SQL indexes that are not built or can serve no query, each with the reason.
+    pub fn list_skipped_indexes(&self) -> SqlResult<Vec<(SchemaFinding, String)>> {
+        let derivation = run_guarded(|| Ok(StoredState::load(self.stored)?.derivation))
+            .map_err(|failure| failure.error)?;
+        let mut findings = Vec::new();
+        for (key, table) in derivation.tables.iter() {
+            for note in &table.translation.notes {
+                let NoteSubject::Index(name) = &note.subject else { continue };
+                let reason = match (note.kind, note.cause) {
+                    (NoteKind::Missing, _) => format!("{}; {}", note.text, note.advice),
+                    (_, NoteCause::UnusedIndex) => note.text.clone(),
+                    _ => continue,
+                };
+                let object = quote_key(&FullName::new(key.schema.clone(), name.clone()));
+                let collection = Some(table.collection.name.clone());
+                findings.push((SchemaFinding { object, collection, ..Default::default() }, reason));
+            }
+        }
+        Ok(findings)
     }
 
     /// Returns the SQL indexes that enforce no constraint and that no query uses. `is_unused` maps

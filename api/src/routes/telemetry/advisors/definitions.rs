@@ -4,6 +4,7 @@ use aerodb_ddl::{
     FullName, NativePredicate, SchemaAdvisor, SchemaFinding, StoredCatalog, ViewExposure,
 };
 use aerodb_engine::StateView;
+use aerodb_engine::view::ADVISED_ROWS_MIN;
 use serde_json::Value;
 
 use super::AdvisorSeverity::{Critical, Info, Warning};
@@ -39,6 +40,15 @@ pub(super) fn list_findings(
         let detail = "Access depends on this LIMIT 1 without ORDER BY. If several rows match, any \
                       of them can decide. Add a unique constraint or ORDER BY, or use EXISTS.";
         findings.push(describe(AdvisorKind::UnorderedPolicyLimit, Warning, helper, detail));
+    }
+    for (index, reason) in advisor.list_skipped_indexes().map_err(Problem::internal)? {
+        let rows = match index.collection.as_deref().and_then(|name| view.collection(name)) {
+            Some(table) => view.stats(&table)?.documents,
+            None => 0,
+        };
+        let severity = if rows >= ADVISED_ROWS_MIN { Warning } else { Info };
+        let detail = format!("Queries that need this index scan the table instead: {reason}.");
+        findings.push(describe(AdvisorKind::SkippedIndex, severity, index, &detail));
     }
     for index in advisor.list_unused_indexes(unused) {
         let detail = "No query has used this index since the nodes started. It slows down writes \

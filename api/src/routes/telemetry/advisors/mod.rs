@@ -86,6 +86,7 @@ enum AdvisorKind {
     GeneratedValueStale,
     PolicyTranslationChanged,
     MissingIndex,
+    SkippedIndex,
     UnindexedPolicy,
     UnusedIndex,
 }

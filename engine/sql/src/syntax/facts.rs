@@ -40,6 +40,8 @@ pub enum CodeFeature {
     RelativeTime,
     /// Syntax that nodes below feature level 10 cannot parse, such as `MERGE`.
     Level10Syntax,
+    /// Syntax that nodes below feature level 11 cannot parse, such as a long list of `OR`.
+    Level11Syntax,
     /// A statement that does not parse, so the facts are incomplete.
     InvalidSyntax,
 }

@@ -9,6 +9,7 @@ macro_rules! marker {
     };
 }
 
+mod chains;
 pub mod commands;
 pub(crate) mod conditions;
 pub(crate) mod dialect;

@@ -6,7 +6,9 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::MARKER_PREFIX;
+use super::chains::{ListWeight, check_chain_length};
 use super::dialect::MeteredDialect;
+use super::facts::CodeFeature;
 use super::lower::expr::TreeLowering;
 use super::memory::{SMALL_QUERY_TOKENS_MAX, SMALL_SOURCE_BYTES_MAX, check_tree_size};
 use super::rewrite::literal_lists::parse_with_long_lists;
@@ -15,8 +17,8 @@ use super::string_literals;
 use super::tree::{QualifiedName, QuerySyntax, SyntaxSummary, TypeSyntax};
 use crate::base::lexer::take_lexeme;
 use crate::base::limits::{
-    CHAIN_TOKENS_MAX, NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SCRIPT_BYTES_MAX,
-    SOURCE_BYTES_MAX, SYNTAX_DEPTH_MAX, too_complex,
+    NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SCRIPT_BYTES_MAX, SOURCE_BYTES_MAX,
+    SYNTAX_DEPTH_MAX, too_complex,
 };
 use crate::base::{SourcePosition, SqlError, SqlResult, sqlstate};
 use crate::value::structured::{PADDED_CHARS_MAX, StructuredType};
@@ -238,67 +240,6 @@ pub(crate) fn is_token(token: &Token, text: &str) -> bool {
     }
 }
 
-/// `sqlparser` builds chains of operators in a loop, but drops them recursively. This bounds the
-/// depth of any tree that the tokens can form.
-fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
-    /// Token counts inside one pair of brackets. A comma ends a chain of operators, but not a chain
-    /// of set operations.
-    #[derive(Default)]
-    struct BracketLevel {
-        since_comma: usize,
-        set_operations: usize,
-        /// The longest chain in brackets that were closed since the last comma.
-        deepest_child: usize,
-        /// The longest chain at this level so far, including those in nested brackets.
-        longest: usize,
-        /// `since_comma` at the last `CASE`, unless an `END` has followed.
-        case_start: Option<usize>,
-        /// The longest arm of a `CASE` that `since_comma` no longer counts.
-        longest_arm: usize,
-    }
-    let mut levels = vec![BracketLevel::default()];
-    let mut follows_literal = false;
-    for TokenWithSpan { token, span } in tokens {
-        let is_closing = matches!(token, Token::RParen | Token::RBracket) && levels.len() > 1;
-        let child = levels.pop_if(|_| is_closing).map_or(0, |it| it.longest + it.set_operations);
-        let Some(level) = levels.last_mut() else { break };
-        if *token == Token::Comma {
-            level.since_comma = 0;
-            level.deepest_child = 0;
-            level.longest_arm = 0;
-        }
-        if is_token(token, "case") {
-            level.case_start = Some(level.since_comma);
-        } else if *token == Token::Comma || is_token(token, "end") {
-            level.case_start = None;
-        } else if follows_literal
-            && is_token(token, "when")
-            && let Some(start) = level.case_start
-        {
-            // The arms are siblings. Only after a literal is this word certain to end an arm.
-            level.longest_arm = level.longest_arm.max(level.since_comma - start);
-            level.since_comma = start;
-        }
-        follows_literal = matches!(token, Token::Number(..) | Token::SingleQuotedString(_));
-        let is_set_operator = matches!(token, Token::Word(_))
-            && ["union", "intersect", "except", "minus"].iter().any(|word| is_token(token, word));
-        level.set_operations += usize::from(is_set_operator);
-        level.since_comma += 1;
-        level.deepest_child = level.deepest_child.max(child);
-        level.longest =
-            level.longest.max(level.since_comma + level.deepest_child + level.longest_arm);
-        if level.longest + level.set_operations > CHAIN_TOKENS_MAX {
-            return Err(too_complex("chain_tokens_max", CHAIN_TOKENS_MAX).at(locate(*span)));
-        }
-        if matches!(token, Token::LParen | Token::LBracket) {
-            levels.push(BracketLevel::default());
-            crate::base::limits::check_syntax_depth(levels.len())
-                .map_err(|error| error.at(locate(*span)))?;
-        }
-    }
-    Ok(())
-}
-
 /// Whether a statement is one for [`parse_query`].
 pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
     [
@@ -345,6 +286,11 @@ pub(crate) fn parse_query(
         summary.has_locks = true;
         tokens = super::locking::rewrite_lock(cursor)?;
     }
+    if let Some(facts) = &mut summary.facts
+        && check_chain_length(&tokens, ListWeight::Tokens).is_err()
+    {
+        facts.features.insert(CodeFeature::Level11Syntax);
+    }
     // Facts are collected from the whole tree.
     if tokens.len() > SMALL_QUERY_TOKENS_MAX
         && summary.facts.is_none()
@@ -366,7 +312,7 @@ pub(crate) fn parse_tree<T>(
     consume: impl FnOnce(&sqlparser::ast::Statement) -> SqlResult<T>,
 ) -> SqlResult<T> {
     let start = TokenCursor::new(&tokens).position();
-    check_chain_length(&tokens)?;
+    check_chain_length(&tokens, ListWeight::Items)?;
     check_tree_size(&tokens)?;
     tokens = super::rewrite::normalize::normalize_clauses(&tokens)?;
     tokens = super::rewrite::from::rewrite_from_items(&tokens);

@@ -216,6 +216,11 @@ pub(crate) enum QueryBody {
         is_all: bool,
         sides: Box<[QuerySyntax; 2]>,
     },
+    /// The operands of a chain of `UNION` that is too long to nest.
+    UnionList {
+        is_all: bool,
+        operands: Vec<QuerySyntax>,
+    },
     Modify(Box<ModifySyntax>),
     /// A statement of a PL/pgSQL function that raises this error when it is reached.
     Invalid(SqlError),

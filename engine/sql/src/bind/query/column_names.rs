@@ -84,6 +84,7 @@ fn name_only_column(query: &QuerySyntax, rules: NamingRules) -> Option<String> {
         }
         _ if rules == NamingRules::Stored => None,
         QueryBody::Nested(inner) => name_only_column(inner, rules),
+        QueryBody::UnionList { operands, .. } => name_only_column(&operands[0], rules),
         QueryBody::SetOperation { sides, .. } => name_only_column(&sides[0], rules),
         QueryBody::Values(_) => Some("column1".to_owned()),
         _ => None,

@@ -167,6 +167,7 @@ impl QueryBinder<'_> {
             QueryBody::Values(rows) => self.bind_values(rows),
             QueryBody::Invalid(error) => Err(error.clone()),
             QueryBody::Nested(inner) => self.bind_statement(inner, false),
+            QueryBody::UnionList { is_all, operands } => self.bind_union_list(*is_all, operands),
             QueryBody::SetOperation { operator, is_all, sides } => {
                 self.bind_set_operation(*operator, *is_all, sides)
             }
@@ -330,14 +331,46 @@ impl QueryBinder<'_> {
         self.combine_sides(operator, is_all, left, right)
     }
 
-    /// Builds a set operation, with the columns of both sides cast to their common types.
-    fn combine_sides(
+    /// Binds a long `UNION` as a balanced tree. Types are still resolved from left to right, so
+    /// each operand is first cast to the types that it has in common with the earlier ones.
+    fn bind_union_list(
         &mut self,
-        operator: SetOperator,
         is_all: bool,
-        left: QueryOutput,
-        right: QueryOutput,
+        operands: &[QuerySyntax],
     ) -> SqlResult<QueryOutput> {
+        let mut outputs: Vec<QueryOutput> = Vec::new();
+        for operand in operands {
+            let mut output = self.bind_statement(operand, false)?;
+            if let Some(previous) = outputs.last() {
+                let (columns, base) = self.unify_columns(previous, &output)?;
+                output = QueryOutput { plan: project_into(output, &columns, base)?, columns };
+            }
+            outputs.push(output);
+        }
+        self.combine_halves(is_all, outputs)
+    }
+
+    /// The union of `outputs`, which must not be empty.
+    fn combine_halves(
+        &mut self,
+        is_all: bool,
+        mut outputs: Vec<QueryOutput>,
+    ) -> SqlResult<QueryOutput> {
+        if outputs.len() == 1 {
+            return Ok(outputs.remove(0));
+        }
+        let second_half = outputs.split_off(outputs.len().div_ceil(2));
+        let left = self.combine_halves(is_all, outputs)?;
+        let right = self.combine_halves(is_all, second_half)?;
+        self.combine_sides(SetOperator::Union, is_all, left, right)
+    }
+
+    /// Allocates columns with the common types of both sides. Also returns their first slot.
+    fn unify_columns(
+        &mut self,
+        left: &QueryOutput,
+        right: &QueryOutput,
+    ) -> SqlResult<(NamedExprs, usize)> {
         let pairs = left.columns.iter().zip(&right.columns);
         let declared: Vec<_> = pairs.clone().map(|(a, b)| unify_declared([&a.1, &b.1])).collect();
         for ((a, b), common) in pairs.clone().zip(&declared) {
@@ -349,6 +382,18 @@ impl QueryBinder<'_> {
         let base = self.allocate_slots(left.columns.len())?;
         let mut columns = name_slots(types.collect::<SqlResult<Vec<_>>>()?, base);
         declare_columns(&mut columns, declared);
+        Ok((columns, base))
+    }
+
+    /// Builds a set operation, with the columns of both sides cast to their common types.
+    fn combine_sides(
+        &mut self,
+        operator: SetOperator,
+        is_all: bool,
+        left: QueryOutput,
+        right: QueryOutput,
+    ) -> SqlResult<QueryOutput> {
+        let (columns, base) = self.unify_columns(&left, &right)?;
         let sides =
             Box::new([project_into(left, &columns, base)?, project_into(right, &columns, base)?]);
         Ok(QueryOutput {

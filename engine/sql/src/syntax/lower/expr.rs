@@ -37,7 +37,7 @@ pub(in crate::syntax) struct TreeLowering<'a> {
     /// The number of nodes lowered so far. It needs its own limit, because each use of a named
     /// window is lowered again, so the tree can be much larger than the source.
     nodes: usize,
-    depth: usize,
+    pub(super) depth: usize,
 }
 
 /// Refuses the first of `clauses` that is present.

@@ -9,12 +9,16 @@ use sqlparser::ast;
 
 use super::expr::{OTHER_DIALECT_HINT, TreeLowering, lower_type, refuse_clauses};
 use super::grouping::match_call;
-use crate::base::limits::{RELATIONS_MAX, too_complex};
+use crate::base::limits::{RELATIONS_MAX, SYNTAX_DEPTH_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
+use crate::syntax::facts::CodeFeature;
 use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::rewrite::normalize::{OMITTED_ALIAS, QUERY_MARKER, ROWS_FROM, WITH_TIES};
 use crate::syntax::tokens::locate;
 use crate::syntax::tree::*;
+
+/// A chain of `UNION` with more operands becomes a list.
+const NESTED_UNIONS_MAX: usize = 64;
 
 /// Refuses clauses of other dialects, given as optional or repeated fields.
 macro_rules! refuse_foreign {
@@ -180,6 +184,43 @@ impl TreeLowering<'_> {
         Ok(remove_parentheses(lowered))
     }
 
+    /// Lowers the left side of a set operation, and flattens it if it is a long chain of `UNION`.
+    fn lower_left_side(&mut self, side: &ast::SetExpr) -> SqlResult<QuerySyntax> {
+        use ast::SetQuantifier;
+        let mut written = Vec::new();
+        let mut quantifier = None;
+        let mut rest = side;
+        while let ast::SetExpr::SetOperation { left, op, set_quantifier, right } = rest
+            && *op == ast::SetOperator::Union
+            && matches!(
+                set_quantifier,
+                SetQuantifier::All | SetQuantifier::Distinct | SetQuantifier::None
+            )
+            && *quantifier.get_or_insert(set_quantifier) == set_quantifier
+        {
+            written.push(&**right);
+            rest = &**left;
+        }
+        written.push(rest);
+        if written.len() <= NESTED_UNIONS_MAX {
+            return self.lower_body(side);
+        }
+        if self.depth + written.len() >= SYNTAX_DEPTH_MAX
+            && let Some(facts) = &mut self.summary.facts
+        {
+            facts.features.insert(CodeFeature::Level11Syntax);
+        }
+        let mut operands = Vec::new();
+        for operand in written.into_iter().rev() {
+            let relations = self.relations;
+            operands.push(self.lower_body(operand)?);
+            // The limit bounds the planning of joins, so one relation in each operand is exempt.
+            self.relations = relations.max(self.relations.saturating_sub(1));
+        }
+        let is_all = matches!(quantifier, Some(SetQuantifier::All));
+        Ok(QueryBody::UnionList { is_all, operands }.into())
+    }
+
     fn lower_body(&mut self, body: &ast::SetExpr) -> SqlResult<QuerySyntax> {
         use ast::{SetExpr, SetQuantifier};
         self.descend(|this| {
@@ -200,7 +241,7 @@ impl TreeLowering<'_> {
                         ast::SetOperator::Except => SetOperator::Except,
                         ast::SetOperator::Minus => refuse!("MINUS", "Use EXCEPT."),
                     };
-                    let sides = Box::new([this.lower_body(left)?, this.lower_body(right)?]);
+                    let sides = Box::new([this.lower_left_side(left)?, this.lower_body(right)?]);
                     QueryBody::SetOperation {
                         operator,
                         is_all: *quantifier == SetQuantifier::All,

@@ -429,7 +429,11 @@ impl<'a> TreeLowering<'a> {
                 (name, _) => SyntaxExpr::Name(vec![name], self.position),
             },
             Expr::CompoundIdentifier(path) => {
-                SyntaxExpr::Name(self.lower_all(path, Self::lower_ident)?, self.position)
+                let mut path = self.lower_all(path, Self::lower_ident)?;
+                if path.len() == 4 && path[0] == crate::syntax::DATABASE_NAME {
+                    path.remove(0);
+                }
+                SyntaxExpr::Name(path, self.position)
             }
             Expr::QualifiedWildcard(path, _) => {
                 SyntaxExpr::Name(self.lower_path(path)?, self.position)

@@ -140,6 +140,23 @@ pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
     Err(refuse(&format!("{what} below feature level 9"), "Finish the upgrade of all nodes."))
 }
 
+/// Refuses stored code that nodes below feature level 11 cannot parse.
+pub(crate) fn refuse_level_11_syntax(model: &DefinitionModel) -> SqlResult<()> {
+    let is_newer = |source: &str| CodeFacts::of_script(source).has(CodeFeature::Level11Syntax);
+    let functions = model.functions.iter().map(|function| &function.source);
+    let mut code = functions.chain(model.views.values().map(|view| &view.query));
+    let lists =
+        model.tables.values().map(|table| &table.policies).chain(model.service_policies.values());
+    let policies = lists.flatten().chain(&model.file_policies);
+    let checks = model.tables.values().flat_map(|table| &table.checks).map(|it| &it.expression);
+    let mut conditions = policies.flat_map(|it| it.using.iter().chain(&it.check)).chain(checks);
+    if code.any(|it| is_newer(it)) || conditions.any(|it| is_newer(&format!("select ({it})"))) {
+        let what = "a list of AND, OR or UNION of this length below feature level 11";
+        return Err(refuse(what, "Finish the upgrade of all nodes."));
+    }
+    Ok(())
+}
+
 /// Refuses the definitions that nodes below feature level 10 cannot read back.
 pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
     let mut columns = model.tables.values().flat_map(|table| &table.columns);

@@ -29,7 +29,8 @@ use crate::derivation::records::{describe_definitions, describe_native};
 use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
 use crate::derivation::validate::{
-    bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms, run_probe,
+    bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms,
+    refuse_level_11_syntax, run_probe,
 };
 use crate::derivation::{CatalogDerivation, is_local_change};
 use crate::model::grants::{GrantObject, GrantSet};
@@ -390,6 +391,10 @@ fn adapt_to_older_nodes(
         let message = "a sequence maximum of 32767 or 2147483647 is not enforced below feature \
                        level 10; declare it again after the upgrade";
         reader.notify("warning", message.to_owned());
+    }
+    if old.stored.is_below_level_11 {
+        reader.collect_routines();
+        refuse_level_11_syntax(&reader.model)?;
     }
     if old.stored.is_below_level_10 {
         reader.collect_routines();

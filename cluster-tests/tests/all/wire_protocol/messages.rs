@@ -135,3 +135,26 @@ async fn portals_cannot_exceed_the_memory_of_their_connection() -> Result<()> {
     client.execute(&statement, &[&value]).await?;
     Ok(())
 }
+
+#[tokio::test]
+async fn a_statement_with_changed_columns_fails_at_bind() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    client.batch_execute("create table drafts (id int primary key)").await?;
+    let mut stream = open_raw(&login, cluster.node(1)).await?;
+    let sync = build_message(b'S', b"");
+    stream.write_all(&build_message(b'P', b"s\0select * from drafts\0\0\0")).await?;
+    stream.write_all(&sync).await?;
+    assert_eq!(read_responses(&mut stream).await?.join(" "), "1 Z");
+    let bind = [build_message(b'B', b"\0s\0\0\0\0\0\0\0"), sync].concat();
+    for (change, expected) in [
+        ("create table unrelated (id int)", "2 Z"),
+        ("alter table drafts add title text", "0A000 Z"),
+        ("drop table drafts", "42P01 Z"),
+    ] {
+        client.batch_execute(change).await?;
+        stream.write_all(&bind).await?;
+        assert_eq!(read_responses(&mut stream).await?.join(" "), expected, "{change}");
+    }
+    Ok(())
+}

@@ -141,14 +141,18 @@ pub(super) fn list_changed_code(
 ) -> BTreeSet<NameHash> {
     let old = &before.model;
     let new = &after.model;
-    let keys = [
+    let relations = [
         old.views.list_differences(&new.views, PartialEq::eq),
         old.sequences.list_differences(&new.sequences, PartialEq::eq),
+    ];
+    let types = [
         list_different_keys(&old.enums, &new.enums),
         list_different_keys(&old.domains, &new.domains),
         list_different_keys(&old.composite_types, &new.composite_types),
     ];
-    let mut names: BTreeSet<_> = keys.iter().flatten().map(|key| NameHash::of(&key.name)).collect();
+    let mut names: BTreeSet<_> =
+        relations.iter().flatten().map(|key| NameHash::of(&key.name)).collect();
+    names.extend(types.iter().flatten().map(|key| NameHash::of_type(&key.name)));
     let has_same_triggers =
         BTreeSet::from_iter(&old.service_triggers) == BTreeSet::from_iter(&new.service_triggers);
     if old.file_policies != new.file_policies || !has_same_triggers {

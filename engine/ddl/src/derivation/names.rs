@@ -2,35 +2,44 @@
 //!
 //! A policy with `USING (is_member(team))` depends on `is_member`, on the tables that this function
 //! reads, and on their policies. Names in function bodies are resolved late and may not exist yet,
-//! so every word in the reachable SQL counts as a name. A false match or a hash collision is
-//! harmless: it only repeats a translation.
+//! so the names come from the syntax trees, without their schemas. A false match or a hash
+//! collision is harmless: it only repeats a translation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
-use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
+use aerodb_sql::{CodeFacts, FullName, SqlFunction};
+use sqlparser::keywords::ALL_KEYWORDS;
 
 use crate::model::DefinitionModel;
 use crate::model::table_parts::PolicyStatement;
 
 /// The name of `storage.objects` without its schema.
 pub(super) const FILES_TABLE: &str = "objects";
-/// Only this prefix of a word counts, because long names are truncated.
-const WORD_BYTES_MAX: usize = 32;
+/// Only this prefix of a name counts, because long names are truncated.
+const NAME_BYTES_MAX: usize = 32;
 
-/// Identifies a name by its first ASCII word, whatever its schema, case and quoting.
+/// Identifies a name, whatever its schema and case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct NameHash(u32);
 
 impl NameHash {
+    /// Stands for the names that a syntax tree can omit. Every table depends on it.
+    const KEYWORD: Self = Self(0);
+
     pub(super) fn of(name: &str) -> Self {
-        Self::of_word(split_words(name).next().unwrap_or_default())
+        Self(hash_bytes(name.bytes().take(NAME_BYTES_MAX).map(|byte| byte.to_ascii_lowercase())))
     }
 
-    fn of_word(word: &[u8]) -> Self {
-        Self(hash_bytes(word.iter().take(WORD_BYTES_MAX).map(u8::to_ascii_lowercase)))
+    /// Identifies a type. The parser can take its name for a keyword, as in `x::datetime`.
+    pub(super) fn of_type(name: &str) -> Self {
+        if ALL_KEYWORDS.binary_search(&name.to_ascii_uppercase().as_str()).is_ok() {
+            Self::KEYWORD
+        } else {
+            Self::of(name)
+        }
     }
 }
 
@@ -39,36 +48,58 @@ pub(super) fn hash_bytes(bytes: impl Iterator<Item = u8>) -> u32 {
     bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
-fn split_words(source: &str) -> impl Iterator<Item = &[u8]> {
-    let is_separator = |byte: &u8| !byte.is_ascii_alphanumeric() && *byte != b'_';
-    source.as_bytes().split(is_separator).filter(|word| !word.is_empty())
+fn list_names(facts: &CodeFacts) -> Vec<NameHash> {
+    let objects = facts.relations().chain(&facts.calls).chain(&facts.types).chain(&facts.sequences);
+    // A plain identifier can name an object too, as the type in a list of columns does.
+    let names =
+        objects.map(|object| &object.name).chain(&facts.identifiers).chain(&facts.implied_calls);
+    names.map(|name| NameHash::of(name)).collect()
+}
+
+enum SqlCode {
+    Condition(String),
+    Query(String),
+    Function(Arc<SqlFunction>),
+}
+
+/// A piece of SQL, and the names that it uses.
+struct CodeNames {
+    code: SqlCode,
+    /// Computed at the first use, because policies reach few of the views and functions.
+    names: OnceLock<Vec<NameHash>>,
+}
+
+impl CodeNames {
+    fn share(code: SqlCode) -> Arc<Self> {
+        Arc::new(Self { code, names: OnceLock::new() })
+    }
+
+    fn list(&self) -> &[NameHash] {
+        self.names.get_or_init(|| match &self.code {
+            SqlCode::Condition(source) => {
+                list_names(&CodeFacts::of_script(&format!("select {source}")))
+            }
+            SqlCode::Query(source) => list_names(&CodeFacts::of_script(source)),
+            SqlCode::Function(function) => list_names(function.facts()),
+        })
+    }
+
+    fn is_condition(&self, source: &str) -> bool {
+        matches!(&self.code, SqlCode::Condition(own) if own == source)
+    }
+
+    fn is_volatile(&self) -> bool {
+        matches!(&self.code, SqlCode::Function(function) if !function.is_stable())
+    }
 }
 
 /// The SQL behind one name.
 #[derive(Clone, Default)]
 struct NamedSql {
     /// The conditions of each table's policies and indexes.
-    conditions: BTreeMap<FullName, Vec<String>>,
-    /// The sources of everything else.
-    code: Vec<String>,
-    has_volatile_function: bool,
-    /// Computed at the first use, because policies reach few of the functions.
-    words: OnceLock<BTreeSet<NameHash>>,
-}
-
-impl NamedSql {
-    fn list_words(&self) -> &BTreeSet<NameHash> {
-        self.words.get_or_init(|| {
-            let mut words = BTreeSet::new();
-            for source in self.conditions.values().flatten().chain(&self.code) {
-                words.extend(split_words(source).map(NameHash::of_word));
-                // In an escaped body, a name can follow `\n` directly.
-                let escaped = source.split('\\').skip(1).filter_map(|rest| rest.get(1..));
-                words.extend(escaped.map(NameHash::of));
-            }
-            words
-        })
-    }
+    conditions: BTreeMap<FullName, Vec<Arc<CodeNames>>>,
+    /// Everything else.
+    code: Vec<Arc<CodeNames>>,
 }
 
 /// The SQL behind each name of a table, view or function.
@@ -79,20 +110,21 @@ pub(super) struct NameGraph {
 
 impl NameGraph {
     fn edit(&mut self, name: NameHash) -> &mut NamedSql {
-        let sql = Arc::make_mut(self.sources.get_or_default(name));
-        sql.words = OnceLock::new();
-        sql
+        Arc::make_mut(self.sources.get_or_default(name))
     }
 
     /// Takes the conditions of the table `key` from `model`, which may have dropped it.
     pub(super) fn update_table(&mut self, model: &DefinitionModel, key: &FullName) {
         let name = NameHash::of(&key.name);
         let sql = self.edit(name);
-        sql.conditions.remove(key);
+        let earlier = sql.conditions.remove(key).unwrap_or_default();
         if let Some(table) = model.tables.get(key) {
             let indexes = table.indexes.iter().filter_map(|index| index.condition.as_deref());
-            let conditions = list_conditions(&table.policies).chain(indexes);
-            sql.conditions.insert(key.clone(), conditions.map(str::to_owned).collect());
+            let conditions = list_conditions(&table.policies).chain(indexes).map(|source| {
+                let known = earlier.iter().find(|it| it.is_condition(source)).cloned();
+                known.unwrap_or_else(|| CodeNames::share(SqlCode::Condition(source.to_owned())))
+            });
+            sql.conditions.insert(key.clone(), conditions.collect());
         } else if sql.conditions.is_empty() && sql.code.is_empty() {
             self.sources.remove(&name);
         }
@@ -109,31 +141,27 @@ impl NameGraph {
         for &name in changed.into_iter().flatten() {
             let sql = self.edit(name);
             sql.code.clear();
-            sql.has_volatile_function = false;
             if sql.conditions.is_empty() {
                 self.sources.remove(&name);
             }
         }
-        let mut add = |name: &str, source: &str, is_volatile: bool| {
-            let name = NameHash::of(name);
+        let mut add = |name: NameHash, build: &dyn Fn() -> SqlCode| {
             if changed.is_none_or(|changed| changed.contains(&name)) {
-                let sql = self.edit(name);
-                sql.code.push(source.to_owned());
-                sql.has_volatile_function |= is_volatile;
+                self.edit(name).code.push(CodeNames::share(build()));
             }
         };
         for condition in list_conditions(&model.file_policies) {
-            add(FILES_TABLE, condition, false);
+            add(NameHash::of(FILES_TABLE), &|| SqlCode::Condition(condition.to_owned()));
         }
         for view in model.views.values() {
-            add(&view.name, &view.query, false);
+            add(NameHash::of(&view.name), &|| SqlCode::Query(view.query.clone()));
         }
         for function in compiled.catalog().functions() {
-            add(function.name().1, function.source(), !function.is_stable());
+            add(NameHash::of(function.name().1), &|| SqlCode::Function(Arc::clone(function)));
         }
         for (key, domain) in &model.domains {
             for check in &domain.checks {
-                add(&key.name, &check.expression, false);
+                add(NameHash::of_type(&key.name), &|| SqlCode::Condition(check.expression.clone()));
             }
         }
     }
@@ -145,25 +173,26 @@ impl NameGraph {
         triggers: &[StoredTrigger],
     ) -> BTreeSet<NameHash> {
         let mut inputs = BTreeSet::new();
-        // All names without an ASCII word have the hash of `""`. They cannot be found in a source,
-        // so every table is assumed to depend on them.
-        self.follow(vec![NameHash::of(table), NameHash::of("")], &mut inputs);
+        self.follow(vec![NameHash::of(table), NameHash::KEYWORD], &mut inputs);
         // A volatile function can read what the table's triggers write.
         let mut reached = inputs.iter().filter_map(|name| self.sources.get(name));
-        if !triggers.is_empty() && reached.any(|sql| sql.has_volatile_function) {
-            let words = triggers.iter().flat_map(|trigger| split_words(&trigger.source));
-            self.follow(words.map(NameHash::of_word).collect(), &mut inputs);
+        if !triggers.is_empty() && reached.any(|sql| sql.code.iter().any(|it| it.is_volatile())) {
+            let names =
+                triggers.iter().flat_map(|it| list_names(&CodeFacts::of_script(&it.source)));
+            self.follow(names.collect(), &mut inputs);
         }
         inputs
     }
 
-    /// Adds the `pending` names, and transitively the words of their sources, to `inputs`.
+    /// Adds the `pending` names, and transitively those that their SQL uses, to `inputs`.
     fn follow(&self, mut pending: Vec<NameHash>, inputs: &mut BTreeSet<NameHash>) {
         while let Some(name) = pending.pop() {
             if inputs.insert(name)
                 && let Some(sql) = self.sources.get(&name)
             {
-                pending.extend(sql.list_words());
+                for code in sql.conditions.values().flatten().chain(&sql.code) {
+                    pending.extend(code.list());
+                }
             }
         }
     }

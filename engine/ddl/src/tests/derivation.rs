@@ -205,6 +205,31 @@ fn a_new_column_leaves_the_other_tables_and_views_of_a_large_catalog_shared() {
 }
 
 #[test]
+fn only_the_names_in_a_function_body_are_inputs_of_a_policy() {
+    for (body, derived_count) in [
+        ("select exists (table teams)", 2),
+        ("select exists (select 1 from public.TEAMS)", 2),
+        ("select auth.role() = 'teams' /* from teams */", 1),
+    ] {
+        let mut stored = StoredCatalog::default();
+        let schema = format!(
+            "create table teams (id int primary key);
+             create table notes (id int primary key);
+             create function can_read() returns boolean language sql stable as $$ {body} $$;
+             alter table notes enable row level security;
+             create policy readers on notes using (can_read())"
+        );
+        apply(&mut stored, &schema);
+        let before = StoredState::load(&stored).unwrap().derivation;
+        let statement = "alter table teams add size int";
+        stored = apply_plan(&stored, &try_plan(&stored, statement).unwrap());
+        let after = StoredState::load(&stored).unwrap().derivation;
+        assert_eq!(after.list_unshared(&before).count(), derived_count, "{body}");
+        assert_fully_derived(&stored, body);
+    }
+}
+
+#[test]
 fn a_repeated_plan_derives_nothing_again() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, INITIAL_SCHEMA);

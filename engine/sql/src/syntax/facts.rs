@@ -55,6 +55,8 @@ pub struct CodeFacts {
     pub writes: BTreeSet<QualifiedName>,
     /// The called functions.
     pub calls: BTreeSet<QualifiedName>,
+    /// The further functions that special syntax stands for, such as `position(a IN b)`.
+    pub implied_calls: BTreeSet<String>,
     /// The types of its parameters, result and variables, and the non-standard types of its casts.
     pub types: BTreeSet<QualifiedName>,
     /// The columns that an `UPDATE` assigns.
@@ -102,6 +104,7 @@ impl CodeFacts {
         self.reads.extend(other.reads.iter().cloned());
         self.writes.extend(other.writes.iter().cloned());
         self.calls.extend(other.calls.iter().cloned());
+        self.implied_calls.extend(other.implied_calls.iter().cloned());
         self.types.extend(other.types.iter().cloned());
         self.assigned_columns.extend(other.assigned_columns.iter().cloned());
         self.identifiers.extend(other.identifiers.iter().cloned());

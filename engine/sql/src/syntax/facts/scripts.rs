@@ -179,8 +179,12 @@ impl FunctionSyntax {
         self.facts.add_executed_strings();
         let variables = self.program.variables.iter().filter_map(|it| it.declared.as_ref());
         let parameters = self.parameters.iter().map(|parameter| &parameter.declared);
-        if variables.chain(parameters).chain(&self.returns).any(is_regclass) {
-            self.facts.features.insert(CodeFeature::RelationVariable);
+        for declared in variables.chain(parameters).chain(&self.returns) {
+            if is_regclass(declared) {
+                self.facts.features.insert(CodeFeature::RelationVariable);
+            } else if let TypeSyntax::TypeOf(path, _) = declared {
+                self.facts.identifiers.extend(path.iter().cloned());
+            }
         }
         self
     }

@@ -247,6 +247,11 @@ impl<'a> TreeLowering<'a> {
         arguments: Vec<SyntaxExpr>,
     ) -> CallSyntax {
         self.summary.calls.insert(name.clone());
+        if let Some(facts) = &mut self.summary.facts
+            && !facts.calls.contains(&name)
+        {
+            facts.implied_calls.insert(name.name.clone());
+        }
         CallSyntax {
             name,
             arguments,

@@ -90,7 +90,6 @@ const DECIDE: LayeredModule = LayeredModule {
         ("locks::admission locks::sequences xmin", "write"),
         // Writes are recursive: they run triggers and policies, and write system documents.
         ("access write::writer", "sql::native sql::source"),
-        ("access", "commands::bulk"),
         ("write::audit sql", "commands::system"),
         ("write::writer", "definitions::schema maintenance::snapshots"),
     ],

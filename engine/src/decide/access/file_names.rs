@@ -11,13 +11,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashSet};
 
 use super::guard::PolicyGuard;
+use super::index_search::sample_by_index;
 use super::policy_lookups::{SCANNED_MAX, candidate_ids, scan_ids};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::file_fields::FileField;
 use crate::catalog::policy::{PolicyOutcome, PolicySide};
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
-use crate::decide::commands::bulk;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::target::TargetCollection;
 use crate::document::body;
@@ -148,7 +148,7 @@ impl PolicyGuard<'_> {
         let filter = Filter { conditions: vec![condition] };
         let mut matcher = FilterMatcher::new(&filter);
         let ids: Vec<String> =
-            match bulk::sample_by_index(overlay, target, &filter, SCANNED_MAX, self.meter)? {
+            match sample_by_index(overlay, target, &filter, SCANNED_MAX, self.meter)? {
                 Some(ids) => ids.into_iter().collect(),
                 None => scan_ids(overlay, target)?.unwrap_or_default(),
             };

@@ -3,5 +3,6 @@
 pub(super) mod field_checks;
 pub(super) mod file_names;
 pub(super) mod guard;
+pub(super) mod index_search;
 pub(super) mod policy_lookups;
 pub(super) mod policy_predicates;

@@ -10,6 +10,7 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
+use super::index_search::candidates_by_index;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::is_system;
@@ -17,7 +18,6 @@ use crate::catalog::policy::{self, CollectionPolicies, MembershipLookup};
 use crate::decide::base::error::{DecideError, refuse_during_restore};
 use crate::decide::base::refusal;
 use crate::decide::base::stored::parse_members;
-use crate::decide::commands::bulk;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::target::TargetCollection;
 use crate::document::date_time::InCollection;
@@ -248,7 +248,7 @@ pub(in crate::decide) fn candidate_ids(
 ) -> Result<Option<Vec<String>>, DecideError> {
     let found = match list_required_ids(filter) {
         Some(ids) => Some(ids),
-        None => match bulk::candidates_by_index(overlay, target, filter, SCANNED_MAX, meter)? {
+        None => match candidates_by_index(overlay, target, filter, SCANNED_MAX, meter)? {
             Some(ids) => Some(ids.into_iter().collect()),
             None => scan_ids(overlay, target)?,
         },

@@ -12,7 +12,6 @@ use proto::bulk_write::Action;
 use proto::{BulkWrite, DocumentRef, Operated, outcome};
 
 use self::matching::MatchingIds;
-pub(in crate::decide) use self::matching::{candidates_by_index, sample_by_index};
 use crate::catalog::credential::AccessOperation;
 use crate::decide::base::change::DocumentPatch;
 use crate::decide::base::error::DecideError;

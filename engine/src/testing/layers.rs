@@ -117,9 +117,8 @@ const RAFT: LayeredModule = LayeredModule {
         ("checkpoint connections::client integrity::restart", "handle::Handle"),
         // Open transactions last as long as the leader's epoch.
         ("propose", "connections::ConnectionHost connections::ConnectionRegistry"),
-        // Storage reports corruption, and what it applies to the node's identity.
+        // Storage reports corruption.
         ("storage::snapshot::verifier", "integrity"),
-        ("storage::state_machine", "network::NodeIdentity"),
     ],
 };
 

@@ -27,12 +27,12 @@ use super::channels::{Lane, Lanes, PeerConnections, PeerRpcClient};
 use super::commit_delay::AwaitedCommit;
 use super::errors::{self, RpcError};
 use super::heartbeat_rounds::HeartbeatRounds;
-use super::identity::NodeIdentity;
 use super::options::NetworkOptions;
 use super::wire::{
     self, Append, AppendResult, Ballot, LeaderTransfer, LeaderTransferResult, VoteResult,
 };
 use super::{pipeline, snapshot};
+use crate::base::identity::NodeIdentity;
 
 /// Reconnection backoff in milliseconds; the last value repeats. The delays are short because an
 /// election takes little more than the longest of them.

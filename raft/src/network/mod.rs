@@ -2,7 +2,7 @@
 //!
 //! The sending side is [`PeerClientFactory`], which openraft drives, and [`PeerConnections`], which
 //! our own calls also use. The receiving side is [`PeerService`]. Every message names its target
-//! group, node and cluster ([`identity::NodeIdentity`]), and a node rejects misaddressed messages.
+//! group, node and cluster ([`NodeIdentity`]), and a node rejects misaddressed messages.
 //!
 //! - Entries are pipelined over one stream per follower ([`pipeline`]).
 //! - Heartbeats and votes have their own connection, so they never queue behind bulk data.
@@ -15,7 +15,6 @@ mod connector;
 mod consensus;
 mod errors;
 mod heartbeat_rounds;
-mod identity;
 mod options;
 pub(crate) mod peers;
 mod pipeline;
@@ -29,13 +28,13 @@ mod tests;
 #[cfg(test)]
 pub(crate) use tests::fake;
 
+pub(crate) use crate::base::identity::{GROUP, NodeIdentity, VoteGate};
 pub(crate) use channels::{Lane, PeerConnections, PeerRpcClient};
 pub(crate) use client::PeerClientFactory;
 pub(crate) use commit_delay::AwaitedCommit;
 pub use connector::{BoxedIo, Connector, PeerListener, RemotePeer, TcpConnector, Traffic};
 pub(crate) use consensus::{Consensus, RaftStopped};
 pub(crate) use heartbeat_rounds::HeartbeatRounds;
-pub(crate) use identity::{GROUP, NodeIdentity, VoteGate};
 pub(crate) use options::NetworkOptions;
 pub use refusals::Refusals;
 pub(crate) use server::{PeerHandler, PeerService, serve};

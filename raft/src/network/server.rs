@@ -19,13 +19,13 @@ use crate::storage::snapshot::transfer::{AcceptedOffer, ReceivedSnapshot, Snapsh
 
 use super::connector::{BoxedIo, RemotePeer};
 use super::consensus::{Consensus, RaftStopped};
-use super::identity::{GROUP, NodeIdentity, VoteGate};
 use super::options::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, NetworkOptions, RESET_STREAMS_MAX,
     STREAM_WINDOW_BYTES,
 };
 use super::refusals::Refusals;
 use super::wire;
+use crate::base::identity::{GROUP, NodeIdentity, VoteGate};
 
 /// Handles the peer calls that are not part of Raft. Their targets have already been checked.
 pub(crate) trait PeerHandler: Send + Sync + 'static {

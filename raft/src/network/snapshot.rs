@@ -22,7 +22,7 @@ use crate::storage::snapshot::{SnapshotDir, SnapshotVerifier};
 use super::channels::Lane;
 use super::client::PeerLink;
 use super::errors::{self, RpcError};
-use super::identity::GROUP;
+use crate::base::identity::GROUP;
 
 /// The number of chunks read ahead of the connection.
 const READ_AHEAD: usize = 2;

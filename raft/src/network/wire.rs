@@ -11,7 +11,7 @@ use tonic::Status;
 use crate::base::convert;
 use crate::base::types::{LogId, ReplicatedEntry, TypeConfig, Vote};
 
-use super::identity::GROUP;
+use crate::base::identity::GROUP;
 
 pub(crate) type Append = AppendEntriesRequest<TypeConfig>;
 pub(crate) type AppendResult = StreamAppendResult<TypeConfig>;

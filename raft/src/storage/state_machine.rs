@@ -13,13 +13,13 @@ use tokio::sync::watch;
 use crate::base::applied_position::AppliedPosition;
 use crate::base::convert;
 use crate::base::fence::Fence;
+use crate::base::identity::NodeIdentity;
 use crate::base::metrics::Metrics;
 use crate::base::runtime::spawn::{Spawner, run_blocking};
 use crate::base::time::clock::Clock;
 use crate::base::types::{
     EntryResult, LogId, Payload, ReplicatedEntry, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use crate::network::NodeIdentity;
 use crate::storage::snapshot::{Snapshot, SnapshotDir, SnapshotStore, manifest};
 
 /// The maximum number of entries applied in one batch.
@@ -238,13 +238,13 @@ mod tests {
     use super::{SnapshotDir, StateMachine};
     use crate::base::applied_position::AppliedPosition;
     use crate::base::fence::Fence;
+    use crate::base::identity::NodeIdentity;
     use crate::base::metrics::Metrics;
     use crate::base::runtime::spawn::TaskSpawner;
     use crate::base::time::clock::SystemClock;
     use crate::base::types::{
         LogId, Payload, ReplicatedEntry, SnapshotMeta, StoredMembership, TypeConfig,
     };
-    use crate::network::NodeIdentity;
     use crate::storage::log::suite;
     use crate::storage::snapshot::{Snapshot, SnapshotStore};
 

@@ -202,6 +202,12 @@ async fn a_password_in_a_longer_script_needs_confirmation() -> Result<()> {
     owner.run_sql("alter role wiki password 'sample'").await?.ok()?;
     login.connect(node).await?;
 
+    // Neither a script nor a dump replaces the confirmed password.
+    owner.run_sql("alter role wiki password 'other'; drop table pages").await?.ok()?;
+    let dump = "ALTER ROLE wiki WITH NOSUPERUSER INHERIT LOGIN PASSWORD 'SCRAM-SHA-256$4096:a$b:c'";
+    key.connect(node).await?.batch_execute(dump).await?;
+    login.connect(node).await?;
+
     // The login of an API key has this name.
     let taken = key.connect(node).await?.batch_execute("create user app password 'sample'").await;
     assert_eq!(read_sqlstate(taken), "42710");

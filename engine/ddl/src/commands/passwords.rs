@@ -7,6 +7,7 @@ use super::ownership::DefinitionAuthor;
 use super::reader::DefinitionReader;
 use crate::model::roles::is_built_in;
 use crate::syntax::cursor::StatementCursor;
+use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// The length of `md5` followed by a hexadecimal digest.
 const MD5_PASSWORD_BYTES: usize = 35;
@@ -16,6 +17,17 @@ fn is_md5_hash(password: &str) -> bool {
         && password
             .strip_prefix("md5")
             .is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// Whether `statement` has the form in which `pg_dumpall` restores a role. Such a dump arrives over
+/// a connection, like the statements that an owner types.
+fn is_dumped_role(statement: &str) -> bool {
+    let tokens = tokenize(statement);
+    let mut cursor = TokenCursor(&tokens);
+    cursor.eat("alter role")
+        && cursor.name().is_some()
+        && cursor.eat("with nosuperuser")
+        && cursor.literals().any(|literal| literal.starts_with("SCRAM-SHA-256$"))
 }
 
 impl DefinitionReader {
@@ -48,9 +60,9 @@ impl DefinitionReader {
         } else if cursor.eat("nologin") {
             self.model.roles.edit(name, |role| role.can_log_in = false);
         } else if cursor.eat("password null") {
-            self.change_password(name, "");
+            self.change_password(name, "", cursor.text);
         } else if cursor.eat_any(&["encrypted password", "password"]).is_some() {
-            self.change_password(name, &cursor.read_string()?);
+            self.change_password(name, &cursor.read_string()?, cursor.text);
         } else if cursor.eat("valid until") {
             let time = cursor.read_string()?;
             if self.can_have_login(name)
@@ -69,8 +81,8 @@ impl DefinitionReader {
         Ok(true)
     }
 
-    /// Replaces the password. An empty one, or one that cannot be confirmed, only removes it.
-    fn change_password(&mut self, name: &str, written: &str) {
+    /// Replaces the password. An empty one removes it, and an unconfirmed one changes nothing.
+    fn change_password(&mut self, name: &str, written: &str, statement: &str) {
         if !self.can_have_login(name) {
             return;
         }
@@ -79,11 +91,11 @@ impl DefinitionReader {
             _ if is_md5_hash(written) => {
                 self.notify(
                     "warning",
-                    format!("role {name} cannot log in with an MD5 password; set it again"),
+                    format!("the MD5 password of role {name} is ignored; set it again"),
                 );
-                None
+                return;
             }
-            DefinitionAuthor::Owner(hash) => Some(hash(written)),
+            DefinitionAuthor::Owner(hash) if !is_dumped_role(statement) => Some(hash(written)),
             DefinitionAuthor::Login(_, hash) => {
                 // A role that changes its own password stays connected.
                 let mut password = hash(written);
@@ -92,13 +104,14 @@ impl DefinitionReader {
                 }
                 Some(password)
             }
-            DefinitionAuthor::Script | DefinitionAuthor::Import => {
+            DefinitionAuthor::Owner(_) | DefinitionAuthor::Script | DefinitionAuthor::Import => {
                 let message = format!(
-                    "this password of role {name} enables no login; an owner must confirm it by \
-                     running ALTER ROLE ... PASSWORD as a statement of its own"
+                    "this password of role {name} enables no login, and any earlier one stays \
+                     valid; an owner must confirm it by running ALTER ROLE ... PASSWORD as a \
+                     statement of its own"
                 );
                 self.notify("warning", message);
-                None
+                return;
             }
         };
         self.model.roles.edit(name, |role| role.password = password);

@@ -84,6 +84,16 @@ fn find_role_login(state: &ApiState, user: &str) -> Option<LoginCredential> {
     Some(LoginCredential { verifier: ScramVerifier::parse(&password.verifier)?, caller })
 }
 
+/// The verifier that `user` is offered if it has no login. The password of a role can be guessed,
+/// unlike a key. So once a role has one, this salt must look as random as that of the role.
+pub(crate) async fn build_decoy(state: &ApiState, user: &str) -> Result<ScramVerifier, Problem> {
+    if list_login_roles(state.catalog().sql_definitions()).next().is_none() {
+        return Ok(ScramVerifier::for_unknown_user(user));
+    }
+    let seed = state.token_keys().await?.keyed_digest("database login salt", user);
+    Ok(ScramVerifier::for_unknown_user(&seed))
+}
+
 /// Whether a login role has `CONNECT` on the database.
 pub(crate) fn can_connect(state: &ApiState, role: &str) -> bool {
     let catalog = state.catalog();

@@ -2,7 +2,7 @@
 //!
 //! 1. The client can negotiate TLS. It then sends its startup parameters, or a cancel request.
 //! 2. Client and server prove that they know the password. An unknown user goes through the same
-//!    steps, so that the responses do not reveal which logins exist.
+//!    steps, so that the responses do not reveal which roles exist.
 //! 3. The login's API key or role must still be valid, and becomes the caller of the session.
 
 use std::net::{IpAddr, SocketAddr};
@@ -24,7 +24,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::activity::{ActivityRegistry, ConnectionSignal, signal_connection};
 use crate::connection::AuthenticatedClient;
 use crate::limits::{RETRY_INTERVAL, STARTUP_LEADER_WAIT_MAX};
-use crate::logins::{DATABASE_NAME, THROTTLE_DELAY, can_connect, find_login};
+use crate::logins::{DATABASE_NAME, THROTTLE_DELAY, build_decoy, can_connect, find_login};
 use crate::service::PostgresService;
 use crate::session::is_transient;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
@@ -165,7 +165,7 @@ impl ClientStartup<'_> {
         };
         let verifier = match &login {
             Some(login) => login.verifier.clone(),
-            None => ScramVerifier::for_unknown_user(user),
+            None => build_decoy(state, user).await.map_err(report_unavailable)?,
         };
         let signature = self.exchange_proofs(verifier).await?;
         // `signature` is `None` for a wrong password. `caller` is `None` for an unknown user, or

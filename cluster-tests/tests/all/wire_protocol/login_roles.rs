@@ -213,3 +213,16 @@ async fn a_password_in_a_longer_script_needs_confirmation() -> Result<()> {
     assert_eq!(read_sqlstate(taken), "42710");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_password_is_normalized_as_clients_do() -> Result<()> {
+    let (cluster, key) = start_cluster(1).await?;
+    let node = cluster.node(1);
+    // SASLprep removes the soft hyphen and expands the ligature.
+    key.connect(node)
+        .await?
+        .batch_execute("create user wiki password 'de\u{ad}\u{fb01}ne'")
+        .await?;
+    build_login("wiki", "define").connect(node).await?;
+    Ok(())
+}

@@ -97,8 +97,8 @@ impl DatabaseLogin {
 /// A SCRAM-SHA-256 verifier (RFC 5802).
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ScramVerifier {
-    /// A role's salt is random. That of a key is derived from the user name, so it does not reveal
-    /// whether the login exists; keys have 256 random bits.
+    /// A role's salt is random. That of a key is derived from the user name, which suffices
+    /// because keys have 256 random bits.
     pub salt: Vec<u8>,
     /// The number of PBKDF2 rounds.
     pub iterations: usize,
@@ -109,17 +109,17 @@ pub struct ScramVerifier {
 }
 
 impl ScramVerifier {
-    /// A verifier that accepts no password.
-    pub fn for_unknown_user(user: &str) -> Self {
+    /// A verifier that accepts no password, with a salt that depends only on `seed`.
+    pub fn for_unknown_user(seed: &str) -> Self {
         Self {
-            salt: Sha256::digest(user)[..SALT_BYTES].to_vec(),
+            salt: Sha256::digest(seed)[..SALT_BYTES].to_vec(),
             iterations: SCRAM_ITERATIONS,
             stored_key: rand::random(),
             server_key: rand::random(),
         }
     }
 
-    /// A verifier for `password`, which must be ASCII.
+    /// A verifier for the API key `password`.
     pub fn new(user: &str, password: &str) -> Self {
         Self::derive(Self::for_unknown_user(user).salt, password)
     }
@@ -151,6 +151,8 @@ impl ScramVerifier {
 
     fn derive(salt: Vec<u8>, password: &str) -> Self {
         let iterations = SCRAM_ITERATIONS;
+        // As in PostgreSQL and its clients, a password that SASLprep rejects is used unchanged.
+        let password = stringprep::saslprep(password).unwrap_or(password.into());
 
         // PBKDF2 with HMAC-SHA-256, for a single output block.
         let mut round = sign(password.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()[..]].concat());

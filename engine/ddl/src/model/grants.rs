@@ -132,8 +132,13 @@ impl GrantSet {
 
     /// The role, privilege and column of each grant on a column.
     pub(crate) fn list_columns(&self) -> impl Iterator<Item = (&str, Privilege, &str)> {
-        self.iter()
+        let mut entries: Vec<_> = self
+            .iter()
             .filter_map(|it| Some((it.role.as_str(), it.privilege, it.object.column_name()?)))
+            .collect();
+        // Stored records list columns in this order.
+        entries.sort_unstable();
+        entries.into_iter()
     }
 
     /// The granted columns by role and privilege.

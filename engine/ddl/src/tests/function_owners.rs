@@ -65,3 +65,10 @@ fn diffs_and_project_files_keep_owners() {
     let pushed = plan_files(&StoredCatalog::default(), &files).unwrap().definitions.unwrap();
     assert_eq!(pushed.functions[0].owner.as_deref(), Some("reporter"));
 }
+
+#[test]
+fn the_columns_of_an_owner_are_stored_in_the_order_of_their_grantees() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, &format!("{REPORTS}{TRANSFER} grant select (region) on sales to public"));
+    assert_eq!(stored.definitions.owner_roles[0].grants[0].columns, ["region", "id"]);
+}

@@ -115,6 +115,7 @@ async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<
          create table shop.extra (id int)
          create table public.extra (id int)
          create table links (id int references shop.orders)
+         create temp table copied (like shop.orders including defaults)
          create view cards as select card from shop.orders
          alter table pages owner to postgres
          create role assistant
@@ -224,5 +225,21 @@ async fn a_password_is_normalized_as_clients_do() -> Result<()> {
         .batch_execute("create user wiki password 'de\u{ad}\u{fb01}ne'")
         .await?;
     build_login("wiki", "define").connect(node).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_rewrite_cannot_skip_the_triggers_of_another_role() -> Result<()> {
+    let SharedCluster { cluster: _cluster, wiki, shop, .. } = start_applications(1).await?;
+    shop.batch_execute("grant usage on schema shop to wiki; grant all on orders to wiki").await?;
+    wiki.batch_execute(
+        "insert into pages (title) values ('Home');
+         create function clear_orders() returns int language plpgsql security definer
+           as $$ begin delete from shop.orders where id = 1; return 1; end $$",
+    )
+    .await?;
+    let rewrite = "alter table pages alter title type int using wiki.clear_orders()";
+    ensure!(wiki.batch_execute(rewrite).await.is_err());
+    assert_eq!(read_text(&shop, "select card from orders").await?, "4242");
     Ok(())
 }

@@ -13,6 +13,7 @@ use crate::base::{SqlResult, sqlstate};
 use crate::catalog::names::quote_key;
 use crate::catalog::temporary_definitions::{add_key, name_key};
 use crate::catalog::{SearchPath, SqlTable, TableDefinition, TriggerAction};
+use crate::plan::host::FieldUse;
 use crate::run::SqlSession;
 use crate::run::temporary_tables::listing::derive_temporary_oid;
 use crate::run::temporary_tables::serials::{SerialColumn, SerialCounters};
@@ -161,6 +162,30 @@ impl SqlSession<'_> {
         SqlTable::new_temporary(definition).map(Arc::new)
     }
 
+    /// A login role needs `SELECT` for `LIKE`, because defaults and checks can contain secrets.
+    fn authorize_copied_tables(
+        &mut self,
+        syntax: &TemporaryTableSyntax,
+        path: SearchPath<'_>,
+    ) -> SqlResult<()> {
+        for element in &syntax.elements {
+            if let TableElement::Like { model, .. } = element
+                && self.is_confined()
+                && self.find_temporary(model, path)?.is_none()
+                && self.catalog.find_view(model, path).is_none()
+                && let Ok(table) = self.catalog.find_table(model, path)
+            {
+                let fields = table.column_fields.clone();
+                self.host.authorize_fields(&[FieldUse {
+                    table: table.clone(),
+                    write: None,
+                    fields,
+                }])?;
+            }
+        }
+        Ok(())
+    }
+
     /// Runs `CREATE TEMPORARY TABLE`, and returns the number of rows that `AS query` has inserted.
     fn create_temporary(
         &mut self,
@@ -177,6 +202,7 @@ impl SqlSession<'_> {
             return Err(report_duplicate());
         }
         self.refuse_other_authors("create a temporary table")?;
+        self.authorize_copied_tables(syntax, context.path)?;
         let result = syntax.query.map(|id| self.run_query(context, id, usize::MAX)).transpose()?;
         let (selected, rows) = result.map(|(result, ..)| (result.row_type, result.rows)).unzip();
         let definition = self.catalog.define_temporary(

@@ -65,6 +65,16 @@ impl OverlayHost<'_, '_> {
         operation: AccessOperation,
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, HostError> {
+        // A rewrite skips triggers and foreign keys, also in the definer functions that it calls.
+        if self.writer.overlay.sql.is_internal_step
+            && operation != AccessOperation::Select
+            && self.login_role().is_some()
+            && self.find_login_grant(&table.collection, operation).is_none()
+        {
+            let name = &table.table.definition.name;
+            let message = format!("must be owner of table {name} to change it in a definition");
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message).into());
+        }
         let is_auth_role = self.has_auth_role && !self.is_definer && self.owner_guard.is_none();
         if is_auth_role && !self.admits_auth_role(table, operation)? {
             return Ok(Rc::new(DocumentAccess::Closed));

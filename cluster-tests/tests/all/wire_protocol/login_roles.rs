@@ -122,6 +122,7 @@ async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<
          alter role shop password 'other'
          alter role wiki bypassrls
          grant shop to wiki
+         drop owned by shop
          set role postgres
          set role service_role
          set role shop
@@ -241,5 +242,29 @@ async fn a_rewrite_cannot_skip_the_triggers_of_another_role() -> Result<()> {
     let rewrite = "alter table pages alter title type int using wiki.clear_orders()";
     ensure!(wiki.batch_execute(rewrite).await.is_err());
     assert_eq!(read_text(&shop, "select card from orders").await?, "4242");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_role_is_dropped_after_its_objects_are_reassigned_or_dropped() -> Result<()> {
+    let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
+    shop.batch_execute(
+        "grant select on orders to wiki;
+         create policy readers on orders to wiki using (true)",
+    )
+    .await?;
+    wiki.batch_execute(
+        "create function one() returns int language sql as 'select 1';
+         create view titles as select title, wiki.one() from wiki.pages",
+    )
+    .await?;
+    postgres.batch_execute("reassign owned by wiki to shop; drop owned by wiki").await?;
+    postgres.batch_execute("drop role wiki").await?;
+    assert_eq!(read_text(&shop, "select count(*)::text from wiki.titles").await?, "0");
+    assert_eq!(read_text(&postgres, "select count(*)::text from pg_policies").await?, "0");
+
+    postgres.batch_execute("drop owned by shop; drop role shop").await?;
+    let schemas = "select count(*)::text from pg_namespace where nspname in ('shop', 'wiki')";
+    assert_eq!(read_text(&postgres, schemas).await?, "0");
     Ok(())
 }

@@ -26,6 +26,9 @@ impl DefinitionReader {
         if cursor.eat_any(&["role", "user"]).is_some() {
             return self.drop_roles(cursor);
         }
+        if cursor.eat("owned by") {
+            return self.drop_owned(cursor);
+        }
         if cursor.eat("publication") {
             return self.drop_publications(cursor);
         }
@@ -297,7 +300,12 @@ impl DefinitionReader {
         self.drop_with_dependents(vec![CatalogObject::Type(key.clone())], &subject, cascades)
     }
 
-    fn drop_schema(&mut self, name: &str, is_optional: bool, cascades: bool) -> SqlResult<()> {
+    pub(super) fn drop_schema(
+        &mut self,
+        name: &str,
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
         if let Err(error) = self.require_known_schema(name) {
             return self.fail_unless(is_optional, error);
         }

@@ -290,6 +290,7 @@ impl DefinitionReader {
             "analyze",
             "vacuum",
             "reindex",
+            "reassign owned by",
             "lock",
         ];
         match cursor.eat_any(&verbs) {
@@ -305,6 +306,7 @@ impl DefinitionReader {
                 self.forget_dropped_comments(&before)?;
             }
             Some("comment on") => self.set_comment(cursor)?,
+            Some("reassign owned by") => self.reassign_owned(cursor)?,
             Some("reindex") => self.reindex(cursor)?,
             Some("vacuum") if read_full_vacuum(text)?.is_some() => {
                 let message = "VACUUM FULL has no effect in a migration or block; run it by itself";

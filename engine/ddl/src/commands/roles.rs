@@ -138,12 +138,7 @@ impl DefinitionReader {
                 return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
             // A later role of the same name must not inherit privileges.
-            self.model.edit_all_grants(|grants| grants.remove_if(|grant| grant.role == name));
-            self.forget_database_privileges(&name);
-            for function in self.model.functions.iter_mut() {
-                function.grantees.retain(|role| *role != name);
-            }
-            self.is_stale = true;
+            self.revoke_all_privileges(&name);
             if !self.model.roles.remove(&name) {
                 let error = SqlError::new(
                     sqlstate::UNDEFINED_OBJECT,
@@ -155,6 +150,20 @@ impl DefinitionReader {
             self.model.parameter_defaults.retain(|default| default.role.as_ref() != Some(&name));
         }
         Ok(())
+    }
+
+    /// Removes every grant to the role `name`, including default privileges.
+    pub(super) fn revoke_all_privileges(&mut self, name: &str) {
+        self.collect_routines();
+        self.model.roles.edit_all(|role| {
+            role.grants.remove_if(|grant| grant.role == name);
+        });
+        self.model.edit_all_grants(|grants| grants.remove_if(|grant| grant.role == name));
+        self.forget_database_privileges(name);
+        for function in self.model.functions.iter_mut() {
+            function.grantees.retain(|role| role != name);
+        }
+        self.is_stale = true;
     }
 
     /// Reads `GRANT role TO member` or its `REVOKE`.

@@ -187,6 +187,7 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
         }
         "notify" if cursor.eat("pgrst") => (Definition, verb),
         "grant" | "revoke" | "comment" | "set" | "reset" | "analyze" => (Definition, verb),
+        "reassign" => (Definition, "reassign owned"),
         "vacuum" | "reindex" | "lock" => (Definition, verb),
         "do" if find_definition_block(text).is_some() => (Definition, verb),
         "select" if clears_search_path(TokenCursor(&tokens)) => (Definition, verb),

@@ -135,7 +135,6 @@ impl RoleSet {
     pub(crate) fn remove(&mut self, name: &str) -> bool {
         self.edit_all(|role| {
             role.groups.remove(name);
-            role.grants.remove_if(|grant| grant.role == name);
         });
         self.0.remove(name).is_some_and(|role| role.is_created)
     }

@@ -5,6 +5,7 @@
 //! role does not own. New kinds of statements and new fields of the model are refused by default.
 
 mod changes;
+mod owned_objects;
 mod stored_code;
 mod transfer;
 

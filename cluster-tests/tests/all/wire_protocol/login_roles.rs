@@ -79,6 +79,8 @@ async fn a_login_role_owns_what_it_creates() -> Result<()> {
     wiki.batch_execute("alter table pages force row level security").await?;
     assert_eq!(read_text(&wiki, count).await?, "1");
     assert_eq!(read_text(&postgres, count).await?, "2");
+    wiki.batch_execute("truncate pages").await?;
+    assert_eq!(read_text(&postgres, count).await?, "0");
 
     assert_eq!(read_sqlstate(postgres.batch_execute("drop role wiki").await), "2BP01");
     postgres.batch_execute("alter table wiki.pages owner to shop").await?;

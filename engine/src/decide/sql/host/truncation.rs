@@ -66,6 +66,13 @@ impl OverlayHost<'_, '_> {
 
     fn authorize_truncation(&self, table: &MappedTable) -> Result<(), HostError> {
         check_operation(table, RowOperation::Delete)?;
+        // A planned truncation has no session, in which a login would have switched to its role.
+        if let Some(login) = self.writer.principal.and_then(|it| it.login_role()) {
+            let role = self.writer.overlay.catalog().compile_sql().load_role(login)?;
+            if role.stored.owned_collections.contains(&table.collection) {
+                return Ok(());
+            }
+        }
         let delete = AccessOperation::Delete;
         if self.is_service_request() {
             check_service_scan(self.writer.overlay.catalog(), &table.collection, delete)?;

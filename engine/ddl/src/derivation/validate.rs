@@ -29,6 +29,7 @@ use crate::model::{
 use crate::rendering::{quote_key, render_type};
 use crate::syntax::cursor::refuse;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
+use crate::syntax::tokens::{TokenCursor, flatten_tokens, tokenize};
 use crate::syntax::trigger_events::TriggerEvents;
 use crate::translation::references::has_integer_ids;
 
@@ -153,6 +154,28 @@ pub(crate) fn refuse_level_11_syntax(model: &DefinitionModel) -> SqlResult<()> {
     if code.any(|it| is_newer(it)) || conditions.any(|it| is_newer(&format!("select ({it})"))) {
         let what = "a list of AND, OR or UNION of this length below feature level 11";
         return Err(refuse(what, "Finish the upgrade of all nodes."));
+    }
+    Ok(())
+}
+
+/// Refuses the function `source` if it sets a parameter that nodes below feature level 11 lack.
+pub(crate) fn refuse_level_11_settings(source: &str) -> SqlResult<()> {
+    let header = tokenize(source);
+    let body = flatten_tokens(source);
+    let mut clauses: Vec<_> =
+        TokenCursor(&header).take_until(&["begin"]).after_each("set").collect();
+    // Elsewhere in a body, `SET` belongs to an `UPDATE`.
+    for start in ["; set", "as set", "begin set", "then set", "else set", "loop set"] {
+        clauses.extend(TokenCursor(&body).after_each(start));
+    }
+    for mut clause in clauses {
+        clause.eat("local");
+        if let Some(name) = clause.name()
+            && aerodb_sql::is_level_11_setting(&name.to_ascii_lowercase())
+        {
+            let what = format!("SET {name} in a function below feature level 11");
+            return Err(refuse(&what, "Remove it, or finish the upgrade of all nodes."));
+        }
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
 use crate::derivation::validate::{
     bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms,
-    refuse_level_11_syntax, run_probe,
+    refuse_level_11_settings, refuse_level_11_syntax, run_probe,
 };
 use crate::derivation::{CatalogDerivation, is_local_change};
 use crate::model::grants::{GrantObject, GrantSet};
@@ -395,6 +395,11 @@ fn adapt_to_older_nodes(
     if old.stored.is_below_level_11 {
         reader.collect_routines();
         refuse_level_11_syntax(&reader.model)?;
+        for function in reader.model.functions.iter() {
+            if !old.model.functions.contains(function) {
+                refuse_level_11_settings(&function.source)?;
+            }
+        }
     }
     if old.stored.is_below_level_10 {
         reader.collect_routines();

@@ -18,20 +18,37 @@ use crate::value::{SessionZone, SqlType};
 /// Parameters that a top-level statement can refer to.
 const STATEMENT_PARAMETERS_MAX: usize = 65_535;
 
-/// The name prefixes of further settings that functions and scripts can set without effect.
-const TUNING_SETTINGS: [&str; 12] = [
+/// The name prefixes of the settings that functions can set without effect at any feature level.
+const TUNING_SETTINGS: [&str; 29] = [
     "application_name",
     "client_min_messages",
+    "cpu_",
+    "deadlock_timeout",
+    "default_statistics_target",
+    "effective_",
     "enable_",
+    "from_collapse_limit",
+    "geqo",
+    "hash_mem_multiplier",
     "hnsw.",
     "idle_in_transaction_session_timeout",
     "idle_session_timeout",
     "ivfflat.",
+    "jit",
+    "join_collapse_limit",
     "lock_timeout",
     "log_",
+    "maintenance_work_mem",
+    "max_parallel_",
     "pgaudit.",
+    "plan_cache_mode",
+    "random_page_cost",
+    "seq_page_cost",
     "statement_timeout",
+    "synchronous_commit",
+    "temp_buffers",
     "transaction_timeout",
+    "work_mem",
 ];
 
 /// The declarations of the parameters that have no effect anywhere.
@@ -42,8 +59,14 @@ pub(crate) fn list_tuning_declarations() -> impl Iterator<Item = (&'static str, 
 
 /// Whether a setting only tunes PostgreSQL, and so cannot change a result.
 pub fn is_tuning_setting(name: &str) -> bool {
-    TUNING_SETTINGS.iter().any(|start| name.starts_with(start))
-        || (!name.contains('.') && list_tuning_declarations().any(|(known, _)| known == name))
+    TUNING_SETTINGS.iter().any(|start| name.starts_with(start)) || is_level_11_setting(name)
+}
+
+/// Whether this is a tuning setting that nodes below feature level 11 refuse in a function.
+pub fn is_level_11_setting(name: &str) -> bool {
+    !name.contains('.')
+        && !TUNING_SETTINGS.iter().any(|start| name.starts_with(start))
+        && list_tuning_declarations().any(|(known, _)| known == name)
 }
 
 /// A parsed statement. Its names are not resolved yet.

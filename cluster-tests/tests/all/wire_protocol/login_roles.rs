@@ -113,7 +113,7 @@ async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<
          create policy everyone on shop.orders using (true)
          grant select on shop.orders to wiki
          drop schema shop cascade
-         do $$ begin execute 'drop table shop.orders'; end $$
+         do $$ begin drop table shop.orders; end $$
          create table shop.extra (id int)
          create table public.extra (id int)
          create table links (id int references shop.orders)
@@ -268,5 +268,28 @@ async fn a_role_is_dropped_after_its_objects_are_reassigned_or_dropped() -> Resu
     postgres.batch_execute("drop owned by shop; drop role shop").await?;
     let schemas = "select count(*)::text from pg_namespace where nspname in ('shop', 'wiki')";
     assert_eq!(read_text(&postgres, schemas).await?, "0");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_block_defines_objects_in_the_schema_of_its_role() -> Result<()> {
+    let SharedCluster { cluster: _cluster, wiki, .. } = start_applications(1).await?;
+    for _ in 0..2 {
+        wiki.batch_execute(
+            "do $$ begin create type stage as enum ('draft');
+             exception when duplicate_object then null; end $$;
+             do $$ begin
+               if not exists (select 1 from pg_constraint where conname = 'titled') then
+                 alter table pages add constraint titled check (title <> '');
+               end if;
+             end $$",
+        )
+        .await?;
+    }
+    assert_eq!(read_text(&wiki, "select 'draft'::wiki.stage::text").await?, "draft");
+    let untitled = wiki.batch_execute("insert into pages (title) values ('')").await;
+    assert_eq!(read_sqlstate(untitled), "23514");
+    let computed = wiki.batch_execute("do $$ begin execute 'drop table pages'; end $$").await;
+    assert_eq!(read_sqlstate(computed), "0A000");
     Ok(())
 }

@@ -4,6 +4,7 @@
 //! With `search_path = app`, `CREATE VIEW v AS SELECT id FROM t` becomes
 //! `CREATE VIEW app.v AS SELECT id FROM app.t`.
 
+mod blocks;
 mod statements;
 
 use aerodb_sql::base::sqlstate;

@@ -6,6 +6,7 @@ use aerodb_sql::{FullName, SqlResult};
 
 use super::NameClass::{Created, Function, Relation, Type};
 use super::{NameClass, NameQualifier};
+use crate::commands::script::find_block_body;
 use crate::commands::tables::{COLUMN_OPTIONS, TABLE_CONSTRAINTS};
 use crate::syntax::tokens::TokenKind;
 
@@ -61,11 +62,15 @@ impl NameQualifier<'_> {
         }
     }
 
-    /// Handles a statement that cannot be rewritten. It is safe only if `public` is first on the
-    /// path, because the default path then finds the same object or none, never another one.
-    fn read_unknown(&self) -> SqlResult<()> {
+    /// Handles any other statement. It can stay unchanged only if `public` is first on the path,
+    /// because the default path then finds the same object or none, never another one.
+    fn read_unknown(&mut self) -> SqlResult<()> {
         let starts_with_public = self.path.first().is_some_and(|schema| schema == "public");
-        if starts_with_public { Ok(()) } else { Err(self.refuse_path()) }
+        if starts_with_public {
+            return Ok(());
+        }
+        let body = find_block_body(self.cursor.text).ok_or_else(|| self.refuse_path())?;
+        self.read_block(&body.code)
     }
 
     /// Reads a kind of object, such as `VIEW IF EXISTS`, and returns how its name is resolved.

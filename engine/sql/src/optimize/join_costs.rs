@@ -92,6 +92,8 @@ pub(crate) struct DistinctValues {
 /// How an input can be joined to the rows of some others. Costs are for each of those rows.
 #[derive(Clone, Copy)]
 struct LinkEstimate {
+    /// Whether all pairs of rows are compared. Inequalities do not change that, and their
+    /// selectivity is only a guess, so trusting them could multiply the dimensions of a star join.
     is_cross_join: bool,
     /// The expected number of matching rows.
     matches: f64,
@@ -381,7 +383,8 @@ impl<'g> JoinCosts<'g> {
         let lookup_cost =
             if has_lookup { self.estimate_lookup(input, &keys, domain) } else { f64::INFINITY };
         LinkEstimate {
-            is_cross_join: linked.is_empty(),
+            is_cross_join: linked.is_empty()
+                || (keys.is_empty() && !has_lookup && candidates > 1.0),
             // A left join returns a row even without a match.
             matches: if joined.outer_on.is_some() { matches.max(1.0) } else { matches },
             lookup_cost: lookup_cost + matches * test_cost,

@@ -160,6 +160,21 @@ fn batched_lookups_find_the_rows_of_a_hash_join() {
 }
 
 #[test]
+fn inequalities_do_not_multiply_the_dimensions_of_a_star_join() {
+    let leader = create_sales(Limits::default());
+    let mut source = "select count(*) from c fact".to_owned();
+    for n in 0..9 {
+        source.push_str(&format!(
+            " join c d{n} on d{n}.id = 'r0000' || (fact.n + {n}) % 10 and d{n}.id < 'r00010'"
+        ));
+        source.extend((0..n).map(|earlier| format!(" and d{n}.n <> d{earlier}.n")));
+    }
+    let outcome = run(&leader, &Principal::Service, &statement(&source));
+    assert_eq!(show(&outcome), format!("[[{ROWS}]]"));
+    assert!(outcome.steps < 10_000_000, "{}", outcome.steps);
+}
+
+#[test]
 fn a_scan_of_many_ranges_resumes_between_pages() {
     let mut leader = create_sales(Limits::default());
     accept(&mut leader, &create_index("c", r#"{"name":"by_price","fields":["price"]}"#));

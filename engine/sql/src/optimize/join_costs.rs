@@ -38,6 +38,16 @@ const TRIAL_SHARE: f64 = 1.0 / 16.0;
 pub(crate) const DEFAULT_SELECTIVITY: f64 = 0.4;
 /// A sampled number of distinct values can be wrong by this factor.
 const SAMPLING_ERROR: f64 = 4.0;
+/// The number of left rows that are joined singly first, to measure how many rows a lookup reads.
+pub(crate) const UNBATCHED_ROWS: u64 = 64;
+/// Lookups that read more rows than this on average gain little from batches.
+pub(crate) const ROWS_PER_KEY_MAX: usize = 32;
+
+/// Whether an index can serve a list of the values of `key`.
+pub(crate) fn can_batch_lookups(key: &BoundExpr) -> bool {
+    use crate::value::SqlType::{Date, Int2, Int4, Int8, Text, Uuid};
+    matches!(key.result.base(), Int2 | Int4 | Int8 | Uuid | Text | Date)
+}
 
 /// The costs of reading through an index, in the resource that limits the call: time, or the steps
 /// of its work budget.
@@ -47,11 +57,13 @@ pub(crate) struct AccessCosts {
     pub(crate) lookup: usize,
     /// Each row that it finds.
     pub(crate) fetch: usize,
+    /// Replaces `lookup` for each key of a batch. Only timed calls use batches.
+    pub(crate) batched_key: usize,
 }
 
 impl AccessCosts {
-    pub(crate) const STEPS: Self = Self { lookup: 3, fetch: 1 };
-    const TIME: Self = Self { lookup: 20, fetch: 4 };
+    pub(crate) const STEPS: Self = Self { lookup: 3, fetch: 1, batched_key: 3 };
+    const TIME: Self = Self { lookup: 20, fetch: 4, batched_key: 1 };
 
     pub(crate) fn under(limits: &SqlLimits) -> Self {
         if limits.is_timed { Self::TIME } else { Self::STEPS }
@@ -99,6 +111,8 @@ struct LinkEstimate {
     matches: f64,
     /// The cost of an index lookup, which is infinite without an index.
     lookup_cost: f64,
+    /// The part of `lookup_cost` that is saved once lookups are batched.
+    batch_saving: f64,
     /// The cost of probing a hash table of the input.
     probe_cost: f64,
 }
@@ -349,6 +363,7 @@ impl<'g> JoinCosts<'g> {
                 is_cross_join: false,
                 matches: 1.0,
                 lookup_cost: subquery_cost,
+                batch_saving: 0.0,
                 probe_cost: f64::INFINITY,
             };
         }
@@ -382,12 +397,21 @@ impl<'g> JoinCosts<'g> {
         let test_cost = if is_costly { subquery_cost } else { ROW_COST };
         let lookup_cost =
             if has_lookup { self.estimate_lookup(input, &keys, domain) } else { f64::INFINITY };
+        let AccessCosts { lookup, fetch, batched_key } = self.access;
+        let is_batched = keys.len() == 1
+            && other_condition_count == 0
+            && matches!(joined.plan, PlanNode::Scan(_))
+            && can_batch_lookups(&linked[0].operands[0])
+            && lookup_cost <= (lookup + ROWS_PER_KEY_MAX * fetch) as f64;
+        // A key without a match costs as much as one row.
+        let batched_cost = (lookup_cost - lookup as f64).max(fetch as f64) + batched_key as f64;
         LinkEstimate {
             is_cross_join: linked.is_empty()
                 || (keys.is_empty() && !has_lookup && candidates > 1.0),
             // A left join returns a row even without a match.
             matches: if joined.outer_on.is_some() { matches.max(1.0) } else { matches },
             lookup_cost: lookup_cost + matches * test_cost,
+            batch_saving: if is_batched { (lookup_cost - batched_cost).max(0.0) } else { 0.0 },
             probe_cost: ROW_COST + candidates * test_cost,
         }
     }
@@ -422,7 +446,8 @@ impl<'g> JoinCosts<'g> {
         let penalty = if right.rows > self.hashed_rows_max { OVERFLOW_PENALTY } else { 1.0 };
         let build_cost = (right.cost + right.rows * BUILD_COST) * penalty;
         let hash_cost = build_cost + left.rows * link.probe_cost;
-        let lookup_cost = left.rows * link.lookup_cost;
+        let batched_rows = (left.rows - UNBATCHED_ROWS as f64).max(0.0);
+        let lookup_cost = left.rows * link.lookup_cost - batched_rows * link.batch_saving;
         OrderPrefix {
             input,
             trial_cost: (hash_cost < lookup_cost).then_some((build_cost * TRIAL_SHARE) as usize),

@@ -73,7 +73,9 @@ impl LookupCost {
     }
 
     fn total(&self, costs: AccessCosts) -> usize {
-        self.lookups * costs.lookup + (self.batched_keys + self.rows) * costs.fetch
+        self.lookups * costs.lookup
+            + self.batched_keys * costs.batched_key
+            + self.rows.max(self.batched_keys) * costs.fetch
     }
 
     /// Whether the lookups are too few to be worth replacing.

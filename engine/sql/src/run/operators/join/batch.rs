@@ -12,20 +12,17 @@ use std::slice::from_ref;
 use super::consumers::ProbeConsumer;
 use super::{JoinBuffer, JoinRun};
 use crate::base::{SqlMeter, SqlResult};
+use crate::optimize::join_costs::{ROWS_PER_KEY_MAX, can_batch_lookups};
 use crate::plan::host::ScanOperator;
 use crate::plan::{BoundExpr, ConditionPlan, JoinPlan, PlanNode, ScanPlan, TestPlan};
 use crate::run::operators::row_batch::{RowBatch, RowConsumer};
 use crate::run::{QueryFrame, SqlSession};
-use crate::value::{SqlType, SqlValue};
+use crate::value::SqlValue;
 
-/// The number of left rows that are joined singly first, to measure how many rows a lookup reads.
-pub(super) const UNBATCHED_ROWS: u64 = 64;
 /// The maximum number of left rows in one batch.
 const BATCH_ROWS_MAX: usize = 512;
 /// A batch ends early once its left rows have this size.
 const BATCH_BYTES_MAX: usize = 256 << 10;
-/// Lookups that read more rows than this on average gain little from batches.
-const ROWS_PER_KEY_MAX: usize = 32;
 /// Copying this many columns of a row costs one step of the statement's budget.
 const COLUMNS_PER_STEP: usize = 4;
 
@@ -68,12 +65,10 @@ fn narrow_scan(plan: &mut PlanNode, test: TestPlan) {
 
 /// The test `column = key`, if it is all that the lookup of `join` adds to the right side.
 fn find_key_test(join: &JoinPlan) -> Option<&TestPlan> {
-    use SqlType::{Date, Int2, Int4, Int8, Text, Uuid};
     let [key] = &join.keys[0][..] else { return None };
     let lookup = find_scan(join.lookup.as_ref()?)?;
     let right = find_scan(&join.sides[1])?;
-    // An index cannot serve a list of values of every type.
-    if !matches!(key.result.base(), Int2 | Int4 | Int8 | Uuid | Text | Date)
+    if !can_batch_lookups(key)
         || lookup.conditions.len() != right.conditions.len() + 1
         || lookup.search.is_some()
         || lookup.table.is_system

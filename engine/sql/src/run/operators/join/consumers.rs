@@ -1,10 +1,11 @@
 //! Receives the rows of both sides of a join, singly or in batches. The right side *builds* the
 //! hash table, and the left side *probes* it.
 
-use super::batch::{LookupBatch, UNBATCHED_ROWS};
+use super::batch::LookupBatch;
 use super::{JoinBuffer, JoinRun, NO_ROW};
 use crate::base::limits::PAGE_ROWS_MAX;
 use crate::base::{MemoryLease, SqlResult};
+use crate::optimize::join_costs::UNBATCHED_ROWS;
 use crate::plan::{BoundExpr, JoinPlan};
 use crate::run::eval::batch::{BatchValues, can_eval_batch, gather_values};
 use crate::run::operators::row_batch::{BATCH_COLUMNS_MAX, RowBatch, RowConsumer};

@@ -5,10 +5,12 @@
 
 use std::sync::Arc;
 
+use self_cell::self_cell;
+
 use super::{KEY_STEPS, SEEK_STEPS, ScanSource};
 use crate::document::index::{CompiledIndex, EntryRange, IndexScan};
 use crate::storage::error::Error;
-use crate::storage::kv::{Cf, KeyRange};
+use crate::storage::kv::{Cf, KeyRange, KvScan, KvSnapshot};
 use crate::storage::state::entry_id::EntryId;
 use crate::storage::state::{DOC, INDEX, keys};
 
@@ -27,6 +29,24 @@ pub(super) struct WalkedKey<'a> {
     pub(super) applied: Option<&'a [u8]>,
 }
 
+type BoxedScan<'a> = Box<dyn KvScan + 'a>;
+
+self_cell!(
+    /// A scan together with the snapshot that it borrows from.
+    struct OwnedScan {
+        owner: Arc<dyn KvSnapshot>,
+        #[not_covariant]
+        dependent: BoxedScan,
+    }
+);
+
+/// An iterator over the next ranges of a walk.
+struct OpenRanges {
+    scan: OwnedScan,
+    /// The number of ranges that follow those of `scan`.
+    later_count: usize,
+}
+
 /// A walk that can be paused and resumed.
 pub(super) struct KeyWalk {
     collection: u32,
@@ -37,6 +57,8 @@ pub(super) struct KeyWalk {
     reverse: bool,
     /// The unread ranges. The next one is last.
     ranges: Vec<EntryRange>,
+    /// Kept while the walk is paused, if the source has no changed documents.
+    open: Option<OpenRanges>,
     /// The SQL steps spent on seeks and skipped keys. The caller must deduct them from its budget.
     pub(super) steps: usize,
 }
@@ -52,6 +74,7 @@ impl KeyWalk {
             prefix: keys::doc(collection, &[]),
             reverse,
             ranges,
+            open: None,
             steps: 0,
         }
     }
@@ -69,14 +92,21 @@ impl KeyWalk {
         mut visit: impl FnMut(WalkedKey<'_>) -> Result<bool, E>,
     ) -> Result<bool, E> {
         while let Some(next) = self.ranges.last() {
-            let shared = self.count_shared_ranges(source);
-            let stopped_at = if shared > 1 {
-                self.visit_shared_ranges(source, shared, &mut visit)?
+            let stopped_at = if source.as_view().is_some() {
+                let mut open = self.open_ranges(source.applied().1);
+                let last = open
+                    .scan
+                    .with_dependent_mut(|_, scan| self.visit_applied(&mut **scan, &mut visit))?;
+                self.advance_ranges(self.ranges.len() - open.later_count, last.as_deref());
+                self.open = (self.ranges.len() > open.later_count).then_some(open);
+                last
             } else {
                 let range = (self.build_key(&next.0), self.build_key(&next.1));
-                self.visit_range(source, range, &mut visit)?
+                self.open = None;
+                let last = self.visit_range(source, range, &mut visit)?;
+                self.advance_ranges(1, last.as_deref());
+                last
             };
-            self.advance_ranges(shared, stopped_at.as_deref());
             if stopped_at.is_some() {
                 return Ok(false);
             }
@@ -85,9 +115,9 @@ impl KeyWalk {
     }
 
     /// How many of the next ranges can share an iterator, which is costly to create. They must
-    /// ascend, and the source must have no changed documents to merge in.
-    fn count_shared_ranges(&self, source: &dyn ScanSource) -> usize {
-        if self.reverse || source.as_view().is_none() {
+    /// ascend.
+    fn count_shared_ranges(&self) -> usize {
+        if self.reverse {
             return 1;
         }
         let pairs = self.ranges.windows(2).rev().take(SHARED_RANGES_MAX - 1);
@@ -124,17 +154,36 @@ impl KeyWalk {
         [&self.prefix[..], position].concat()
     }
 
-    /// Like [`Self::visit_range`], for the next `count` ranges.
-    fn visit_shared_ranges<E: From<Error>>(
+    /// Takes the paused iterator, or opens one for the next ranges, of which there must be some.
+    fn open_ranges(&mut self, snapshot: Arc<dyn KvSnapshot>) -> OpenRanges {
+        if let Some(open) = self.open.take()
+            && Arc::ptr_eq(open.scan.borrow_owner(), &snapshot)
+        {
+            return open;
+        }
+        let later_count = self.ranges.len() - self.count_shared_ranges();
+        let scan = OwnedScan::new(snapshot, |snapshot| match &self.ranges[later_count..] {
+            [(from, to)] => snapshot.scan(
+                self.family(),
+                &self.build_key(from),
+                &self.build_key(to),
+                self.reverse,
+            ),
+            shared => {
+                let ranges = shared.iter().rev();
+                let ranges = ranges.map(|(from, to)| (self.build_key(from), self.build_key(to)));
+                snapshot.scan_ranges(self.family(), ranges.collect())
+            }
+        });
+        OpenRanges { scan, later_count }
+    }
+
+    /// Like [`Self::visit_range`], for a source without changed documents.
+    fn visit_applied<E: From<Error>>(
         &self,
-        source: &dyn ScanSource,
-        count: usize,
+        applied: &mut dyn KvScan,
         visit: &mut impl FnMut(WalkedKey<'_>) -> Result<bool, E>,
     ) -> Result<Option<Vec<u8>>, E> {
-        let ranges = self.ranges.iter().rev().take(count);
-        let ranges = ranges.map(|(from, to)| (self.build_key(from), self.build_key(to)));
-        let (_, snapshot) = source.applied();
-        let mut applied = snapshot.scan_ranges(self.family(), ranges.collect());
         while let Some((key, value)) = applied.next().map_err(Error::from)? {
             let position = &key[self.prefix.len()..];
             let id = self.read_id(position)?;

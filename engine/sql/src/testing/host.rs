@@ -306,6 +306,7 @@ impl ScanHost for MemoryHost {
         let end = rows.len().min(start + request.rows_wanted);
         let mut page = ScanPage {
             ordered_keys: keys.len(),
+            bytes: None,
             rows: Vec::new(),
             next: (end < rows.len())
                 .then(|| std::rc::Rc::new(end) as crate::plan::host::ScanCursor),

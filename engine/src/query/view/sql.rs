@@ -541,7 +541,7 @@ impl ReadingHost<'_> {
         });
         let rows = rows.collect::<SqlResult<_>>()?;
         let next = page.next_cursor.map(|cursor| Rc::new(cursor) as ScanCursor);
-        Ok(ScanPage { rows, next, ordered_keys: 0 })
+        Ok(ScanPage { rows, next, ..ScanPage::default() })
     }
 }
 

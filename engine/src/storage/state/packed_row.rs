@@ -2,6 +2,8 @@
 //! lossless encoding of their JSON, and reading it needs no catalog. "Packed rows" in
 //! `docs/design/sql.md` has the format.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -27,6 +29,20 @@ const TAG_TIMESTAMP: u8 = 6;
 const TAG_TIMESTAMP_TZ: u8 = 7;
 const TAG_TEXT: u8 = 8;
 const TAG_JSON: u8 = 9;
+
+/// The valid sizes of a value, by its tag.
+static VALUE_BYTES: [Range<usize>; TAG_JSON as usize + 1] = [
+    0..1,          // Null
+    0..1,          // False
+    0..1,          // True
+    0..9,          // Integer
+    16..17,        // UUID
+    0..5,          // Date
+    0..9,          // Timestamp
+    0..9,          // Timestamp with time zone
+    0..usize::MAX, // Text
+    0..usize::MAX, // JSON
+];
 
 /// A well-formed packed row. Only this directory can access its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,34 +71,35 @@ impl<'a> RowView<'a> {
     }
 
     fn is_well_formed(self) -> bool {
-        if self.0.len() < HEADER_BYTES
-            || !matches!(self.offset_bytes(), 1 | 2 | 4)
-            || self.0.len() < HEADER_BYTES + self.directory_bytes()
-        {
+        if self.0.len() < HEADER_BYTES || self.0.len() < HEADER_BYTES + self.directory_bytes() {
             return false;
         }
+        match self.offset_bytes() {
+            1 => self.has_valid_fields::<2>(),
+            2 => self.has_valid_fields::<3>(),
+            4 => self.has_valid_fields::<5>(),
+            _ => false,
+        }
+    }
+
+    /// Scans call this for every row. Values and names share one loop, so that the CPU checks a
+    /// value while it waits for the length of the next name.
+    fn has_valid_fields<const ENTRY_BYTES: usize>(self) -> bool {
         let (content, directory) = self.0.split_at(self.0.len() - self.directory_bytes());
-        let mut position = HEADER_BYTES;
-        for entry in directory.chunks_exact(1 + self.offset_bytes()) {
+        let (entries, _) = directory.as_chunks::<ENTRY_BYTES>();
+        let mut value_start = HEADER_BYTES;
+        let mut name_start = entries.last().map_or(HEADER_BYTES, |entry| read_end(entry));
+        for entry in entries {
+            let Some(sizes) = VALUE_BYTES.get(usize::from(entry[0])) else { return false };
+            let Some(name_bytes) = content.get(name_start) else { return false };
             let end = read_end(entry);
-            let is_valid = matches!(
-                (entry[0], end.checked_sub(position)),
-                (TAG_NULL | TAG_FALSE | TAG_TRUE, Some(0))
-                    | (TAG_INT | TAG_TIMESTAMP | TAG_TIMESTAMP_TZ, Some(0..=8))
-                    | (TAG_DATE, Some(0..=4))
-                    | (TAG_UUID, Some(16))
-                    | (TAG_TEXT | TAG_JSON, Some(_))
-            );
-            if !is_valid {
+            if end < value_start || !sizes.contains(&(end - value_start)) {
                 return false;
             }
-            position = end;
+            value_start = end;
+            name_start += 1 + usize::from(*name_bytes);
         }
-        for _ in 0..self.field_count() {
-            let Some(length) = content.get(position) else { return false };
-            position += 1 + usize::from(*length);
-        }
-        position == content.len()
+        name_start == content.len()
     }
 
     /// The size of the whole document as JSON, if it has this revision.

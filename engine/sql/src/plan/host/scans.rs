@@ -172,6 +172,8 @@ impl<'a> ScanRequest<'a> {
 pub struct ScanPage {
     /// The rows.
     pub rows: Vec<StoredRow>,
+    /// The size of their values, if the host has measured it.
+    pub bytes: Option<usize>,
     /// Where the scan continues, unless it is complete.
     pub next: Option<ScanCursor>,
     /// How many leading keys of the requested order the whole scan is sorted by, with SQL's

@@ -341,8 +341,9 @@ impl<'a> SqlSession<'a> {
                     request.rows_wanted = PAGE_ROWS_MAX;
                 }
             }
-            page_lease
-                .cover(page.rows.iter().map(|row| SqlValue::count_bytes(&row.values)).sum())?;
+            page_lease.cover(page.bytes.unwrap_or_else(|| {
+                page.rows.iter().map(|row| SqlValue::count_bytes(&row.values)).sum()
+            }))?;
             if let Some(left) = &mut candidates_left {
                 *left = left.saturating_sub(page.rows.len());
                 if *left == 0 && page.next.take().is_some() {

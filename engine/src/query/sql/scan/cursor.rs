@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{ErrorKind, MemoryLease, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow};
+use aerodb_sql::{
+    ErrorKind, MemoryLease, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow,
+};
 
 use super::ScanError;
 use super::column_tests::ColumnTest;
@@ -209,14 +211,14 @@ impl TableScan {
         }
     }
 
-    /// The next rows, and whether they are the last.
+    /// The next page, without a cursor, and whether it is the last.
     pub(super) fn read_page(
         &mut self,
         scanned: ScannedTable<'_>,
         rows_wanted: usize,
         spare_rows: Vec<StoredRow>,
         meter: &mut SqlMeter,
-    ) -> Result<(Vec<StoredRow>, bool), ScanError> {
+    ) -> Result<(ScanPage, bool), ScanError> {
         meter.report_path(self.path.clone());
         if self.rows_allowed == 0 {
             let name = &scanned.collection.name;
@@ -244,6 +246,7 @@ impl TableScan {
         };
         self.rows_allowed = self.rows_allowed.saturating_sub(page.examined);
         let (examined, rows) = (page.examined as u64, std::mem::take(&mut page.rows));
+        let bytes = Some(page.row_bytes);
         drop(page);
         self.examined += examined;
         self.matched += rows.len() as u64;
@@ -253,7 +256,7 @@ impl TableScan {
             meter.report_missing_index(statement);
         }
         trace_page(&scanned.collection.name, &self.path, examined, advice);
-        Ok((rows, is_complete?))
+        Ok((ScanPage { rows, bytes, next: None, ordered_keys: self.ordered_keys }, is_complete?))
     }
 
     /// Collects the next sorted run, if the scan needs one.

@@ -217,17 +217,19 @@ pub(crate) fn scan_page(
     // that tie on that prefix. It needs one more row to see that the last group has ended.
     let sorts_ties = request.order.is_some_and(|it| (1..it.keys.len()).contains(&ordered_keys));
     let rows_wanted = request.rows_wanted.saturating_add(usize::from(sorts_ties));
-    let (mut rows, is_complete) =
+    let (mut page, is_complete) =
         scan.borrow_mut().read_page(scanned, rows_wanted, request.spare_rows.take(), meter)?;
     if table.kind == TableKind::DecryptedSecrets
         && request.columns.is_none_or(|it| it[vault::PLAINTEXT_COLUMN])
     {
-        for row in &mut rows {
+        page.bytes = None;
+        for row in &mut page.rows {
             meter.spend(DECRYPTION_STEPS)?;
             row.values[vault::PLAINTEXT_COLUMN] = vault::decrypt_secret(source.vault_key(), row)?;
         }
     }
-    Ok(ScanPage { rows, next: (!is_complete).then_some(cursor), ordered_keys })
+    page.next = (!is_complete).then_some(cursor);
+    Ok(page)
 }
 
 /// A sample for the planner. `None` if the table cannot be read, or forbids full scans.

@@ -70,7 +70,7 @@ pub(super) struct PageReader<'a> {
     rows_wanted: usize,
     pub(super) rows: Vec<StoredRow>,
     pub(super) examined: usize,
-    row_bytes: usize,
+    pub(super) row_bytes: usize,
 }
 
 impl<'a> PageReader<'a> {

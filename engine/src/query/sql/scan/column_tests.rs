@@ -15,7 +15,7 @@ use crate::document::index::SubstringSet;
 
 /// The maximum number of conditions. Tests have a fixed charge, so a scan with more conditions
 /// keeps its document filter, which charges for each.
-const CONDITIONS_MAX: usize = 16;
+pub(super) const CONDITIONS_MAX: usize = 16;
 /// The maximum size of an operand, for the same reason.
 const OPERAND_BYTES_MAX: usize = 192;
 /// The maximum number of tests that search a whole string or array, for the same reason.
@@ -41,6 +41,110 @@ impl PatternLiterals {
     fn occur_in(&self, text: &str) -> bool {
         text.starts_with(&self.prefix)
             && self.substrings.as_ref().is_none_or(|all| all.occurs_in(text, Unmetered))
+    }
+}
+
+/// A condition on the columns of a row.
+pub(super) enum ColumnCondition {
+    /// A test, and the position of its decoded value, which all tests of a column share.
+    Test(ColumnTest, usize),
+    /// All conditions of some branch hold.
+    AnyOf(Vec<Vec<ColumnCondition>>),
+}
+
+impl ColumnCondition {
+    /// Builds the conditions that replace `residual`, the part of the document filter that the
+    /// access path does not guarantee. `residual` must be derived from `conditions` alone, without
+    /// policies. Returns `None` if a condition cannot be replaced.
+    pub(super) fn replace_filter(
+        table: &MappedTable,
+        residual: &Filter,
+        conditions: &[ScanCondition<'_>],
+    ) -> Option<Vec<Self>> {
+        if residual.conditions.is_empty() {
+            return None;
+        }
+        let mut builder =
+            ConditionBuilder { table, fields: Vec::new(), condition_count: 0, search_count: 0 };
+        builder.add_fields(residual)?;
+        builder.build_all(conditions)
+    }
+
+    /// Whether all `conditions` hold. Returns `None` as soon as `accepts` does.
+    pub(super) fn test_all(
+        conditions: &[Self],
+        accepts: &mut impl FnMut(&ColumnTest, usize) -> Option<bool>,
+    ) -> Option<bool> {
+        for condition in conditions {
+            let is_met = match condition {
+                Self::Test(test, position) => accepts(test, *position)?,
+                Self::AnyOf(branches) => {
+                    let mut is_any_met = false;
+                    for branch in branches {
+                        is_any_met = is_any_met || Self::test_all(branch, accepts)?;
+                    }
+                    is_any_met
+                }
+            };
+            if !is_met {
+                return Some(false);
+            }
+        }
+        Some(true)
+    }
+}
+
+/// Translates conditions, within the limits on their number.
+struct ConditionBuilder<'a> {
+    table: &'a MappedTable,
+    /// The distinct fields that the replaced filter reads.
+    fields: Vec<&'a str>,
+    condition_count: usize,
+    search_count: usize,
+}
+
+impl<'a> ConditionBuilder<'a> {
+    fn add_fields(&mut self, filter: &'a Filter) -> Option<()> {
+        for condition in &filter.conditions {
+            match condition {
+                FilterCondition::Field { path, .. } if self.fields.len() < CONDITIONS_MAX => {
+                    let name = path.segments().first()?.name();
+                    if !self.fields.contains(&name) {
+                        self.fields.push(name);
+                    }
+                }
+                FilterCondition::Or(branches) => {
+                    branches.iter().try_for_each(|branch| self.add_fields(branch))?;
+                }
+                _ => return None,
+            }
+        }
+        Some(())
+    }
+
+    fn build_all(&mut self, conditions: &[ScanCondition<'_>]) -> Option<Vec<ColumnCondition>> {
+        self.condition_count += conditions.len();
+        if self.condition_count > CONDITIONS_MAX {
+            return None;
+        }
+        let mut built = Vec::new();
+        for condition in conditions {
+            match condition {
+                ScanCondition::Test(test) => {
+                    let name = self.table.field_name(test.field);
+                    if let Some(position) = self.fields.iter().position(|field| *field == name) {
+                        let test = ColumnTest::new(self.table, test)?;
+                        self.search_count += usize::from(test.is_search());
+                        built.push(ColumnCondition::Test(test, position));
+                    }
+                }
+                ScanCondition::AnyOf(branches) => {
+                    let branches = branches.iter().map(|branch| self.build_all(branch));
+                    built.push(ColumnCondition::AnyOf(branches.collect::<Option<_>>()?));
+                }
+            }
+        }
+        (self.search_count <= SEARCHES_MAX).then_some(built)
     }
 }
 
@@ -93,34 +197,6 @@ impl ColumnTest {
         };
         let is_id = table.field_name(test.field) == ID_FIELD;
         Some(Self { column: *column, is_id, operator: test.operator, operands, literals })
-    }
-
-    /// Builds the tests that replace `residual`, the part of the document filter that the access
-    /// path does not guarantee. `residual` must be derived from `conditions` alone, without
-    /// policies. The tests are sorted by column. Returns `None` if a condition cannot be replaced.
-    pub(super) fn replace_filter(
-        table: &MappedTable,
-        residual: &Filter,
-        conditions: &[ScanCondition<'_>],
-    ) -> Option<Vec<Self>> {
-        if residual.conditions.is_empty() || conditions.len() > CONDITIONS_MAX {
-            return None;
-        }
-        let mut fields = Vec::new();
-        for condition in &residual.conditions {
-            let FilterCondition::Field { path, .. } = condition else { return None };
-            fields.push(path.segments().first()?.name());
-        }
-        let mut tests = Vec::new();
-        for condition in conditions {
-            let ScanCondition::Test(test) = condition else { return None };
-            if fields.contains(&table.field_name(test.field)) {
-                tests.push(Self::new(table, test)?);
-            }
-        }
-        tests.sort_by_key(|test| test.column);
-        let search_count = tests.iter().filter(|test| test.is_search()).count();
-        (search_count <= SEARCHES_MAX).then_some(tests)
     }
 
     fn is_search(&self) -> bool {

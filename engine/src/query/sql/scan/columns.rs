@@ -5,7 +5,7 @@
 
 use aerodb_sql::{ConversionCharge, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField};
 
-use super::column_tests::ColumnTest;
+use super::column_tests::{CONDITIONS_MAX, ColumnCondition, ColumnTest};
 use super::members::ColumnLocator;
 use crate::base::time::RFC3339_BYTES;
 use crate::catalog::sql::packed_rows::{CellDecoder, convert_value};
@@ -62,8 +62,8 @@ pub(super) struct ColumnDecoder {
     /// Rows that the interpreter has used.
     spare_rows: Vec<StoredRow>,
     /// The conditions that [`Self::test_document`] checks.
-    pub(super) tests: Vec<ColumnTest>,
-    /// The latest value of the column of each test.
+    pub(super) tests: Vec<ColumnCondition>,
+    /// The latest value of each tested column.
     tested_values: Vec<SqlValue>,
 }
 
@@ -115,31 +115,23 @@ impl ColumnDecoder {
         if self.tests.is_empty() {
             return None;
         }
-        if self.tested_values.is_empty() {
-            self.tested_values.resize(self.tests.len(), SqlValue::Null);
-        }
-        let mut first = 0;
-        for (position, test) in self.tests.iter().enumerate() {
-            // Both bounds of a range share one decoded value.
-            if position == 0 || self.tests[first].column != test.column {
-                first = position;
+        let mut is_decoded = [false; CONDITIONS_MAX];
+        ColumnCondition::test_all(&self.tests, &mut |test: &ColumnTest, position: usize| {
+            if self.tested_values.len() <= position {
+                self.tested_values.resize(position + 1, SqlValue::Null);
+            }
+            let target = &mut self.tested_values[position];
+            if !is_decoded[position] {
                 let column_type = &table.table.definition.columns[test.column].column_type;
-                let target = &mut self.tested_values[first];
-                let is_decoded = if test.is_id {
+                is_decoded[position] = if test.is_id {
                     self.cells.values.decode_string(id.as_bytes(), column_type, target)
                 } else {
                     let cell = self.locator.find_cell(table, &body, test.column)?;
                     self.cells.decode_directly(cell.unwrap_or(RowCell::Null), column_type, target)
                 };
-                if !is_decoded {
-                    return None;
-                }
             }
-            if !test.accepts(&self.tested_values[first])? {
-                return Some(false);
-            }
-        }
-        Some(true)
+            if is_decoded[position] { test.accepts(target) } else { None }
+        })
     }
 
     pub(super) fn list_fields<'t>(&self, table: &'t MappedTable) -> Vec<&'t str> {

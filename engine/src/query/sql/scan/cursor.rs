@@ -9,7 +9,7 @@ use aerodb_sql::{
 };
 
 use super::ScanError;
-use super::column_tests::ColumnTest;
+use super::column_tests::ColumnCondition;
 use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP};
 use super::gather::IdCollector;
 use super::key_walk::KeyWalk;
@@ -152,7 +152,8 @@ impl TableScan {
         };
         if matches!(policies, DocumentAccess::Open)
             && let Some(decoder) = &mut decoder
-            && let Some(tests) = ColumnTest::replace_filter(table, &residual, request.conditions)
+            && let Some(tests) =
+                ColumnCondition::replace_filter(table, &residual, request.conditions)
         {
             decoder.tests = tests;
         }

@@ -175,6 +175,21 @@ fn inequalities_do_not_multiply_the_dimensions_of_a_star_join() {
 }
 
 #[test]
+fn a_scan_tests_disjunctions_as_the_interpreter_does() {
+    let leader = create_sales(Limits::default());
+    for condition in [
+        "flag = '1' and n between 5 and 90 or flag = '2' and n > 1400",
+        "n > 9 and (note is null or price < 2 and (id = 'r00101' or quote <> 'x'))",
+        "note like 'é%' or n in (4, 5) and length(note) = 1",
+    ] {
+        let count = |clause: String| query(&leader, &format!("select count(*) {clause}"));
+        let expected = count(format!("filter (where {condition}) from c"));
+        assert!(expected.starts_with("[["), "{expected}");
+        assert_eq!(count(format!("from c where {condition}")), expected, "{condition}");
+    }
+}
+
+#[test]
 fn a_scan_of_many_ranges_resumes_between_pages() {
     let mut leader = create_sales(Limits::default());
     accept(&mut leader, &create_index("c", r#"{"name":"by_price","fields":["price"]}"#));

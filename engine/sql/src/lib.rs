@@ -49,13 +49,14 @@ pub use catalog::{
 pub use plan::host::{
     AccessCounts, AccessedObject, AdvisoryKey, CascadeAction, CatalogHost, ChannelMessage,
     CompiledJsonSchema, CronChange, CronJobKey, CursorHost, DefinitionHost, FieldUse, HttpRequest,
-    LockCall, LockHost, LockScope, NewJob, QueryResult, RetainedSnapshot, RoleHost, RowVersion,
-    RowVisibility, ScanCondition, ScanCursor, ScanHost, ScanOperator, ScanOrder, ScanPage,
-    ScanRequest, ScanSearch, ScanTest, SearchKind, SecretChange, SequenceHost, SequenceRow,
-    ServiceHost, SessionHost, SqlCaller, SqlHost, StatementHost, StatisticsHost, StoredRow,
-    TableSample, TransactionHost, WithoutCatalog, WithoutCursors, WithoutDefinitions, WithoutLocks,
-    WithoutRoles, WithoutSequences, WithoutServices, WithoutSession, WithoutStatements,
-    WithoutStatistics, WithoutTransactions, WithoutWrites, WriteHost, WriteRevision,
+    KeyFilter, LockCall, LockHost, LockScope, NewJob, QueryResult, RetainedSnapshot, RoleHost,
+    RowVersion, RowVisibility, ScanCondition, ScanCursor, ScanHost, ScanOperator, ScanOrder,
+    ScanPage, ScanRequest, ScanSearch, ScanTest, SearchKind, SecretChange, SequenceHost,
+    SequenceRow, ServiceHost, SessionHost, SqlCaller, SqlHost, StatementHost, StatisticsHost,
+    StoredRow, TableSample, TransactionHost, WithoutCatalog, WithoutCursors, WithoutDefinitions,
+    WithoutLocks, WithoutRoles, WithoutSequences, WithoutServices, WithoutSession,
+    WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites, WriteHost,
+    WriteRevision,
 };
 pub use run::SqlSession;
 pub use run::builtins::{

@@ -83,6 +83,8 @@ struct QueryFrame<'p> {
     stable_values: BTreeMap<usize, SqlValue>,
     /// The plan of each join, keyed by the candidate list's memory address.
     join_orders: BTreeMap<usize, planning::join_planning::ChosenJoin>,
+    /// The keys by which running joins narrow their left sides.
+    key_filters: operators::join::PassedFilters,
     /// Plans that were built for estimates. Keeping them keeps the keys of `stable_values` unique.
     estimated_plans: Vec<Rc<PlanNode>>,
     /// What the runs of each correlated subquery share, keyed by its buffer number.

@@ -7,6 +7,7 @@
 mod catalog;
 mod cursors;
 mod definitions;
+mod key_filter;
 pub(crate) mod locks;
 mod roles;
 mod scans;
@@ -26,6 +27,7 @@ pub use self::cursors::{
     AccessCounts, AccessedObject, CursorHost, RetainedSnapshot, RowVisibility, WithoutCursors,
 };
 pub use self::definitions::{DefinitionHost, WithoutDefinitions};
+pub use self::key_filter::KeyFilter;
 pub use self::locks::{AdvisoryKey, LockCall, LockHost, LockScope, RowVersion, WithoutLocks};
 pub use self::roles::{RoleHost, WithoutRoles};
 pub use self::scans::{

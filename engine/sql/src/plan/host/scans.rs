@@ -8,7 +8,7 @@ use aerodb_search::text::TextSearch;
 
 use crate::base::{SqlMeter, SqlResult};
 use crate::catalog::{ScanFunction, SqlTable, TableField};
-use crate::plan::host::StoredRow;
+use crate::plan::host::{KeyFilter, StoredRow};
 use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::SortDirection;
 use crate::value::SqlValue;
@@ -129,6 +129,9 @@ pub struct ScanRequest<'a> {
     pub is_blind_write: bool,
     /// Conditions to narrow the scan with. The host can ignore any; the interpreter checks them.
     pub conditions: &'a [ScanCondition<'a>],
+    /// Filters from the joins above the scan, which can differ between pages. The host can ignore
+    /// any.
+    pub key_filters: Vec<std::rc::Rc<KeyFilter>>,
     /// The preferred order. The host reports in [`ScanPage::ordered_keys`] how many of its keys the
     /// scan satisfies.
     pub order: Option<&'a ScanOrder>,
@@ -156,6 +159,7 @@ impl<'a> ScanRequest<'a> {
             purpose: None,
             is_blind_write: false,
             conditions,
+            key_filters: Vec::new(),
             order: None,
             search: None,
             columns: None,

@@ -384,6 +384,7 @@ impl<'a> SqlSession<'a> {
             if page.next.is_none() {
                 return Ok(true);
             }
+            request.key_filters = frame.key_filters.list_for(scan);
             (request.cursor, request.rows_wanted) =
                 (page.next, PAGE_ROWS_MAX.min(request.rows_wanted * 4));
         }

@@ -3,7 +3,9 @@
 //! Decoding counts against the interpreter's budget of *SQL steps*. A `charge` is a callback that
 //! receives the bytes that a conversion builds, and fails if they exceed the budget.
 
-use aerodb_sql::{ConversionCharge, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField};
+use aerodb_sql::{
+    ConversionCharge, KeyFilter, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
+};
 
 use super::column_tests::{CONDITIONS_MAX, ColumnCondition, ColumnTest};
 use super::members::ColumnLocator;
@@ -65,6 +67,8 @@ pub(super) struct ColumnDecoder {
     pub(super) tests: Vec<ColumnCondition>,
     /// The latest value of each tested column.
     tested_values: Vec<SqlValue>,
+    /// The latest value that a key filter has tested.
+    key_value: SqlValue,
 }
 
 impl ColumnDecoder {
@@ -88,6 +92,7 @@ impl ColumnDecoder {
             spare_rows: Vec::new(),
             tests: Vec::new(),
             tested_values: Vec::new(),
+            key_value: SqlValue::Null,
         })
     }
 
@@ -132,6 +137,25 @@ impl ColumnDecoder {
             }
             if is_decoded[position] { test.accepts(target) } else { None }
         })
+    }
+
+    /// Whether `filter` excludes the document. A value with an unusual form is left to the join.
+    pub(super) fn test_exclusion(
+        &mut self,
+        table: &MappedTable,
+        id: &str,
+        body: BodyView<'_>,
+        filter: &KeyFilter,
+    ) -> bool {
+        let column_type = &table.table.definition.columns[filter.column].column_type;
+        let target = &mut self.key_value;
+        let is_decoded = if self.id_column == Some(filter.column) {
+            self.cells.values.decode_string(id.as_bytes(), column_type, target)
+        } else {
+            let cell = self.locator.find_cell(table, &body, filter.column).flatten();
+            cell.is_some_and(|cell| self.cells.decode_directly(cell, column_type, target))
+        };
+        is_decoded && filter.excludes(target)
     }
 
     pub(super) fn list_fields<'t>(&self, table: &'t MappedTable) -> Vec<&'t str> {

@@ -4,9 +4,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{
-    ErrorKind, MemoryLease, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow,
-};
+use aerodb_sql::{ErrorKind, MemoryLease, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter};
 
 use super::ScanError;
 use super::column_tests::ColumnCondition;
@@ -217,7 +215,7 @@ impl TableScan {
         &mut self,
         scanned: ScannedTable<'_>,
         rows_wanted: usize,
-        spare_rows: Vec<StoredRow>,
+        request: &ScanRequest<'_>,
         meter: &mut SqlMeter,
     ) -> Result<(ScanPage, bool), ScanError> {
         meter.report_path(self.path.clone());
@@ -231,10 +229,11 @@ impl TableScan {
             return Err(with_hint(error, hint).into());
         }
         if let Some(decoder) = &mut self.selection.decoder {
-            decoder.reuse_rows(spare_rows);
+            decoder.reuse_rows(request.spare_rows.take());
         }
         self.refill_run(scanned, meter)?;
         let mut page = PageReader::new(scanned, &mut self.selection, rows_wanted, meter);
+        page.key_filters = &request.key_filters;
         let is_complete = match &mut self.keys {
             RemainingKeys::Ids(ids) => page.read_ids(ids),
             // The walk can have more keys after this run.
@@ -248,9 +247,9 @@ impl TableScan {
         self.rows_allowed = self.rows_allowed.saturating_sub(page.examined);
         let (examined, rows) = (page.examined as u64, std::mem::take(&mut page.rows));
         let bytes = Some(page.row_bytes);
+        self.matched += (rows.len() + page.excluded) as u64;
         drop(page);
         self.examined += examined;
-        self.matched += rows.len() as u64;
         // A page that has exceeded a limit is reported too, so that the error can name an index.
         let advice = self.suggest_index(scanned);
         if let Some(statement) = advice.as_ref().and_then(|it| it.render_sql(scanned.table)) {

@@ -218,7 +218,7 @@ pub(crate) fn scan_page(
     let sorts_ties = request.order.is_some_and(|it| (1..it.keys.len()).contains(&ordered_keys));
     let rows_wanted = request.rows_wanted.saturating_add(usize::from(sorts_ties));
     let (mut page, is_complete) =
-        scan.borrow_mut().read_page(scanned, rows_wanted, request.spare_rows.take(), meter)?;
+        scan.borrow_mut().read_page(scanned, rows_wanted, request, meter)?;
     if table.kind == TableKind::DecryptedSecrets
         && request.columns.is_none_or(|it| it[vault::PLAINTEXT_COLUMN])
     {

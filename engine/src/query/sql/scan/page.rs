@@ -5,8 +5,9 @@
 //! Work counts against the interpreter's budget of *SQL steps*, which `meter` tracks.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
-use aerodb_sql::{SqlMeter, SqlValue, StoredRow};
+use aerodb_sql::{KeyFilter, SqlMeter, SqlValue, StoredRow};
 
 use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP, decode_row, has_exact_types};
 use super::key_walk::{KeyWalk, WalkedKey, parse_id};
@@ -70,6 +71,9 @@ pub(super) struct PageReader<'a> {
     rows_wanted: usize,
     pub(super) rows: Vec<StoredRow>,
     pub(super) examined: usize,
+    pub(super) key_filters: &'a [Rc<KeyFilter>],
+    /// The number of rows that met the conditions, but that `key_filters` excluded.
+    pub(super) excluded: usize,
     pub(super) row_bytes: usize,
 }
 
@@ -93,6 +97,8 @@ impl<'a> PageReader<'a> {
             rows_wanted: rows_wanted.max(1),
             rows: Vec::new(),
             examined: 0,
+            key_filters: &[],
+            excluded: 0,
             row_bytes: 0,
         }
     }
@@ -256,6 +262,12 @@ impl<'a> PageReader<'a> {
             self.meter.spend(body.len() / DECODED_BYTES_PER_STEP)?;
             let rows = read_history_rows(&body.to_json())?;
             return rows.into_iter().try_for_each(|row| self.add_row(row));
+        }
+        if let Some(decoder) = &mut self.decoder
+            && self.key_filters.iter().any(|it| decoder.test_exclusion(table, id, body, it))
+        {
+            self.excluded += 1;
+            return Ok(());
         }
         let row = match &mut self.decoder {
             Some(decoder) => decoder.decode_document(table, id, body, self.meter)?,

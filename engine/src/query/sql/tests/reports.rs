@@ -190,6 +190,33 @@ fn a_scan_tests_disjunctions_as_the_interpreter_does() {
 }
 
 #[test]
+fn a_join_stops_at_an_empty_side() {
+    let leader = create_sales(Limits::default());
+    // Only a late row of `c` divides by zero, and the second branch must still run.
+    let source = "select c.n from c join (select g from generate_series(1, 0) g) s
+        on s.g = 1 / (c.n - 1400) union all select 7";
+    assert_eq!(query(&leader, source), "[[7]]");
+}
+
+#[test]
+fn key_filters_skip_only_rows_without_a_match() {
+    let leader = create_sales(Limits::default());
+    for (kind, column) in [("inner", "n"), ("inner", "note"), ("inner", "day"), ("left", "n")] {
+        // Each run of the join has other keys.
+        let [filtered, unfiltered] = ["", "where random() < 2"].map(|clause| {
+            let source = format!(
+                "select (select sum(a.n) from c a {kind} join c b
+                   on a.{column} = b.{column} and b.n % 700 = g)
+                 from generate_series(1, 3) g {clause}"
+            );
+            query(&leader, &source)
+        });
+        assert!(unfiltered.starts_with("[["), "{unfiltered}");
+        assert_eq!(filtered, unfiltered, "{kind} join on {column}");
+    }
+}
+
+#[test]
 fn a_scan_of_many_ranges_resumes_between_pages() {
     let mut leader = create_sales(Limits::default());
     accept(&mut leader, &create_index("c", r#"{"name":"by_price","fields":["price"]}"#));

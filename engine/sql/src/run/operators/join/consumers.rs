@@ -126,6 +126,10 @@ impl<'a> ProbeConsumer<'_, '_, 'a> {
         frame: &mut QueryFrame<'_>,
         batch: &mut RowBatch,
     ) -> SqlResult<bool> {
+        if self.run.has_empty_result() {
+            return Ok(false);
+        }
+        self.run.pass_key_filters(frame);
         let first_matches = self.find_first_matches(session, frame, batch)?;
         self.run.work.rows_read += first_matches.len() as u64;
         let keeps_unmatched = self.run.join.kind == JoinKind::Left;
@@ -212,6 +216,7 @@ impl<'a> RowConsumer<'a> for ProbeConsumer<'_, '_, 'a> {
             self.run.batch = LookupBatch::open(self.run, frame);
         }
         self.row_count += 1;
+        self.run.pass_key_filters(frame);
         session.queue_left_row(frame, self.run, self.next)
     }
 

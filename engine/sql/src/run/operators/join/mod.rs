@@ -12,12 +12,15 @@
 
 mod batch;
 mod consumers;
+mod key_filters;
 mod stored;
 
 use std::iter::repeat_n;
 
 use self::batch::LookupBatch;
 use self::consumers::{BuildConsumer, ProbeConsumer};
+pub(in crate::run) use self::key_filters::PassedFilters;
+use self::key_filters::UNFILTERED_ROWS;
 use self::stored::StoredSide;
 use super::row_batch::RowConsumer;
 use super::row_table::{KeyTable, PackedRows};
@@ -126,6 +129,8 @@ struct JoinRun<'p> {
     batch: Option<LookupBatch<'p>>,
     /// The limit for the lookup of a single left row.
     rows_wanted: Option<usize>,
+    /// The number of left rows at which to consider passing key filters, if that is still possible.
+    filter_after: Option<u64>,
     work: OperatorWork,
 }
 
@@ -235,6 +240,7 @@ impl<'a> SqlSession<'a> {
                 Some(lookup) if !run.buffer.is_complete => {
                     self.look_up_matches(frame, run, lookup, consumer)
                 }
+                _ if run.has_empty_result() => Ok(false),
                 _ => self.emit_stored_matches(frame, run, consumer),
             };
         };
@@ -286,6 +292,9 @@ impl<'a> SqlSession<'a> {
         // Lookup batches save time but not steps, and they would read beyond a limit.
         let can_queue =
             self.meter.limits.is_timed && frame.rows_wanted.is_none() && !frame.drains_scans;
+        if self.meter.limits.is_timed && frame.allows_batches {
+            run.filter_after = Some(UNFILTERED_ROWS);
+        }
         let mut probe = ProbeConsumer { run, next: consumer, can_queue, row_count: 0 };
         let wants_more = self.feed_consumer(frame, &join.sides[0], &mut probe)?;
         Ok(wants_more && self.join_batch(frame, run, consumer)?)
@@ -306,6 +315,7 @@ impl<'a> SqlSession<'a> {
             lookups: LookupCost::for_join(join),
             batch: None,
             rows_wanted: None,
+            filter_after: None,
             work: OperatorWork { runs: 1, ..OperatorWork::default() },
         };
         let (left, left_slots) = (&join.sides[0], join.slots[0].iter().copied());
@@ -323,8 +333,12 @@ impl<'a> SqlSession<'a> {
                 it.join_row(frame, &mut run, consumer)
             })?
         } else {
-            self.join_left_side(frame, &mut run, consumer)?
+            let result = self.join_left_side(frame, &mut run, consumer);
+            frame.key_filters.withdraw(join);
+            result?
         };
+        // An empty join stops its left side, although `consumer` has not asked for that.
+        wants_more |= run.has_empty_result();
         if wants_more && join.kind == JoinKind::Full {
             if !run.buffer.is_complete {
                 self.fill_buffer(frame, &mut run)?;

@@ -1,0 +1,91 @@
+//! Passes the keys of a selective hash join to the scan that its left rows come from. The scan then
+//! skips the rows without a match, and so do all joins in between.
+
+use std::ptr::from_ref;
+use std::rc::Rc;
+
+use super::JoinRun;
+use crate::plan::host::KeyFilter;
+use crate::plan::{JoinPlan, PlanNode, ScanPlan};
+use crate::run::QueryFrame;
+use crate::syntax::tree::JoinKind;
+
+/// The number of left rows after which a join first checks its selectivity.
+pub(super) const UNFILTERED_ROWS: u64 = 256;
+
+/// A filter, with the memory addresses of the plans that provide and use it.
+struct PassedFilter {
+    join: usize,
+    scan: usize,
+    filter: Rc<KeyFilter>,
+}
+
+/// The filters of a statement's running joins.
+#[derive(Default)]
+pub(in crate::run) struct PassedFilters(Vec<PassedFilter>);
+
+impl PassedFilters {
+    pub(in crate::run) fn list_for(&self, scan: &ScanPlan) -> Vec<Rc<KeyFilter>> {
+        let passed = self.0.iter().filter(|it| it.scan == from_ref(scan).addr());
+        passed.map(|it| it.filter.clone()).collect()
+    }
+
+    /// Must follow each run of `join`, even a failed one, because the next can have other keys.
+    pub(super) fn withdraw(&mut self, join: &JoinPlan) {
+        self.0.retain(|it| it.join != from_ref(join).addr());
+    }
+}
+
+/// The first scan of `plan`, if skipping one of its rows only removes the results with that row.
+fn find_driving_scan(mut plan: &PlanNode) -> Option<&ScanPlan> {
+    loop {
+        match plan {
+            PlanNode::Scan(scan) if scan.search.is_none() => return Some(&**scan),
+            PlanNode::Filter(input, _) => plan = input,
+            PlanNode::Join(join) if join.kind != JoinKind::Full => plan = &join.sides[0],
+            _ => return None,
+        }
+    }
+}
+
+impl JoinRun<'_> {
+    /// Whether only the left rows with one of the buffer's keys are returned.
+    fn requires_buffered_key(&self) -> bool {
+        self.buffer.is_complete && self.stored.is_none() && self.join.kind == JoinKind::Inner
+    }
+
+    /// Whether the join is known to return nothing, so that the left side can stop.
+    pub(super) fn has_empty_result(&self) -> bool {
+        self.requires_buffered_key()
+            && self.buffer.keys.count() == 0
+            && self.work.rows_returned == 0
+    }
+
+    /// Passes a filter for each key column, once the join has rejected most of its left rows.
+    pub(super) fn pass_key_filters(&mut self, frame: &mut QueryFrame<'_>) {
+        if self.filter_after.is_none_or(|rows| self.work.rows_read < rows) {
+            return;
+        }
+        if !self.requires_buffered_key() || self.work.rows_returned > self.work.rows_read / 2 {
+            self.filter_after = Some(self.work.rows_read + UNFILTERED_ROWS);
+            return;
+        }
+        self.filter_after = None;
+        let Some(scan) = find_driving_scan(&self.join.sides[0]) else { return };
+        let slots = scan.base..scan.base + scan.table.definition.columns.len();
+        let keys = &self.buffer.keys;
+        for (position, key) in self.join.keys[0].iter().enumerate() {
+            let values = (0..keys.count()).map(|number| &keys.get(number)[position]);
+            if let Some(slot) = key.as_slot()
+                && slots.contains(&slot)
+                && let Some(filter) = KeyFilter::build(slot - scan.base, values)
+            {
+                frame.key_filters.0.push(PassedFilter {
+                    join: from_ref(self.join).addr(),
+                    scan: from_ref(scan).addr(),
+                    filter: Rc::new(filter),
+                });
+            }
+        }
+    }
+}

@@ -154,6 +154,22 @@ async fn a_seed_in_replica_mode_fires_triggers_that_are_always_enabled() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_seed_in_replica_mode_loads_circular_integer_keys() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let seed = "create table shops (id int primary key, manager int);
+        create table clerks (id int primary key, shop int references shops);
+        alter table shops add foreign key (manager) references clerks;
+        set session_replication_role = replica;
+        insert into clerks values (5, 2);
+        insert into shops values (2, 5);";
+    let (is_applied, messages) = apply_seed(&cluster, seed).await?;
+    ensure!(is_applied, "{messages}");
+    assert_eq!(cluster.client(1).query_rows("select shop from clerks").await?, json!([[2]]));
+    assert!(cluster.client(1).query_rows("update clerks set shop = 3 returning id").await.is_err());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_seed_in_replica_mode_empties_parents_before_children() -> Result<()> {
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     // The padding puts the deletions into separate transactions.

@@ -15,8 +15,9 @@ use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult, TriggerMode, Tri
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::foreign_keys::has_reference;
 use crate::derivation::records::describe_table;
+use crate::model::table_parts::IntegerForm;
 use crate::model::{DefinitionModel, describe_key};
-use crate::rendering::{quote_always, quote_key, render_foreign_key};
+use crate::rendering::{quote_always, quote_key, render_foreign_key, render_stored_form};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{RowTarget, copy_target};
@@ -373,6 +374,7 @@ pub(super) fn order_deletions(model: &DefinitionModel, statements: &mut [ScriptS
 pub(super) fn list_postponed_keys(
     model: &DefinitionModel,
     statements: &[ScriptStatement<'_>],
+    can_pin_forms: bool,
 ) -> (Vec<String>, Vec<String>) {
     // The positions of the first and the last `INSERT` into each table.
     let mut inserts = BTreeMap::new();
@@ -387,26 +389,36 @@ pub(super) fn list_postponed_keys(
     }
     let mut drops = Vec::new();
     let mut additions = Vec::new();
+    let mut resets = Vec::new();
     for (key, (first, _)) in &inserts {
         let Some(table) = model.tables.get(key) else { continue };
         let record = describe_table(model, key, table);
         for foreign in &table.foreign_keys {
-            let is_early = inserts.get(&foreign.table).is_some_and(|(_, last)| last >= first);
-            let mut columns = record.columns.iter().filter(|it| foreign.columns.contains(&it.name));
-            // A key on a column that stores integer IDs must stay. Without it, the values would be
-            // stored as numbers, which a native reference cannot use.
-            if is_early
-                && has_reference(model, table, foreign)
-                && !columns.any(|it| it.stores_integer_id)
-            {
-                let table = quote_key(key);
-                let name = quote_always(&foreign.name);
-                let definition = render_foreign_key(foreign);
-                drops.push(format!("alter table {table} drop constraint {name}"));
-                additions.push(format!("alter table {table} add constraint {name} {definition}"));
+            let Some((_, last)) = inserts.get(&foreign.table) else { continue };
+            if last < first || !has_reference(model, table, foreign) {
+                continue;
             }
+            let altered = format!("alter table {}", quote_key(key));
+            let mut columns = record.columns.iter().filter(|it| foreign.columns.contains(&it.name));
+            if let Some(column) = columns.find(|it| it.stores_integer_id) {
+                // A single statement is checked after its last row.
+                if last == first || !can_pin_forms {
+                    continue;
+                }
+                // Without its key, the column would store numbers, which a reference cannot use.
+                if table.find_column(&column.name).is_some_and(|it| it.stored_form.is_none()) {
+                    drops.push(render_stored_form(key, &column.name, IntegerForm::Id));
+                    let name = quote_always(&column.name);
+                    resets.push(format!("{altered} alter column {name} reset (aerodb.stored_as)"));
+                }
+            }
+            let name = quote_always(&foreign.name);
+            let definition = render_foreign_key(foreign);
+            drops.push(format!("{altered} drop constraint {name}"));
+            additions.push(format!("{altered} add constraint {name} {definition}"));
         }
     }
+    additions.extend(resets);
     (drops, additions)
 }
 

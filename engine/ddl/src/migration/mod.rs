@@ -391,7 +391,8 @@ impl MigrationPlanner<'_, '_> {
     /// reference. The affected foreign keys are dropped for that time.
     fn plan_load(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
-        let (drops, additions) = dumps::list_postponed_keys(&stored.model, group);
+        let can_pin_forms = !self.catalog.is_below_level_10;
+        let (drops, additions) = dumps::list_postponed_keys(&stored.model, group, can_pin_forms);
         let mut ordered = group.to_vec();
         if !self.inputs.is_transaction {
             dumps::order_deletions(&stored.model, &mut ordered);

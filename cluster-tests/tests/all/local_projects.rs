@@ -397,7 +397,7 @@ fn check_reports_every_refusal_including_those_that_depend_on_rows() {
         "migrations/2_a.sql",
         "begin;
          create function f() returns int language plv8 as 'return 1';
-         create aggregate total(int) (sfunc = int4pl, stype = int);
+         create cast (text as int) with inout;
          alter table notes add column body text;
          commit;",
     );

@@ -75,6 +75,7 @@ pub use run::stream::ResultSink;
 pub use run::temporary_tables::saved::{SavedTable, SavedTables};
 pub use run::temporary_tables::segments::{RowSegment, SegmentTransfer};
 pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};
+pub use syntax::commands::aggregates::{AggregateSyntax, SupportFunction};
 pub use syntax::commands::definitions::{
     DefinitionName, SqlStatement, is_level_11_setting, is_tuning_setting,
 };

@@ -34,3 +34,6 @@ insert into app.teams (name) values ('Core'), ('Docs');
 insert into app.tasks (team, title) values (1, e'tab\there'), (2, null);
 create materialized view app.filled as select id from app.teams;
 create materialized view app.unfilled as select id from app.teams with no data;
+
+create function app.multiply(int, int) returns int language sql as 'select $1 * $2';
+create aggregate app.product(int) (sfunc = app.multiply, stype = int, initcond = '1');

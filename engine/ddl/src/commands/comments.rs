@@ -159,7 +159,7 @@ impl DefinitionReader {
             ObjectName::ForeignServer(cursor.read_name()?)
         } else if cursor.eat("foreign data wrapper") {
             ObjectName::ForeignWrapper(cursor.read_name()?)
-        } else if cursor.eat_any(&["function", "procedure", "routine"]).is_some() {
+        } else if cursor.eat_any(&["function", "procedure", "aggregate", "routine"]).is_some() {
             let mut ahead = *cursor;
             let FullName { name, .. } = ahead.read_key()?;
             let signature = read_signature(cursor)?;

@@ -38,7 +38,7 @@ impl DefinitionReader {
         if cursor.eat("statistics") {
             return self.drop_statistics(cursor);
         }
-        if cursor.eat_any(&["function", "procedure"]).is_some() {
+        if cursor.eat_any(&["function", "procedure", "aggregate"]).is_some() {
             let cascades = cursor.tokens.0.last().is_some_and(|last| last.is("cascade"));
             cursor.tokens = TokenCursor(&[]);
             return self.drop_functions(cursor.text, cascades);

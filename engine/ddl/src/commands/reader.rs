@@ -336,6 +336,9 @@ impl DefinitionReader {
         if cursor.eat_any(&["function", "procedure"]).is_some() {
             return self.create_function(cursor);
         }
+        if cursor.eat("aggregate") {
+            return self.create_aggregate(cursor);
+        }
         if cursor.eat("view") {
             return self.create_view(cursor, replaces);
         }
@@ -401,6 +404,7 @@ impl DefinitionReader {
             "index",
             "trigger",
             "procedure",
+            "aggregate",
             "routine",
             "role",
             "user",
@@ -416,7 +420,7 @@ impl DefinitionReader {
             Some("type") => self.alter_type(cursor),
             Some("domain") => self.alter_domain(cursor),
             Some("sequence") => self.alter_sequence(cursor),
-            Some("function" | "procedure" | "routine") => self.alter_function(cursor),
+            Some("function" | "procedure" | "aggregate" | "routine") => self.alter_function(cursor),
             Some("index") => self.alter_index(cursor),
             Some("trigger") => self.rename_trigger(cursor),
             Some("role" | "user") => self.alter_role(cursor),
@@ -565,7 +569,7 @@ impl DefinitionReader {
 /// Refuses a kind of object.
 pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     let is_any = |kinds: &[&str]| kinds.iter().any(|kind| cursor.is_at(kind));
-    cursor.refuse_next(if is_any(&["aggregate", "operator", "cast"]) {
+    cursor.refuse_next(if is_any(&["operator", "cast"]) {
         "Use a function."
     } else if is_any(&["rule"]) {
         "Drop the rule and create it again."

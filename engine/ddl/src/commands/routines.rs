@@ -132,6 +132,21 @@ impl DefinitionReader {
         self.define(cursor.text)
     }
 
+    pub(super) fn create_aggregate(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        if self.is_below_level_11 {
+            let what = "an aggregate below feature level 11";
+            return Err(refuse(what, "Finish the upgrade of all nodes."));
+        }
+        // Stored definitions and project files can have its support functions later.
+        if self.is_strict() {
+            let extended = self.compile()?.catalog().with_routine(cursor.text)?;
+            for created in extended.functions().filter(|it| it.source() == cursor.text) {
+                extended.check_aggregate(created)?;
+            }
+        }
+        self.create_function(cursor)
+    }
+
     pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let FullName { schema, name } = cursor.read_key()?;
         if matches!(schema.as_str(), "auth" | "storage") {

@@ -108,11 +108,13 @@ fn apply_phase(
 
 /// Whether `statement` has failed for lack of an object that a later statement may create.
 fn can_retry(statement: &ScriptStatement<'_>, failure: &DefinitionError) -> bool {
-    matches!(&*statement.command, "CREATE VIEW" | "CREATE FUNCTION" | "CREATE TYPE")
-        && matches!(
-            failure.error.code,
-            sqlstate::UNDEFINED_TABLE | sqlstate::UNDEFINED_OBJECT | sqlstate::UNDEFINED_FUNCTION
-        )
+    matches!(
+        &*statement.command,
+        "CREATE VIEW" | "CREATE FUNCTION" | "CREATE AGGREGATE" | "CREATE TYPE"
+    ) && matches!(
+        failure.error.code,
+        sqlstate::UNDEFINED_TABLE | sqlstate::UNDEFINED_OBJECT | sqlstate::UNDEFINED_FUNCTION
+    )
 }
 
 /// Refuses a `REVOKE` on all objects of a schema. It would run before every `GRANT` on one object,
@@ -203,7 +205,9 @@ fn find_phase(statement: &ScriptStatement<'_>) -> LoadPhase {
         ("ALTER", "TABLE") if sets_trigger_state(statement) => LoadPhase::TriggerStates,
         (_, "TABLE" | "INDEX") => LoadPhase::TableChanges,
         (_, "SEQUENCE") => LoadPhase::SequenceChanges,
-        ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "VIEW") => LoadPhase::RoutinesAndViews,
+        ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "AGGREGATE" | "VIEW") => {
+            LoadPhase::RoutinesAndViews
+        }
         ("CREATE" | "DROP", "PUBLICATION") => LoadPhase::PublicationsAndSchemaGrants,
         ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => {
             LoadPhase::PublicationsAndSchemaGrants

@@ -95,7 +95,7 @@ impl RoutineHead {
         let mut cursor = StatementCursor::new(source, &tokens);
         cursor.expect("create")?;
         cursor.eat("or replace");
-        let keyword = cursor.eat_any(&["function", "procedure"]).unwrap_or("function");
+        let keyword = cursor.eat_any(&["function", "procedure", "aggregate"]).unwrap_or("function");
         let key = cursor.read_key()?;
         let parameters_offset = cursor.offset();
         let parameters = cursor.read_group(|cursor| {

@@ -8,7 +8,9 @@ use super::tokens::tokenize;
 /// The schema of temporary functions. It exists only while a migration file runs.
 pub(crate) const TEMPORARY_SCHEMA: &str = "pg_temp";
 /// The starts of the statements that create a function.
-pub(crate) const CREATE_VERBS: [&str; 4] = [
+pub(crate) const CREATE_VERBS: [&str; 6] = [
+    "create or replace aggregate",
+    "create aggregate",
     "create or replace function",
     "create function",
     "create or replace procedure",

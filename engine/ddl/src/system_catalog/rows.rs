@@ -82,6 +82,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_partitioned_table" => PerRelation(relations::add_partitioning),
         "pg_policies" => PerRelation(access::add_named_policies),
         "pg_policy" => PerRelation(access::add_policies),
+        "pg_aggregate" => Whole(routines::add_aggregates),
         "pg_proc" => Whole(routines::add_functions),
         "pg_publication" => Whole(database::add_publication),
         "pg_publication_namespace" => Whole(database::add_published_schemas),

@@ -257,6 +257,14 @@ impl SqlCatalog {
                     let is_event_trigger = it.event_trigger_body().is_some();
                     (it.result.clone(), it.returns_set(), it.is_trigger(), is_event_trigger)
                 };
+                if existing.aggregate().is_some() != function.aggregate().is_some() {
+                    bail!(sqlstate::WRONG_OBJECT_TYPE, "cannot change routine kind");
+                }
+                let [old_finalizer, new_finalizer] = [&**existing, &function]
+                    .map(|it| Some(it.aggregate()?.finalizer.as_ref()?.name.name.clone()));
+                if old_finalizer != new_finalizer {
+                    refuse!("replacing the FINALFUNC of an aggregate", "Drop the aggregate first.");
+                }
                 if describe(existing) != describe(&function) {
                     bail!(
                         sqlstate::INVALID_FUNCTION_DEFINITION,

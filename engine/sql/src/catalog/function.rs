@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{SqlCatalog, TypeVariant};
 use crate::base::{FullName, SqlResult, sqlstate};
+use crate::syntax::commands::aggregates::AggregateSyntax;
 use crate::syntax::commands::definitions::FunctionSyntax;
 use crate::syntax::tree::{QueryBody, TypeSyntax};
 use crate::value::{DeclaredType, RowType, SqlType, SqlValue, TextOrder};
@@ -139,6 +140,7 @@ impl SqlFunction {
         use SqlType::{Bytea, Json, Jsonb, Text};
         let mut unnamed = self.inputs().filter(|input| input.0.is_empty()).map(|input| input.1);
         !self.is_polymorphic
+            && self.aggregate().is_none()
             && matches!(
                 (unnamed.next(), unnamed.next()),
                 (None | Some(Bytea | Json | Jsonb | Text), None)
@@ -150,6 +152,16 @@ impl SqlFunction {
         let inputs = self.inputs().zip(&self.input_variants).zip(arguments);
         let passed = inputs.filter(|(_, argument)| argument.is_some());
         passed.filter_map(|(((_, input, _), variant), _)| variant.find_collation(input)).max()
+    }
+
+    /// Its options, if it is an aggregate.
+    pub fn aggregate(&self) -> Option<&AggregateSyntax> {
+        self.syntax.options.aggregate.as_deref()
+    }
+
+    /// The types of an aggregate's state and inputs.
+    pub(crate) fn list_transition_types(&self) -> Vec<SqlType> {
+        std::iter::once(&self.result).chain(&self.parameter_types).cloned().collect()
     }
 
     /// Whether it returns `trigger`.
@@ -234,6 +246,7 @@ impl SqlCatalog {
         let matching = self.list_overloads(schema, name).iter().filter(|function| {
             !function.syntax.options.is_trigger
                 && !function.syntax.options.is_procedure
+                && function.aggregate().is_none()
                 && function
                     .inputs()
                     .all(|(name, _, has_default)| has_default || arguments.contains(&name))

@@ -37,11 +37,24 @@ pub(crate) struct CallInputs {
     pub(crate) collation: Option<TextOrder>,
     /// Whether the call is exempt from `USAGE` on the function's schema, as it is in a view.
     pub(crate) is_resolved_early: bool,
+    /// Set for a user-defined aggregate. The only operand then lists the inputs of all rows.
+    pub(crate) fold: Option<Arc<AggregateFold>>,
+}
+
+/// How a user-defined aggregate reduces its inputs. The variables of the expressions are the state
+/// and then the inputs of one row.
+#[derive(Debug)]
+pub(crate) struct AggregateFold {
+    pub(crate) initial_state: SqlValue,
+    pub(crate) transition: BoundExpr,
+    /// Whether rows with a null input are skipped, and the first input replaces a missing state.
+    pub(crate) is_strict: bool,
+    pub(crate) finalizer: Option<BoundExpr>,
 }
 
 impl CallInputs {
     pub(crate) fn new(positions: Box<[usize]>) -> Self {
-        Self { positions, collation: None, is_resolved_early: false }
+        Self { positions, collation: None, is_resolved_early: false, fold: None }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::commands::tables::{COLUMN_OPTIONS, TABLE_CONSTRAINTS};
 use crate::syntax::tokens::TokenKind;
 
 const RELATIONS: [&str; 5] = ["table", "view", "materialized view", "sequence", "index"];
-const ROUTINES: [&str; 3] = ["function", "procedure", "routine"];
+const ROUTINES: [&str; 4] = ["function", "procedure", "aggregate", "routine"];
 /// The kinds of objects that are named together with their table.
 const TABLE_PARTS: [&str; 4] = ["policy", "trigger", "constraint trigger", "constraint"];
 /// The kinds of objects whose statements name nothing that is in a schema.
@@ -119,6 +119,10 @@ impl NameQualifier<'_> {
         let key = self.read_object(Created)?;
         match kind {
             "sequence" => self.read_clauses(),
+            "aggregate" => {
+                self.read_group(Self::read_parameter)?;
+                self.read_group(Self::read_aggregate_option)
+            }
             "type" => {
                 self.cursor.eat("as");
                 self.read_group(Self::read_element)
@@ -204,6 +208,16 @@ impl NameQualifier<'_> {
             }
         }
         self.cursor.expect(")")
+    }
+
+    fn read_aggregate_option(&mut self) -> SqlResult<()> {
+        if self.cursor.eat_any(&["sfunc =", "finalfunc ="]).is_some() {
+            self.read_reference(Function)?;
+        } else if self.cursor.eat("stype =") {
+            self.read_reference(Type)?;
+        }
+        self.cursor.take_until(&[","]);
+        Ok(())
     }
 
     fn is_at_item_end(&self) -> bool {

@@ -84,6 +84,8 @@ pub(crate) struct RoutineHeader {
     pub(crate) kind: &'static str,
     pub(crate) parameters: Vec<RoutineParameter>,
     pub(crate) result: Oid,
+    /// The `STYPE` of a user-defined aggregate.
+    pub(crate) state_type: Oid,
     pub(crate) returns_set: bool,
     pub(crate) language: String,
     pub(crate) volatility: &'static str,
@@ -198,6 +200,9 @@ impl CatalogSnapshot {
         let tokens = tokenize(source);
         let mut cursor = StatementCursor::new(source, &tokens);
         cursor.eat_any(&["create or replace", "create"]);
+        if cursor.eat("aggregate") {
+            return self.read_aggregate_header(&mut cursor);
+        }
         let is_procedure = cursor.eat_any(&["function", "procedure"]) == Some("procedure");
         let mut header = RoutineHeader::new(if is_procedure { "p" } else { "f" }, "sql");
         cursor.read_key()?;
@@ -231,6 +236,33 @@ impl CatalogSnapshot {
             (None, [only]) if !is_procedure => only.type_oid,
             (None, _) => self.resolve_type("record").oid,
         };
+        Ok(header)
+    }
+
+    /// Reads `CREATE AGGREGATE` from the name on. The result is the type of the state.
+    fn read_aggregate_header(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<RoutineHeader> {
+        let mut header = RoutineHeader::new("a", "internal");
+        header.volatility = "immutable";
+        "aggregate_dummy".clone_into(&mut header.body);
+        cursor.read_key()?;
+        header.parameters = cursor.read_group(|cursor| self.read_parameter(cursor))?;
+        cursor.read_group(|cursor| {
+            if cursor.eat("stype =") {
+                header.state_type = self.resolve_type(cursor.take_until(&[","])).oid;
+                return Ok(());
+            }
+            if cursor.eat("parallel =") {
+                let written = read_value(cursor)?;
+                header.parallelism = ["safe", "restricted"]
+                    .into_iter()
+                    .find(|it| *it == written)
+                    .unwrap_or("unsafe");
+            } else {
+                cursor.take_until(&[","]);
+            }
+            Ok(())
+        })?;
+        header.result = header.state_type;
         Ok(header)
     }
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use aerodb_sql::{
-    BuiltInSignature, FullName, ObjectClass, SqlFunction, SqlValue, list_built_in_signatures,
+    AggregateSyntax, BuiltInSignature, FullName, ObjectClass, SqlFunction, SqlValue,
+    SupportFunction, list_built_in_signatures,
 };
 
 use super::namespaces::{SearchPath, list_search_schemas};
@@ -153,12 +154,40 @@ impl CatalogSnapshot {
         })
     }
 
+    /// The transition function and the final function of an aggregate, if they are user-defined.
+    pub(crate) fn list_support_functions(
+        &self,
+        aggregate: &AggregateSyntax,
+        header: &RoutineHeader,
+    ) -> [Option<&RoutineEntry>; 2] {
+        let mut types = header.list_input_types();
+        types.insert(0, header.state_type);
+        let find = |support: &SupportFunction, types: &[Oid]| {
+            let schema = support.name.schema.as_deref().unwrap_or("public");
+            self.compiled
+                .list_overloads(schema, &support.name.name)
+                .iter()
+                .filter(|it| it.aggregate().is_none() && it.inputs().count() == types.len())
+                .filter_map(|it| self.routines().get(self.find_function_oid(it)))
+                .max_by_key(|it| self.read_header(it).list_input_types() == types)
+        };
+        [
+            find(&aggregate.transition, &types),
+            aggregate.finalizer.as_ref().and_then(|it| find(it, &types[..1])),
+        ]
+    }
+
     fn describe_defined(&self, function: &SqlFunction) -> RoutineHeader {
         let mut header = RoutineHeader {
             returns_set: function.returns_set(),
             is_definer: function.is_definer(),
             ..self.parse_header(function.source()).expect("a function that has compiled")
         };
+        if let Some(aggregate) = function.aggregate()
+            && let [_, Some(finalizer)] = self.list_support_functions(aggregate, &header)
+        {
+            header.result = self.read_header(finalizer).result;
+        }
         let object = ObjectName::from(self.compiled.identify_function(function));
         // The annotation no longer applies once the body has been replaced.
         if let [truncated, written] =

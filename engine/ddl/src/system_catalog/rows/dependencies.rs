@@ -273,6 +273,13 @@ impl DependencyGraph<'_> {
         for oid in header.parameters.iter().map(|it| it.type_oid).chain([header.result]) {
             self.link_type(address, oid);
         }
+        if let Some(aggregate) = function.aggregate() {
+            let catalog = self.catalog;
+            self.link_type(address, header.state_type);
+            for support in catalog.list_support_functions(aggregate, header).into_iter().flatten() {
+                self.link(address, "pg_proc", support.oid, NORMAL);
+            }
+        }
         // PostgreSQL tracks defaults and a `RETURN` or `BEGIN ATOMIC` body, but no quoted body.
         if header.standard_body.is_some() || header.parameters.iter().any(|it| it.default.is_some())
         {

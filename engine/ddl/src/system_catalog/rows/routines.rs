@@ -1,11 +1,14 @@
 //! The rows that describe functions and procedures.
 
-use aerodb_sql::SqlValue;
+use aerodb_sql::catalog::names::quote_key;
+use aerodb_sql::{ObjectClass, SqlValue, SupportFunction};
 
 use super::access::add_grant;
 use super::types::name_data_type;
 use crate::system_catalog::declarations::{DATABASE_NAME, Oid};
-use crate::system_catalog::objects::{ParameterMode, RoutineEntry, print_owned_acl};
+use crate::system_catalog::objects::{
+    ParameterMode, RoutineEntry, name_internal_function, print_owned_acl,
+};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -78,6 +81,34 @@ pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         if parameters.iter().any(|parameter| !parameter.name.is_empty()) {
             let names: Vec<_> = parameters.iter().map(|parameter| &parameter.name).collect();
             set_columns!(rows, { proargnames: names });
+        }
+    }
+}
+
+fn name_support_function(written: &SupportFunction, defined: Option<&RoutineEntry>) -> SqlValue {
+    match defined {
+        Some(routine) => {
+            SqlValue::object_name(ObjectClass::Function, routine.oid, quote_key(&routine.key))
+        }
+        None => name_internal_function(&written.name.name),
+    }
+}
+
+/// Fills `pg_aggregate` with the user-defined aggregates.
+pub(super) fn add_aggregates(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for routine in catalog.routines().iter() {
+        let Some(aggregate) = routine.function().and_then(|it| it.aggregate()) else { continue };
+        let header = catalog.read_header(routine);
+        let [transition, finalizer] = catalog.list_support_functions(aggregate, header);
+        let name = quote_key(&routine.key);
+        add_row!(rows, {
+            aggfnoid: SqlValue::object_name(ObjectClass::Function, routine.oid, name),
+            aggtransfn: name_support_function(&aggregate.transition, transition),
+            aggtranstype: header.state_type,
+            agginitval: aggregate.initial_state.as_deref(),
+        });
+        if let Some(written) = &aggregate.finalizer {
+            set_columns!(rows, { aggfinalfn: name_support_function(written, finalizer) });
         }
     }
 }

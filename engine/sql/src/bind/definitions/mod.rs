@@ -143,7 +143,12 @@ impl SqlCatalog {
     pub fn bind_function_names(&self, function: &SqlFunction) -> SqlResult<BoundNames> {
         let syntax = &function.syntax;
         let program = &syntax.program;
-        let mut binder = QueryBinder::new(self, None, program, &function.parameter_types);
+        let types = if function.aggregate().is_some() {
+            function.list_transition_types()
+        } else {
+            function.parameter_types.clone()
+        };
+        let mut binder = QueryBinder::new(self, None, program, &types);
         binder.recorder = Some(NameRecorder::new(RecordedSource::Routine));
         binder.note_object(self.identify_function(function), NameForm::Qualified, syntax.position);
         contain_panics(|| {
@@ -155,6 +160,11 @@ impl SqlCatalog {
             }
             if let Some(returns) = &syntax.returns {
                 binder.note_type(returns);
+            }
+            for support in
+                function.aggregate().into_iter().flat_map(|it| it.list_support_functions())
+            {
+                binder.bind_standalone(&support.call, None)?;
             }
             // Only a `RETURN` or `BEGIN ATOMIC` body is resolved at its definition.
             if program.is_resolved_early {

@@ -5,6 +5,7 @@ pub(super) mod aggregate;
 pub(super) mod call;
 pub(super) mod casts;
 pub(super) mod comparisons;
+mod defined_aggregates;
 pub(super) mod name_order;
 pub(super) mod operators;
 pub(super) mod overload_variants;

@@ -22,6 +22,14 @@ impl QueryBinder<'_> {
         } else {
             self.resolve_call(call)?
         };
+        if let ExprKind::Call(function, _) = &bound.kind
+            && let Some(aggregate) = function.0.aggregate()
+        {
+            let collector = self.describe_collector(call, bound.operands.clone())?;
+            self.check_aggregate_inputs(call, &collector, windows_before, first_read)?;
+            let collected = self.add_pending_aggregate(call, collector)?;
+            return self.fold_collected(&function.0, aggregate, collected);
+        }
         let collation = bound.derive_collation();
         bound.declared = bound.declared.with_collation(collation);
         let mut declared = bound.declared.clone();

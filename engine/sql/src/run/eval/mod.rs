@@ -4,6 +4,7 @@
 pub(super) mod batch;
 pub(super) mod collation;
 pub(crate) mod condition;
+mod defined_aggregates;
 pub(super) mod domain;
 pub(crate) mod scalar;
 
@@ -264,6 +265,10 @@ impl SqlSession<'_> {
                     &mut self.meter,
                 )?;
                 self.meter.charge_value(whole)?
+            }
+            ExprKind::Call(function, passed) if let Some(fold) = &passed.fold => {
+                let collected = self.eval(frame, &expr.operands[0])?;
+                self.fold_aggregate(&function.0, fold, &collected)?
             }
             ExprKind::Call(function, passed) => {
                 let mut inputs = vec![None; function.0.inputs.len()];

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::aggregates::{AggregateSyntax, read_aggregate};
 use crate::base::{SourcePosition, SqlResult, sqlstate};
 use crate::syntax::facts::CodeFacts;
 use crate::syntax::keywords::RowOperation;
@@ -12,7 +13,7 @@ use crate::syntax::program::{ProgramSyntax, StatementKind};
 use crate::syntax::tokens::{
     TokenCursor, parse_expression, tokenize, tokenize_at, with_parser_stack,
 };
-use crate::syntax::tree::{QualifiedName, TypeSyntax};
+use crate::syntax::tree::{QualifiedName, QueryBody, SyntaxExpr, TypeSyntax};
 use crate::value::{SessionZone, SqlType};
 
 /// Parameters that a top-level statement can refer to.
@@ -162,6 +163,7 @@ pub(crate) struct FunctionOptions {
     pub(crate) has_one_row: bool,
     pub(crate) is_trigger: bool,
     pub(crate) is_procedure: bool,
+    pub(crate) aggregate: Option<Box<AggregateSyntax>>,
     pub(crate) is_sql: bool,
     pub(crate) is_definer: bool,
     pub(crate) is_strict: bool,
@@ -218,6 +220,19 @@ pub(crate) fn parse_standalone(
     program.positional.clear();
     program.is_resolved_early = true;
     Ok(program)
+}
+
+impl ProgramSyntax {
+    /// The expression of a program from [`parse_standalone`].
+    pub(crate) fn find_expression(&self) -> SqlResult<&SyntaxExpr> {
+        if let QueryBody::Select(select) = &self.queries[0].0.body
+            && let [item] = &select.items[..]
+            && let Some(expression) = item.as_expr()
+        {
+            return Ok(expression);
+        }
+        bail!(sqlstate::SYNTAX_ERROR, "expected one expression")
+    }
 }
 
 impl SqlStatement {
@@ -279,10 +294,14 @@ impl SqlStatement {
 fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLevelSyntax> {
     if let Some(verb) = cursor.eat_any(&["create or replace", "create"]) {
         let replaces = verb != "create";
-        let kinds = ["function", "procedure", "trigger", "constraint trigger"];
+        let kinds = ["function", "procedure", "aggregate", "trigger", "constraint trigger"];
         return Ok(match cursor.eat_any(&kinds) {
             Some(kind @ ("function" | "procedure")) => TopLevelSyntax::CreateFunction {
                 function: Arc::new(read_function(cursor, source, kind == "procedure")?),
+                replaces,
+            },
+            Some("aggregate") => TopLevelSyntax::CreateFunction {
+                function: Arc::new(read_aggregate(cursor, source)?),
                 replaces,
             },
             Some(_) => TopLevelSyntax::CreateTrigger {
@@ -294,9 +313,17 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
             }
         });
     }
-    let verbs = ["drop function", "drop procedure", "drop trigger", "grant", "revoke", "do"];
+    let verbs = [
+        "drop function",
+        "drop procedure",
+        "drop aggregate",
+        "drop trigger",
+        "grant",
+        "revoke",
+        "do",
+    ];
     Ok(match cursor.eat_any(&verbs) {
-        Some("drop function" | "drop procedure") => {
+        Some("drop function" | "drop procedure" | "drop aggregate") => {
             let (is_optional, functions) =
                 (cursor.eat("if exists"), cursor.read_list(",", read_selector)?);
             let cascades = cursor.eat_any(&["cascade", "restrict"]) == Some("cascade");
@@ -372,7 +399,7 @@ fn read_selector(cursor: &mut TokenCursor<'_>) -> SqlResult<FunctionSelector> {
     Ok((name, parameters.map(inputs)))
 }
 
-fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
+pub(super) fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
     const MODES: [&str; 5] = ["in out", "inout", "in", "out", "variadic"];
     let mut mode = cursor.eat_any(&MODES);
     let mut ahead = cursor.clone();
@@ -429,7 +456,7 @@ fn read_atomic_body(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<TokenWithSpan
     cursor.expect("end").map(|()| body)
 }
 
-fn read_word_or_string(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
+pub(super) fn read_word_or_string(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
     let sign = cursor.eat_any(&["-", "+"]).unwrap_or_default();
     if let Token::Number(digits, _) = cursor.peek() {
         cursor.advance();

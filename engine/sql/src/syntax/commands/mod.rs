@@ -1,5 +1,6 @@
 //! Parsers for the statements that are not queries or writes.
 
+pub(crate) mod aggregates;
 pub(crate) mod definitions;
 pub(super) mod firing;
 pub(crate) mod jobs;

@@ -60,8 +60,14 @@ impl CodeFacts {
         if cursor.eat_any(&["create or replace", "create"]).is_none() {
             return Ok(());
         }
-        match cursor.eat_any(&["policy", "function", "procedure", "trigger", "constraint trigger"])
-        {
+        match cursor.eat_any(&[
+            "policy",
+            "function",
+            "procedure",
+            "aggregate",
+            "trigger",
+            "constraint trigger",
+        ]) {
             Some("policy") => self.add_policy(cursor),
             Some(_) => self.add_routine(&SqlStatement::parse(source)?),
             None => {}

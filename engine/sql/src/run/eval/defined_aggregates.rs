@@ -1,0 +1,47 @@
+//! Computes a user-defined aggregate from the collected inputs of a group or window frame.
+
+use crate::base::SqlResult;
+use crate::catalog::SqlFunction;
+use crate::plan::{AggregateFold, BoundExpr};
+use crate::run::{QueryFrame, SqlSession};
+use crate::value::SqlValue;
+
+impl SqlSession<'_> {
+    #[inline(never)]
+    pub(super) fn fold_aggregate(
+        &mut self,
+        function: &SqlFunction,
+        fold: &AggregateFold,
+        collected: &SqlValue,
+    ) -> SqlResult<SqlValue> {
+        self.require_execute(function)?;
+        let inputs: &[SqlValue] = if collected.is_null() { &[] } else { collected.items() };
+        let mut variables = vec![fold.initial_state.clone()];
+        let mut awaits_state = fold.is_strict && fold.initial_state.is_null();
+        for row in inputs.chunks(function.inputs.len()) {
+            self.meter.spend(1)?;
+            if fold.is_strict && row.iter().any(SqlValue::is_null) {
+                continue;
+            }
+            variables.truncate(1);
+            variables.extend_from_slice(row);
+            variables[0] = if std::mem::take(&mut awaits_state) {
+                row[0].clone()
+            } else {
+                self.call_support_function(&fold.transition, &variables)?
+            };
+        }
+        match &fold.finalizer {
+            Some(finalizer) => self.call_support_function(finalizer, &variables),
+            None => Ok(variables.swap_remove(0)),
+        }
+    }
+
+    fn call_support_function(
+        &mut self,
+        call: &BoundExpr,
+        variables: &[SqlValue],
+    ) -> SqlResult<SqlValue> {
+        self.eval(&mut QueryFrame { variables, ..QueryFrame::default() }, call)
+    }
+}

@@ -51,6 +51,7 @@ struct TableKey {
 /// The foreign keys of `collection` that have no native reference.
 fn list_sql_keys(collection: &Collection) -> impl Iterator<Item = &SqlForeignKey> {
     let keys = collection.sql_table.iter().flat_map(|table| &table.foreign_keys);
+    let keys = keys.filter(|key| key.partition.is_none());
     keys.filter(|key| !key.has_reference)
 }
 

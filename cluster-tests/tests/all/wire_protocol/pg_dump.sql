@@ -37,3 +37,8 @@ create materialized view app.unfilled as select id from app.teams with no data;
 
 create function app.multiply(int, int) returns int language sql as 'select $1 * $2';
 create aggregate app.product(int) (sfunc = app.multiply, stype = int, initcond = '1');
+
+create table app.costs (year int, amount int) partition by range (year);
+create table app.early_costs partition of app.costs for values from (0) to (10);
+create table app.other_costs partition of app.costs default;
+insert into app.costs values (1, 5), (20, 7);

@@ -444,6 +444,7 @@ impl DefinitionReader {
             on_update,
             assigned_on_delete,
             creation_order,
+            partition: None,
             timing: ConstraintTiming::Immediate,
         });
         if is_full {

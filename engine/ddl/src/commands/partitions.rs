@@ -1,5 +1,5 @@
-//! Partitioned tables, which are stored as one table. A partition is only a name: no query can use
-//! it, so its privileges and policies have nothing to protect.
+//! Partitioned tables, which are stored as one table. A partition names some of its rows. Only the
+//! table's owner can use that name, so its privileges and policies have nothing to protect.
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SqlError, SqlResult};
@@ -42,7 +42,7 @@ impl ModelTable {
 
 impl DefinitionModel {
     /// The table that has the partition `key`.
-    pub(super) fn find_parent(&self, key: &FullName) -> Option<FullName> {
+    pub(crate) fn find_parent(&self, key: &FullName) -> Option<FullName> {
         self.tables.iter().find(|(_, it)| it.has_partition(key)).map(|(parent, _)| parent.clone())
     }
 }
@@ -68,7 +68,7 @@ impl DefinitionReader {
         edited.partitioning = Some(TablePartitioning { method, key, ..Default::default() });
         edited.update_bounds_check();
         let mut message = format!(
-            "table {} is stored as one table, so queries cannot name its partitions",
+            "table {} is stored as one table, so only its owner can name its partitions",
             describe_key(table)
         );
         // Ranges are usually added by a scheduled function, which cannot define anything here.
@@ -185,6 +185,7 @@ impl DefinitionReader {
         } else if cursor.eat("disable row level security") {
             self.remove_annotation(&key, ObjectPart::WHOLE, AnnotationKind::RowSecurity);
         } else if cursor.eat_any(&INERT_ACTIONS).is_none()
+            && !self.change_partition_key(cursor, &parent, &key)?
             && !self.apply_inert_action(cursor, &key)?
         {
             // Dumps repeat the parent's keys on each partition. They are only noted here, and
@@ -204,7 +205,49 @@ impl DefinitionReader {
         Ok(true)
     }
 
-    /// Replaces a new table by a partition. The parent must enforce everything that the table did.
+    /// Adds, validates or drops a foreign key of `partition`, and returns whether the next action
+    /// is one of these. The key is stored with those of `parent`.
+    fn change_partition_key(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        parent: &FullName,
+        partition: &FullName,
+    ) -> SqlResult<bool> {
+        let mut ahead = *cursor;
+        if let Some(verb) = ahead.eat_any(&["drop constraint", "validate constraint"]) {
+            ahead.eat("if exists");
+            let name = ahead.read_name()?;
+            let mut keys =
+                self.model.tables.get(parent).into_iter().flat_map(|it| &it.foreign_keys);
+            if !keys.any(|it| it.name == name && it.partition.as_ref() == Some(partition)) {
+                return Ok(false);
+            }
+            cursor.expect(verb)?;
+            if verb == "drop constraint" {
+                self.drop_constraint(cursor, parent)?;
+            } else {
+                self.validate_constraint(cursor, parent)?;
+            }
+        } else {
+            if ahead.eat_any(&["add constraint", "add"]) == Some("add constraint") {
+                ahead.read_name()?;
+            }
+            if !ahead.is_at("foreign key") || self.is_below_level_11 {
+                return Ok(false);
+            }
+            cursor.expect("add")?;
+            self.add_constraint(cursor, parent, None)?;
+            if let Some(added) =
+                self.edit_table(parent, USE_COLLECTION_API)?.foreign_keys.last_mut()
+            {
+                added.partition = Some(partition.clone());
+            }
+        }
+        self.is_stale = true;
+        Ok(true)
+    }
+
+    /// Replaces an empty table by a partition. The parent must enforce all that the table did.
     fn attach_partition(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -218,10 +261,8 @@ impl DefinitionReader {
             |key: &FullName| model.tables.get(key).ok_or_else(|| report_missing_relation(key));
         let parent_table = find(parent)?;
         let attached = find(&key)?;
-        if !attached.is_unstored() || attached.partitioning.is_some() {
-            let what =
-                "attaching a table that is partitioned, or that an earlier transaction created,";
-            return Err(refuse(what, "Use CREATE TABLE ... PARTITION OF, and insert the rows."));
+        if attached.partitioning.is_some() {
+            return Err(refuse("attaching a partitioned table", "Use one level of partitions."));
         }
         let has_same_columns = attached.columns.len() == parent_table.columns.len()
             && attached.columns.iter().all(|column| {
@@ -249,6 +290,10 @@ impl DefinitionReader {
             unique.map(|index| index.list_columns().map(str::to_owned).collect()).collect();
         keys.extend((!attached.primary_key.is_empty()).then(|| attached.primary_key.clone()));
         let former = attached.clone();
+        if !former.is_unstored() {
+            // Its collection is dropped, which must not lose rows.
+            self.renamed_collections.push(self.model.name_collection(&key));
+        }
         self.apply_plain(&format!("drop table {}", quote_key(&key)))?;
         self.edit_partitioning(parent)?.unique_keys.extend(keys);
         self.add_partition(cursor, parent, key.clone())?;
@@ -291,7 +336,9 @@ impl DefinitionReader {
         let partitioning = self.edit_partitioning(&parent)?;
         partitioning.bounds.remove(key);
         partitioning.has_dropped = true;
-        self.edit_table(&parent, USE_COLLECTION_API)?.update_bounds_check();
+        let table = self.edit_table(&parent, USE_COLLECTION_API)?;
+        table.update_bounds_check();
+        table.foreign_keys.retain(|it| it.partition.as_ref() != Some(key));
         self.is_stale = true;
         Ok(true)
     }

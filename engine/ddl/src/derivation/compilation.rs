@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_proto::{Collection, SqlTableSchema};
+use aerodb_proto::{Collection, SqlTableDeclaration, SqlTableSchema};
 use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
 
+use super::codec::encode_partitioning;
 use super::differences::{TableDifferences, has_same_code};
 use super::names::hash_bytes;
 use super::records::{describe_definitions, describe_native, extend_table, list_sequences};
@@ -131,6 +132,12 @@ fn describe_collection(
     known: Option<&SqlTableSchema>,
 ) -> Arc<Collection> {
     let name = table.name_collection(key);
+    let mut record = extend_table(model, key, table, known);
+    // Statements can name partitions, which only the declaration lists.
+    record.declaration = table.partitioning.as_ref().map(|partitioning| {
+        let partitioning = Some(encode_partitioning(partitioning));
+        Box::new(SqlTableDeclaration { partitioning, ..SqlTableDeclaration::default() })
+    });
     Arc::new(Collection {
         id: choose_id(&name),
         name,
@@ -140,7 +147,7 @@ fn describe_collection(
             [name] if name != "id" => name.clone(),
             _ => String::new(),
         },
-        sql_table: Some(Box::new(extend_table(model, key, table, known))),
+        sql_table: Some(Box::new(record)),
         ..Collection::default()
     })
 }

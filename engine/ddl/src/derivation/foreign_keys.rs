@@ -7,7 +7,7 @@
 //! - keys whose integers are stored as numbers instead of document IDs
 //! - the actions `ON UPDATE` and `SET DEFAULT`, which references lack
 
-use aerodb_proto::{SqlForeignKey, SqlKeyAction};
+use aerodb_proto::{SqlForeignKey, SqlKeyAction, SqlName};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
@@ -55,8 +55,10 @@ pub(super) fn stores_numbers(
 }
 
 /// Whether the key references the document ID of a table, a native collection or a user.
+/// The key of a partition compares columns instead, because a reference covers every row.
 pub(crate) fn is_key_to_id(model: &DefinitionModel, key: &ForeignKey) -> bool {
     !is_service_key(key)
+        && key.partition.is_none()
         && model.tables.get(&key.table).is_none_or(|target| key.references_id(&target.primary_key))
 }
 
@@ -99,6 +101,7 @@ pub(super) fn describe_foreign_key(
         on_delete: read_action(&key.on_delete).into(),
         on_update: on_update.into(),
         has_reference,
+        partition: key.partition.clone().map(|FullName { schema, name }| SqlName { schema, name }),
     })
 }
 
@@ -114,8 +117,17 @@ pub(super) fn list_referrers(model: &DefinitionModel, target: &FullName) -> Vec<
 
 /// The condition for the rows of the table `alias` that violate a key to `target`, which is a
 /// quoted name or a subquery.
-pub(crate) fn render_violation(key: &SqlForeignKey, alias: &str, target: &str) -> String {
+pub(crate) fn render_violation(
+    table: &ModelTable,
+    key: &SqlForeignKey,
+    alias: &str,
+    target: &str,
+) -> String {
     let mut present = Vec::new();
+    if let (Some(partitioning), Some(partition)) = (&table.partitioning, &key.partition) {
+        let partition = FullName::new(&partition.schema, &partition.name);
+        present.push(format!("({})", partitioning.render_membership(&partition)));
+    }
     let mut equal = Vec::new();
     for (column, referenced) in key.columns.iter().zip(&key.referenced) {
         let column = format!("{}.{}", quote_always(alias), quote_always(column));
@@ -168,6 +180,10 @@ fn check_key_target(
         return Ok(());
     }
     let Some(target) = model.tables.get(&key.table) else {
+        if key.partition.is_some() {
+            let what = "a key from a partition to a table that SQL did not create";
+            return Err(refuse(what, "Add it to the partitioned table."));
+        }
         if stores_numbers(model, table, key) {
             let what = "a key from stored numbers to a collection that SQL did not create";
             return Err(refuse(what, "Add a column with the key, and copy the values."));

@@ -160,7 +160,7 @@ fn describe_documents(table: &TableLayout) -> String {
 /// Whether `key` cannot be a native reference, because it does not point to a document ID or is
 /// stored as a number. SQL then enforces it by searching for the referencing rows.
 fn needs_lookup(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
-    is_sql_key(model, key) || stores_numbers(model, table, key)
+    key.partition.is_some() || is_sql_key(model, key) || stores_numbers(model, table, key)
 }
 
 /// The declared indexes, followed by those that foreign keys need.
@@ -176,6 +176,10 @@ fn request_indexes(model: &DefinitionModel, layout: &TableLayout) -> Vec<IndexRe
             index.condition.is_none() && index.keys.starts_with(&lookup.keys)
         };
 
+        // The keys of several partitions share one index.
+        if key.partition.is_some() && requests.iter().any(serves) {
+            continue;
+        }
         // No extra index is needed if the primary key or a declared index starts with the columns.
         if !table.primary_key.starts_with(&key.columns)
             && !requests[..declared_count].iter().any(serves)

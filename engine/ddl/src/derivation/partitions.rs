@@ -4,7 +4,8 @@
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    DeclaredType, FullName, RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key,
+    DeclaredType, FullName, RowType, ScalarExpression, SqlError, SqlResult, SqlType, SqlValue,
+    build_sort_key,
 };
 
 use super::foreign_keys::is_unique;
@@ -122,11 +123,20 @@ fn list_ranges(
 }
 
 /// Fails if the bound of a new partition is invalid or empty, or overlaps another one.
+/// Foreign keys must also be able to evaluate the bounds of their partitions.
 pub(super) fn check_new_bounds(
     compiled: &SqlSchema,
     key: &FullName,
     table: &ModelTable,
 ) -> SqlResult<()> {
+    for partition in table.foreign_keys.iter().filter_map(|it| it.partition.as_ref()) {
+        if let Some(stored) = compiled.catalog().table(&key.schema, &key.name)
+            && ScalarExpression::bind_partition(stored, partition).is_err()
+        {
+            let what = "a foreign key of a partition whose bounds use a user-defined object";
+            return Err(refuse(what, USE_PARENT));
+        }
+    }
     let Some(partitioning) = table.partitioning.as_ref().filter(|it| !it.added.is_empty()) else {
         return Ok(());
     };

@@ -298,7 +298,7 @@ fn add_constraints(key: &FullName, table: &ModelTable, objects: &mut Vec<SchemaO
     // In the order of `render_constraints`.
     let indexes = table.indexes.iter().filter(|index| index.is_constraint);
     let names = indexes.map(|index| (ObjectKind::Constraint, &index.name));
-    let names = names.chain(table.foreign_keys.iter().map(|it| (ObjectKind::ForeignKey, &it.name)));
+    let names = names.chain(table.list_whole_keys().map(|it| (ObjectKind::ForeignKey, &it.name)));
     let names = names.chain(table.checks.iter().map(|it| (ObjectKind::Constraint, &it.name)));
     let definitions = render_constraints(table).into_iter();
     let definitions = definitions.skip(usize::from(!table.primary_key.is_empty()));

@@ -73,7 +73,8 @@ impl MigrationPlanner<'_, '_> {
                 _ => text,
             };
             check_statement(compiled, checked).map_err(|error| statement.locate_error(error))?;
-            let facts = CodeFacts::of_script(checked);
+            let mut facts = CodeFacts::of_script(checked);
+            compiled.catalog().add_partitioned_tables(&mut facts);
             self.update_populated_tables(&derivation, text, &facts);
             // Once a statement, or a function that it calls, may have set the role or JWT claims,
             // the remaining statements must share its step.

@@ -184,7 +184,7 @@ impl TableState {
                 }
                 let items: Vec<_> = key.referenced.iter().map(render_item).collect();
                 let target = format!("(select {} from {})", items.join(", "), quote_key(&self.key));
-                let filter = render_violation(key, &referrer.key.name, &target);
+                let filter = render_violation(&referrer.table, key, &referrer.key.name, &target);
                 let message = format!("foreign key \"{}\" is violated by some row", key.name);
                 actions.push(referrer.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message));
             }
@@ -213,7 +213,8 @@ impl TableState {
             let declared = self.table.foreign_keys.iter().find(|it| it.name == key.name);
             let Some(declared) = declared else { continue };
             let message = format!("foreign key \"{}\" is violated by some row", key.name);
-            let filter = render_violation(key, &self.key.name, &quote_key(&declared.table));
+            let filter =
+                render_violation(&self.table, key, &self.key.name, &quote_key(&declared.table));
             actions.push(self.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message));
         }
         let conflicts =

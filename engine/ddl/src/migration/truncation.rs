@@ -204,6 +204,13 @@ impl MigrationPlanner<'_, '_> {
     ) -> SqlResult<()> {
         let TruncateStatement { tables: mut pending, restarts_identity } =
             read_truncation(model, statement.text)?;
+        for partition in pending.clone() {
+            let Some(parent) = model.find_parent(&partition) else { continue };
+            pending.retain(|key| *key != partition);
+            if !pending.contains(&parent) {
+                self.empty_partition(model, &parent, partition, statement.position)?;
+            }
+        }
         pending.iter().try_for_each(|key| self.catalog.author.require_owner(model, key))?;
         while !pending.is_empty() {
             let key = self.take_next_table(model, &mut pending, statement.position);
@@ -224,6 +231,26 @@ impl MigrationPlanner<'_, '_> {
                 self.restart_sequences(model, &key, statement.position)?;
             }
         }
+        Ok(())
+    }
+
+    /// Deletes the rows of one partition, as `pg_restore --jobs` requests before it loads them.
+    fn empty_partition(
+        &mut self,
+        model: &DefinitionModel,
+        parent: &FullName,
+        partition: FullName,
+        position: SourcePosition,
+    ) -> SqlResult<()> {
+        self.catalog.author.require_owner(model, parent)?;
+        if model.tables.values().flat_map(|it| &it.foreign_keys).any(|it| it.table == *parent) {
+            return Err(refuse("truncating a partition of a referenced table", ALTERNATIVE));
+        }
+        let collection = model.name_collection(parent);
+        if self.inputs.populated.contains(&collection) {
+            self.inputs.uncertain.insert(collection);
+        }
+        self.push(position, delete_together(&[partition]));
         Ok(())
     }
 

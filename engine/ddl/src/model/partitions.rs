@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use aerodb_sql::FullName;
 
 use super::ModelTable;
+use super::table_parts::ForeignKey;
 
 /// The name of the generated check that refuses rows which no partition accepts.
 pub(crate) const BOUNDS_CHECK: &str = "partition bounds";
@@ -28,6 +29,11 @@ pub(crate) struct TablePartitioning {
 }
 
 impl ModelTable {
+    /// The foreign keys that apply to all rows, and not only to one partition.
+    pub(crate) fn list_whole_keys(&self) -> impl Iterator<Item = &ForeignKey> {
+        self.foreign_keys.iter().filter(|key| key.partition.is_none())
+    }
+
     pub(crate) fn has_partition(&self, key: &FullName) -> bool {
         self.partitioning.as_ref().is_some_and(|it| it.bounds.contains_key(key))
     }

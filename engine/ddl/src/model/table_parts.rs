@@ -38,6 +38,8 @@ pub(crate) struct ForeignKey {
     pub(crate) timing: ConstraintTiming,
     /// Keys are enforced in the order of their creation. This is 0 if that order is unknown.
     pub(crate) creation_order: u32,
+    /// The partition to whose rows it is limited.
+    pub(crate) partition: Option<FullName>,
 }
 
 /// When a constraint is checked.

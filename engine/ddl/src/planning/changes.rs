@@ -149,10 +149,16 @@ pub(crate) fn plan_changes(
         let change = unchanged(&table.name);
         collections.push(CollectionChange { before: Some(table), ..change });
     }
-    // A rename that has become a drop and a creation must not lose rows.
+    // An attachment, or a rename that has become a drop and a creation, must not lose rows.
     for change in collections.iter_mut().filter(|it| it.before.is_some()) {
         let name = change.stored_name();
         if reader.renamed_collections.iter().any(|it| it == name) && !is_kept(name) {
+            let mut partitions = reader.model.tables.values().flat_map(ModelTable::list_partitions);
+            if partitions.any(|key| old.model.name_collection(key) == name) {
+                change.requires_empty =
+                    Some(format!("table {name} must be empty to be attached; load it afterwards"));
+                continue;
+            }
             change.requires_empty = Some(format!(
                 "renaming table {name} requires it to be empty below feature level 9, and in a \
                  transaction that also drops a table of either name or rewrites its rows"
@@ -331,6 +337,8 @@ fn describe_wanted(
     for (key, table) in keys.into_iter().filter_map(|key| model.tables.get_key_value(key)) {
         let source = render_table(model, key, table);
         let described = derivation.collections[key].sql_table.as_deref().cloned();
+        // Its declaration is partial, and only for the compiled catalog.
+        let described = described.map(|record| SqlTableSchema { declaration: None, ..record });
         let record = SqlTableSchema { source, ..described.expect("each table has a record") };
         if is_affected(reader.revalidates_all, table) {
             bind_expressions(&derivation.compiled, key, table, &record)

@@ -141,6 +141,7 @@ pub(crate) fn list_new_keys<'t>(
             known.collection == key.collection
                 && known.columns == key.columns
                 && known.referenced == key.referenced
+                && known.partition == key.partition
         };
         !key.has_reference && !old.is_some_and(|old| old.foreign_keys.iter().any(is_same))
     })

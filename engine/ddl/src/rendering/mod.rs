@@ -189,6 +189,15 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
     clause.extend(table.collection.as_deref().map(render_collection_clause));
     statements.push(format!("{}\n  {}\n){clause}", render_table_head(key), elements.join(",\n  ")));
     statements.extend(table.partitioning.iter().flat_map(|it| it.render_partitions(&name)));
+    for foreign_key in &table.foreign_keys {
+        let Some(partition) = &foreign_key.partition else { continue };
+        statements.push(format!(
+            "alter table {} add constraint {} {}",
+            quote_key(partition),
+            quote_name(&foreign_key.name),
+            render_foreign_key(foreign_key)
+        ));
+    }
     statements.extend(ownerships);
     for column in &table.columns {
         if let Some(form) = model.find_stored_form(table, column) {
@@ -314,7 +323,7 @@ pub(crate) fn render_constraints(table: &ModelTable) -> Vec<String> {
             add(&index.name, render_exclusion(index) + index.timing.clause());
         }
     }
-    for key in &table.foreign_keys {
+    for key in table.list_whole_keys() {
         add(&key.name, render_foreign_key(key));
     }
     constraints.extend(table.checks.iter().map(render_check));

@@ -1,6 +1,6 @@
 //! Renders the partitions of a table as DDL, and their bounds as SQL conditions on a row.
 
-use aerodb_sql::{FullName, SqlResult};
+use aerodb_sql::{FullName, SqlResult, TablePartition};
 
 use super::quote_key;
 use crate::model::partitions::{PartitionBound, TablePartitioning};
@@ -55,6 +55,16 @@ impl PartitionBound {
 }
 
 impl TablePartitioning {
+    /// The condition for the rows of `partition`.
+    pub(crate) fn render_membership(&self, partition: &FullName) -> String {
+        let render = |bound: &PartitionBound| {
+            (*bound != PartitionBound::Default).then(|| bound.render_tests(&self.key).join(" or "))
+        };
+        self.bounds.get(partition).and_then(render).unwrap_or_else(|| {
+            TablePartition::render_default_condition(self.bounds.values().filter_map(render))
+        })
+    }
+
     /// The clause that follows the table's columns.
     pub(super) fn render_clause(&self) -> String {
         format!(" partition by {} ({})", self.method, self.key)

@@ -44,7 +44,7 @@ pub(crate) fn list_distinct_keys<'t>(
     table: &'t ModelTable,
 ) -> Vec<&'t ForeignKey> {
     let mut seen = BTreeSet::new();
-    let keys = table.foreign_keys.iter();
+    let keys = table.list_whole_keys();
     keys.filter(|&key| seen.insert((&key.columns, &key.table, is_sql_key(model, key)))).collect()
 }
 

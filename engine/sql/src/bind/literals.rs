@@ -35,7 +35,11 @@ pub(crate) fn infer_literal_types(
     let output = binder.bind_statement(query, true).ok()?;
     // A comparison with a `name` depends on the length of the literal. A view can rename `ctid`.
     let has_names = binder.needs_declared_types || !binder.inferred_strings.is_empty();
-    if has_names || !binder.views.is_empty() || casts_to_dynamic(&output.plan) {
+    if has_names
+        || !binder.views.is_empty()
+        || !binder.partition_parents.is_empty()
+        || casts_to_dynamic(&output.plan)
+    {
         return None;
     }
     let types = written.iter().zip(&binder.inferred_parameters).map(|(own, inferred)| {

@@ -147,6 +147,8 @@ struct QueryBinder<'a> {
     node_count: usize,
     view: query::view::ViewContext<'a>,
     views: Vec<ViewUse>,
+    /// The tables whose partitions the statement names, which only their owners may do.
+    partition_parents: Vec<Arc<SqlTable>>,
     /// The schemas that qualify calls and need `USAGE`. Calls in views need none.
     called_schemas: Vec<String>,
     /// Set while a definition is bound only for its names.
@@ -241,6 +243,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         buffer_count: binder.buffer_count,
         assumptions: std::mem::take(&mut binder.assumptions).into_iter().collect(),
         views: std::mem::take(&mut binder.views),
+        partition_parents: std::mem::take(&mut binder.partition_parents),
         field_uses: std::mem::take(&mut binder.field_uses.uses),
     })
 }
@@ -388,6 +391,7 @@ impl<'a> QueryBinder<'a> {
             node_count: 0,
             view: query::view::ViewContext::default(),
             views: Vec::new(),
+            partition_parents: Vec::new(),
             called_schemas: Vec::new(),
             recorder: None,
             logical_rules: None,

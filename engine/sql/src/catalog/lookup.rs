@@ -67,16 +67,30 @@ impl SqlCatalog {
         let table = system::find_relation(name, path)?;
         table.ok_or_else(|| {
             error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist")
-                .restricted_if(self.has_partition(name, path))
+                .restricted_if(self.find_partition(name, path).is_some())
         })
     }
 
-    /// Whether `name` is a partition, whose rows are reachable only through its table.
-    fn has_partition(&self, name: &QualifiedName, path: SearchPath<'_>) -> bool {
-        self.all_tables().flat_map(|table| &table.definition.partitions).any(|partition| {
-            partition.name == name.name
-                && expand_search_path(name, path).any(|key| key.schema == partition.schema)
+    /// The table that has the partition `name`, and its position there. A table or view of that
+    /// name anywhere on the path takes precedence, so callers look for those first.
+    pub(crate) fn find_partition(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> Option<(&Arc<SqlTable>, usize)> {
+        expand_search_path(name, path).find_map(|key| {
+            self.tables.values().find_map(|table| Some((table, table.locate_partition(&key)?)))
         })
+    }
+
+    /// The table `name`, or the one that stores the partition `name`.
+    pub(crate) fn find_storing_table(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> SqlResult<&Arc<SqlTable>> {
+        self.find_table(name, path)
+            .or_else(|error| self.find_partition(name, path).map(|(table, _)| table).ok_or(error))
     }
 
     /// The sequence `name`, unless a table on the path has that name.

@@ -378,7 +378,7 @@ impl SqlCatalog {
         name: &crate::syntax::tree::QualifiedName,
         path: Option<&[String]>,
     ) -> Vec<String> {
-        let Ok(table) = self.find_table(name, path) else { return Vec::new() };
+        let Ok(table) = self.find_storing_table(name, path) else { return Vec::new() };
         let columns = table.definition.columns.iter();
         let generated = columns.filter(|it| matches!(it.source, ColumnSource::Generated(_)));
         generated.map(|column| column.name.clone()).collect()

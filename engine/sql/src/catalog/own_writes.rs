@@ -38,7 +38,11 @@ impl SqlCatalog {
         volatile.retain(|function| !function.is_stable());
         let read = self.follow_calls(volatile);
         let own_key = table.full_name();
-        if read.is_dynamic || read.relations.iter().any(|name| can_mean(name, &own_key)) {
+        let is_partition =
+            |name: &str| table.definition.partitions.iter().any(|it| it.name == name);
+        if read.is_dynamic
+            || read.relations.iter().any(|it| can_mean(it, &own_key) || is_partition(&it.name))
+        {
             return true;
         }
         if read.relations.is_empty() {

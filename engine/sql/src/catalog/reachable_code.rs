@@ -38,6 +38,18 @@ impl SqlCatalog {
         }
     }
 
+    /// Adds the tables whose partitions `facts` read or write.
+    pub fn add_partitioned_tables(&self, facts: &mut CodeFacts) {
+        for table in self.tables.values().map(|table| &table.definition) {
+            for names in [&mut facts.reads, &mut facts.writes] {
+                if table.partitions.iter().any(|it| has_name(names, &it.schema, &it.name)) {
+                    let schema = Some(table.schema.clone());
+                    names.insert(QualifiedName { schema, name: table.name.clone() });
+                }
+            }
+        }
+    }
+
     /// Like [`Self::add_called_code`], but also follows views, and the triggers of written tables.
     pub fn add_reachable_code(&self, facts: &mut CodeFacts) {
         let count_names = |it: &CodeFacts| it.calls.len() + it.reads.len() + it.writes.len();
@@ -45,6 +57,7 @@ impl SqlCatalog {
         while known_names < count_names(facts) {
             known_names = count_names(facts);
             self.add_called_code(facts);
+            self.add_partitioned_tables(facts);
             for trigger in self.all_triggers() {
                 let QualifiedName { schema, name } = &trigger.syntax.table;
                 if has_name(&facts.writes, schema.as_deref().unwrap_or("public"), name) {

@@ -55,6 +55,17 @@ pub struct TablePartition {
     pub condition: Option<String>,
 }
 
+impl TablePartition {
+    /// The condition of a default partition, given those of the `others`.
+    pub fn render_default_condition(others: impl Iterator<Item = String>) -> String {
+        let branches: Vec<_> = others.map(|it| format!("when {it} then false")).collect();
+        if branches.is_empty() {
+            return "true".to_owned();
+        }
+        format!("case {} else true end", branches.join(" "))
+    }
+}
+
 impl TableDefinition {
     /// The position of the key column whose default is the host's counter. That column is declared
     /// nullable, because it has no default expression.
@@ -144,7 +155,7 @@ pub struct SqlTable {
     pub(crate) checks: Vec<(String, ProgramSyntax)>,
     /// One for each of the `expression_keys` without an index.
     pub(crate) key_searches: Vec<KeySearch>,
-    /// The condition of each partition, which is parsed when a trigger first needs it.
+    /// The condition of each partition, which is parsed when it is first needed.
     partition_conditions: Vec<OnceLock<SqlResult<ProgramSyntax>>>,
     /// Whether its rows come from the system catalog instead of the host.
     pub(crate) is_system: bool,
@@ -219,14 +230,27 @@ impl SqlTable {
         Ok(table)
     }
 
-    /// The condition of the partition at position `at`, unless it is the default one.
-    pub(crate) fn load_partition_condition(&self, at: usize) -> SqlResult<Option<&ProgramSyntax>> {
-        let Some(source) = &self.definition.partitions[at].condition else { return Ok(None) };
+    /// The condition for the rows of the partition at position `at`.
+    pub(crate) fn load_partition_condition(&self, at: usize) -> SqlResult<&ProgramSyntax> {
         let parsed = self.partition_conditions[at].get_or_init(|| {
+            let partitions = &self.definition.partitions;
+            let source = partitions[at].condition.clone().unwrap_or_else(|| {
+                TablePartition::render_default_condition(
+                    partitions.iter().filter_map(|it| it.condition.clone()),
+                )
+            });
             let names: Vec<_> = self.row_type.fields.iter().map(|(name, _)| &**name).collect();
-            self.definition.parse_expression(source, &names)
+            self.definition.parse_expression(&source, &names)
         });
-        parsed.as_ref().map(Some).map_err(Clone::clone)
+        parsed.as_ref().map_err(Clone::clone)
+    }
+
+    /// The position of the partition `key`.
+    pub(crate) fn locate_partition(&self, key: &FullName) -> Option<usize> {
+        self.definition
+            .partitions
+            .iter()
+            .position(|it| it.name == key.name && it.schema == key.schema)
     }
 
     /// The column or undeclared field `name`.

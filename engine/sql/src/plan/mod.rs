@@ -22,7 +22,7 @@ pub(crate) use self::expressions::*;
 pub(crate) use self::joins::*;
 pub(crate) use self::scans::*;
 pub(crate) use self::writes::*;
-use crate::catalog::{SqlFunction, SqlView};
+use crate::catalog::{SqlFunction, SqlTable, SqlView};
 use crate::run::builtins::BuiltInFunction;
 use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::{SetOperator, SortDirection};
@@ -64,6 +64,8 @@ pub(crate) struct BoundQuery {
     pub(crate) field_uses: Vec<host::FieldUse>,
     /// The views that it reads. Plans are shared, so privileges are checked at each run.
     pub(crate) views: Vec<ViewUse>,
+    /// The tables whose partitions the statement names, which only their owners may do.
+    pub(crate) partition_parents: Vec<Arc<SqlTable>>,
     /// The functions that the caller must be able to execute, whether or not they run.
     pub(crate) required_calls: Vec<Arc<SqlFunction>>,
     /// The schemas that qualify its calls. Resolving such a name needs `USAGE`, even if the call

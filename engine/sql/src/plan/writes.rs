@@ -30,6 +30,8 @@ pub(crate) struct ModifyPlan {
     pub(crate) can_be_copy: bool,
     /// What each written row must meet, for a view with `WITH CHECK OPTION`.
     pub(crate) view_checks: Vec<BoundExpr>,
+    /// The bounds of the named partition, which each written row must satisfy.
+    pub(crate) partition_checks: Vec<BoundExpr>,
     /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
     pub(crate) has_instead_trigger: bool,
     /// Whether a CTE or a statement trigger may already have changed the input rows.
@@ -58,6 +60,7 @@ impl ModifyPlan {
             has_returning: false,
             can_be_copy: false,
             view_checks: Vec::new(),
+            partition_checks: Vec::new(),
             has_instead_trigger: false,
             reads_earlier_rows: false,
             is_interleaved: false,

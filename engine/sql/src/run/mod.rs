@@ -252,6 +252,7 @@ impl SqlSession<'_> {
             }
         }
         self.authorize_views(&query.views)?;
+        query.partition_parents.iter().try_for_each(|table| self.authorize_partitions(table))?;
         if !self.is_in_stored_expression {
             query.called_schemas.iter().try_for_each(|schema| self.authorize_schema(schema))?;
         }

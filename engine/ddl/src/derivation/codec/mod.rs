@@ -12,6 +12,6 @@ mod translations;
 pub(crate) use elements::{decode_name, encode_policy};
 pub(crate) use identities::{decode_identities, decode_object, encode_identity};
 pub(crate) use shared::{decode_shared, encode_shared};
-pub(crate) use tables::{decode_index, decode_table, encode_table};
+pub(crate) use tables::{decode_index, decode_table, encode_partitioning, encode_table};
 pub(crate) use translations::TRANSLATOR_VERSION;
 pub use translations::{decode_translation, encode_translation};

@@ -219,6 +219,7 @@ fn encode_foreign_key(key: &ForeignKey) -> SqlForeignKeyDeclaration {
         assigned_on_delete,
         timing,
         creation_order,
+        partition,
     } = key.clone();
     SqlForeignKeyDeclaration {
         name,
@@ -230,6 +231,7 @@ fn encode_foreign_key(key: &ForeignKey) -> SqlForeignKeyDeclaration {
         assigned_on_delete,
         timing: encode_timing(timing).into(),
         creation_order,
+        partition: partition.as_ref().map(encode_name),
     }
 }
 
@@ -244,12 +246,14 @@ fn decode_foreign_key(record: &SqlForeignKeyDeclaration) -> SqlResult<ForeignKey
         assigned_on_delete,
         timing,
         creation_order,
+        partition,
     } = record.clone();
     Ok(ForeignKey {
         name,
         columns,
         table: decode_name(table.as_ref())?,
         referred: referenced,
+        partition: partition.map(|it| decode_name(Some(&it))).transpose()?,
         creation_order,
         on_delete,
         on_update,
@@ -333,7 +337,7 @@ fn decode_index_key(record: SqlIndexKey) -> IndexKey {
     IndexKey { source, is_expression, is_descending, operator_class, is_collated }
 }
 
-fn encode_partitioning(partitioning: &TablePartitioning) -> SqlPartitioning {
+pub(crate) fn encode_partitioning(partitioning: &TablePartitioning) -> SqlPartitioning {
     let TablePartitioning { method, key, bounds, unique_keys: _, has_dropped: _, added: _ } =
         partitioning.clone();
     let partitions = bounds.into_iter().map(|(name, bound)| {

@@ -93,9 +93,9 @@ impl CatalogSnapshot {
         self.linked_tables.get_or_init(|| {
             let mut linked = BTreeSet::new();
             for (key, table) in &self.model.tables {
-                linked.extend(
-                    table.foreign_keys.iter().flat_map(|it| [key.clone(), it.table.clone()]),
-                );
+                linked.extend(table.foreign_keys.iter().flat_map(|it| {
+                    [it.partition.as_ref().unwrap_or(key).clone(), it.table.clone()]
+                }));
             }
             linked
         })
@@ -120,18 +120,27 @@ impl CatalogSnapshot {
         // A partition reports the foreign keys and checks of its partitioned table.
         let defining = if relation.is_partition() { self.find_root(relation) } else { relation };
         if let Some(table) = self.find_table(defining) {
-            for declared in &table.foreign_keys {
+            let describe = |declared: &ForeignKey| {
                 let mut key = declared.clone();
                 if key.referred.is_empty()
                     && let Some((_, primary)) = self.find_referred_index(declared)
                 {
                     key.referred = primary.list_columns().map(str::to_owned).collect();
                 }
-                add(&declared.name, ConstraintKind::Foreign(key));
+                ConstraintKind::Foreign(key)
+            };
+            for key in table.list_whole_keys() {
+                add(&key.name, describe(key));
             }
             // `BOUNDS_CHECK` implements partition bounds, and has no counterpart in PostgreSQL.
             for check in table.checks.iter().filter(|check| check.name != BOUNDS_CHECK) {
                 add(&check.name, ConstraintKind::Check(check.clone()));
+            }
+            // Its own keys follow the inherited constraints.
+            for key in &table.foreign_keys {
+                if key.partition.as_ref() == Some(&relation.key) {
+                    add(&key.name, describe(key));
+                }
             }
         }
         entries

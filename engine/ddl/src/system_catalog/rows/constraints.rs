@@ -219,7 +219,7 @@ pub(super) fn add_references(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    for key in catalog.find_table(relation).into_iter().flat_map(|table| &table.foreign_keys) {
+    for key in catalog.find_table(relation).into_iter().flat_map(|table| table.list_whole_keys()) {
         let part = ObjectPart::new(PartKind::Constraint, &key.name);
         let is_full = catalog.has_annotation(&relation.key, &part, AnnotationKind::MatchFull);
         let unique = catalog.find_referred_index(key).filter(|(_, index)| index.is_constraint);

@@ -230,6 +230,7 @@ impl QueryBinder<'_> {
     ) -> PlanNode {
         if plan.operation != RowOperation::Delete {
             plan.view_checks.extend(self.build_view_check(target));
+            plan.partition_checks.extend(target.partition_bounds.clone());
         }
         self.require_view_privileges(target, Some(plan.operation));
         if plan.is_returned {

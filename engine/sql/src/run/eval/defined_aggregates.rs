@@ -15,10 +15,9 @@ impl SqlSession<'_> {
         collected: &SqlValue,
     ) -> SqlResult<SqlValue> {
         self.require_execute(function)?;
-        let inputs: &[SqlValue] = if collected.is_null() { &[] } else { collected.items() };
         let mut variables = vec![fold.initial_state.clone()];
         let mut awaits_state = fold.is_strict && fold.initial_state.is_null();
-        for row in inputs.chunks(function.inputs.len()) {
+        for row in collected.items().chunks(function.inputs.len()) {
             self.meter.spend(1)?;
             if fold.is_strict && row.iter().any(SqlValue::is_null) {
                 continue;

@@ -3,9 +3,9 @@
 
 use std::sync::LazyLock;
 
-use crate::base::{SqlLimits, SqlMeter, SqlResult, contain_panics, sqlstate};
+use crate::base::{FullName, SqlLimits, SqlMeter, SqlResult, contain_panics, sqlstate};
 use crate::bind::bind_query;
-use crate::catalog::SqlCatalog;
+use crate::catalog::{SqlCatalog, SqlTable};
 use crate::plan::host::{
     FieldUse, ScanHost, ScanPage, ScanRequest, SqlCaller, SqlHost, WithoutCatalog, WithoutCursors,
     WithoutDefinitions, WithoutLocks, WithoutRoles, WithoutSequences, WithoutServices,
@@ -14,11 +14,12 @@ use crate::plan::host::{
 use crate::plan::{BoundExpr, PlanNode};
 use crate::run::{QueryFrame, SqlSession};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
+use crate::syntax::program::ProgramSyntax;
 use crate::value::{SqlType, SqlValue};
 
 static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(SqlCatalog::default);
 
-/// A bound expression of the parameter `$1`.
+/// A bound expression of the parameter `$1`, or of the columns of a row.
 #[derive(Debug)]
 pub struct ScalarExpression(BoundExpr);
 
@@ -32,13 +33,26 @@ impl ScalarExpression {
     /// supplied by a user, and must call only immutable built-in functions.
     pub fn bind(source: &str, input: &SqlType) -> SqlResult<Self> {
         let statement = SqlStatement::parse(&format!("select {source}"))?;
+        let TopLevelSyntax::Query(program) = &statement.0 else {
+            bail!(sqlstate::SYNTAX_ERROR, "expected one expression");
+        };
+        Self::bind_program(program, &vec![input.clone(); program.variables.len()])
+    }
+
+    /// Binds the test of whether a row of `table` belongs to `partition`. It fails if the bounds or
+    /// the partition key name a user-defined object.
+    pub fn bind_partition(table: &SqlTable, partition: &FullName) -> SqlResult<Self> {
+        let Some(at) = table.locate_partition(partition) else {
+            bail!(sqlstate::UNDEFINED_TABLE, "partition \"{}\" does not exist", partition.name);
+        };
+        Self::bind_program(table.load_partition_condition(at)?, &table.field_types)
+    }
+
+    fn bind_program(program: &ProgramSyntax, types: &[SqlType]) -> SqlResult<Self> {
         contain_panics(|| {
-            if let TopLevelSyntax::Query(program) = &statement.0 {
-                let types = vec![input.clone(); program.variables.len()];
-                let query = bind_query(&EMPTY_CATALOG, None, program, 0, &types, &[]).0?;
-                if let (PlanNode::Unit, [expr]) = (&query.plan, &query.outputs[..]) {
-                    return Ok(Self(expr.clone()));
-                }
+            let query = bind_query(&EMPTY_CATALOG, None, program, 0, types, &[]).0?;
+            if let (PlanNode::Unit, [expr]) = (&query.plan, &query.outputs[..]) {
+                return Ok(Self(expr.clone()));
             }
             bail!(sqlstate::SYNTAX_ERROR, "expected one expression")
         })
@@ -46,10 +60,14 @@ impl ScalarExpression {
 
     /// The result for `input`, within `steps_max` steps.
     pub fn evaluate(&self, input: &SqlValue, steps_max: u64) -> SqlResult<SqlValue> {
+        self.evaluate_row(std::slice::from_ref(input), steps_max)
+    }
+
+    /// Like [`Self::evaluate`], for an expression of the columns of `row`.
+    pub fn evaluate_row(&self, row: &[SqlValue], steps_max: u64) -> SqlResult<SqlValue> {
         let mut host = EmptyHost(SqlCaller::default());
         let limits = SqlLimits { steps_max, ..SqlLimits::READING };
-        let mut frame =
-            QueryFrame { variables: std::slice::from_ref(input), ..QueryFrame::default() };
+        let mut frame = QueryFrame { variables: row, ..QueryFrame::default() };
         let mut session = SqlSession::new(&EMPTY_CATALOG, &mut host, limits);
         contain_panics(|| session.eval(&mut frame, &self.0))
     }

@@ -2,7 +2,7 @@
 //! that moves a row to another partition fires them as a delete and an insert.
 
 use super::PendingWrite;
-use crate::base::SqlResult;
+use crate::base::{SqlResult, sqlstate};
 use crate::catalog::{SqlTable, TablePartition};
 use crate::run::SqlSession;
 use crate::value::{SqlType, SqlValue};
@@ -16,6 +16,20 @@ impl PendingWrite<'_> {
 }
 
 impl SqlSession<'_> {
+    /// Only the owner of `table` may name its partitions, whose own grants and policies are not
+    /// enforced.
+    pub(in crate::run) fn authorize_partitions(&self, table: &SqlTable) -> SqlResult<()> {
+        if !self.owns_table(table) {
+            let name = &table.definition.name;
+            return Err(error!(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                "only the owner of table {name} can name its partitions"
+            )
+            .restricted());
+        }
+        Ok(())
+    }
+
     /// Returns the partition whose bounds contain `row`, or else the `DEFAULT` partition, which has
     /// no condition.
     pub(in crate::run) fn find_partition<'t>(
@@ -26,10 +40,11 @@ impl SqlSession<'_> {
         let mut default = None;
         // Partitions are usually named by date, and recent ones receive the most writes.
         for (at, partition) in table.definition.partitions.iter().enumerate().rev() {
-            let Some(condition) = table.load_partition_condition(at)? else {
+            if partition.condition.is_none() {
                 default = Some(partition);
                 continue;
-            };
+            }
+            let condition = table.load_partition_condition(at)?;
             let author = self.find_table_author(table);
             if self
                 .evaluate_standalone(author, condition, row, &table.field_types, &SqlType::Bool)?

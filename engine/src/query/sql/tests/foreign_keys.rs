@@ -20,6 +20,7 @@ fn prepare(action: SqlKeyAction) -> TestLeader {
         on_update: action.into(),
         has_reference: false,
         assigned_on_delete: Vec::new(),
+        partition: None,
     };
     let target = SqlTableSchema { referenced_by: vec!["uses".into()], ..table(&columns, &["id"]) };
     let referrer = SqlTableSchema { foreign_keys: vec![key], ..table(&columns, &["id"]) };

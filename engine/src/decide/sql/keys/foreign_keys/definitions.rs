@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use aerodb_proto::{OnDelete, Reference, SqlForeignKey, SqlKeyAction};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlMeter, SqlResult, SqlType, TableField};
+use aerodb_sql::{FullName, SqlError, SqlMeter, SqlResult, SqlType, TableField};
 
 use super::sides::KeySide;
 use crate::catalog::Catalog;
@@ -182,7 +182,11 @@ impl<'h> OverlayHost<'h, '_> {
                 format!("foreign key \"{name}\" references the missing table {collection}");
             return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
         };
-        let referencing = KeySide::of_columns(referrer, find_columns(referrer, &record.columns)?);
+        let mut referencing =
+            KeySide::of_columns(referrer, find_columns(referrer, &record.columns)?);
+        if let Some(partition) = &record.partition {
+            referencing.limit_to_partition(&FullName::new(&partition.schema, &partition.name))?;
+        }
         let referenced = KeySide::of_columns(target, find_columns(target, &record.referenced)?);
         Ok(ForeignKey {
             on_update: record.on_update(),

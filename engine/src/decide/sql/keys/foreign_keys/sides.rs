@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_sql::{
-    ScanCondition, ScanRequest, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
+    FullName, ScalarExpression, ScanCondition, ScanRequest, SqlMeter, SqlResult, SqlType, SqlValue,
+    StoredRow, TableField,
 };
 
 use crate::catalog::policy::DocumentAccess;
@@ -25,6 +26,8 @@ use crate::query::sql;
 
 /// The rows that one page of a lookup asks for.
 const PAGE_ROWS_MAX: usize = 256;
+/// The most SQL steps for testing a row against the bounds of a partition.
+const BOUNDS_STEPS_MAX: u64 = 1 << 20;
 
 /// A row's value of a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,7 +66,14 @@ pub(super) enum KeySide {
         columns: Vec<usize>,
         /// The fields that store them.
         members: MemberNames,
+        /// The test for the rows that have the key, if only one partition does.
+        bounds: Option<Box<ScalarExpression>>,
     },
+}
+
+fn is_within(bounds: Option<&ScalarExpression>, row: &[SqlValue]) -> SqlResult<bool> {
+    let Some(bounds) = bounds else { return Ok(true) };
+    Ok(matches!(bounds.evaluate_row(row, BOUNDS_STEPS_MAX)?, SqlValue::Bool(true)))
 }
 
 impl KeySide {
@@ -72,7 +82,15 @@ impl KeySide {
         for at in &columns {
             members.add_name(&table.columns[*at].field);
         }
-        Self::Columns { table: table.clone(), columns, members }
+        Self::Columns { table: table.clone(), columns, members, bounds: None }
+    }
+
+    /// Limits the key to the rows of `partition`.
+    pub(super) fn limit_to_partition(&mut self, partition: &FullName) -> SqlResult<()> {
+        if let Self::Columns { table, bounds, .. } = self {
+            *bounds = Some(Box::new(ScalarExpression::bind_partition(&table.table, partition)?));
+        }
+        Ok(())
     }
 
     pub(super) fn collection(&self) -> u32 {
@@ -86,7 +104,9 @@ impl KeySide {
     pub(super) fn members(&self) -> Option<&MemberNames> {
         match self {
             Self::Reference { index, .. } => Some(&index.members),
-            Self::Columns { table, members, .. } if table.kind == TableKind::Collection => {
+            Self::Columns { table, members, bounds: None, .. }
+                if table.kind == TableKind::Collection =>
+            {
                 Some(members)
             }
             Self::Columns { .. } | Self::DocumentId { .. } => None,
@@ -116,13 +136,13 @@ impl KeySide {
                 let invalid = found.invalid_type.map(|kind| KeyValue::Invalid(kind.name()));
                 Ok(found.ids.into_iter().map(KeyValue::Id).chain(invalid).collect())
             }
-            Self::Columns { table, columns, members } => {
+            Self::Columns { table, columns, members, bounds } => {
                 // Parse only the key's fields, except in a built-in table such as `auth.users`,
                 // which computes columns from other fields. Only a whole row has array shapes.
                 let is_array = |at: &usize| {
                     matches!(table.table.definition.columns[*at].column_type, SqlType::Array(_))
                 };
-                let fields = if columns.iter().any(is_array) {
+                let fields = if bounds.is_some() || columns.iter().any(is_array) {
                     parse_document(&record.body)?
                 } else if table.kind == TableKind::Collection {
                     parse_members(record, members)?
@@ -131,6 +151,9 @@ impl KeySide {
                 };
                 let row = meter
                     .convert(steps, |charge| table.read_values_within(Some(id), &fields, charge))?;
+                if !is_within(bounds.as_deref(), &row)? {
+                    return Ok(BTreeSet::new());
+                }
                 let values = columns.iter().map(|at| row[*at].clone()).collect();
                 Ok(BTreeSet::from([KeyValue::Columns(values)]))
             }
@@ -163,9 +186,14 @@ impl OverlayHost<'_, '_> {
                 let key = index.referrers_key(*collection, id);
                 self.visit_indexed_ids((*collection, index), &key, rows_max, meter, visit)
             }
-            (KeySide::Columns { table, columns, .. }, KeyValue::Columns(values)) => {
-                self.scan_columns(table, columns, values, rows_max, meter, visit)
-            }
+            (KeySide::Columns { table, columns, bounds, .. }, KeyValue::Columns(values)) => self
+                .scan_columns(table, columns, values, rows_max, meter, |row| {
+                    let has_key = is_within(bounds.as_deref(), &row.values)?;
+                    if has_key {
+                        visit(row.key.to_string())?;
+                    }
+                    Ok(has_key)
+                }),
             // A value of another form, such as `Invalid`, matches no row.
             _ => Ok(()),
         }
@@ -208,7 +236,8 @@ impl OverlayHost<'_, '_> {
         Ok(if side.read_values(version.as_ref(), meter)?.contains(value) { version } else { None })
     }
 
-    /// Visits the IDs of the rows whose `columns` equal `values`, bypassing row-level security.
+    /// Visits the rows whose `columns` equal `values`, bypassing row-level security. `visit`
+    /// returns whether a row counts toward `rows_max`.
     fn scan_columns(
         &self,
         table: &MappedTable,
@@ -216,7 +245,7 @@ impl OverlayHost<'_, '_> {
         values: &[SqlValue],
         rows_max: usize,
         meter: &mut SqlMeter,
-        mut visit: impl FnMut(String) -> SqlResult<()>,
+        mut visit: impl FnMut(&StoredRow) -> SqlResult<bool>,
     ) -> Result<(), HostError> {
         let fields: Vec<_> = columns.iter().copied().map(TableField::Column).collect();
         let pairs = fields.iter().zip(values);
@@ -235,8 +264,7 @@ impl OverlayHost<'_, '_> {
             let page =
                 sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;
             for row in page.rows.iter().filter(has_values) {
-                visit(row.key.to_string())?;
-                count += 1;
+                count += usize::from(visit(row)?);
             }
             if page.next.is_none() || count >= rows_max {
                 return Ok(());

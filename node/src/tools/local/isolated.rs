@@ -45,6 +45,14 @@ impl IsolatedNode {
         Ok(Self { node: RunningNode::start(&spec, None).await?, _directory: directory })
     }
 
+    /// Runs `requests`, but fails as soon as the node exits.
+    pub(crate) async fn guard<T>(
+        &self,
+        requests: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        self.node.guard(Box::pin(requests)).await
+    }
+
     pub(crate) fn client(&self) -> &ClusterClient {
         &self.node.client
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{self, Command};
+use tokio::sync::Mutex;
 
 use crate::shared::client::{ApiRequest, ClusterClient, Options};
 use crate::shared::dev_project::build_dev_auth_settings;
@@ -26,7 +27,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 struct NodeProcess {
     child: Child,
     /// Has a line when the node is ready, and ends when it exits.
-    lines: Lines<BufReader<process::ChildStdout>>,
+    lines: Mutex<Lines<BufReader<process::ChildStdout>>>,
 }
 
 impl NodeProcess {
@@ -37,9 +38,13 @@ impl NodeProcess {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0);
         os::die_with_parent(&mut command);
         // A blocking handle, so that `drop` can wait until the ports and files are released.
-        let mut child = command.as_std_mut().spawn()?;
+        Self::watch(command.as_std_mut().spawn()?)
+    }
+
+    fn watch(mut child: Child) -> io::Result<Self> {
         let pipe = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        Ok(Self { child, lines: BufReader::new(process::ChildStdout::from_std(pipe)?).lines() })
+        let lines = BufReader::new(process::ChildStdout::from_std(pipe)?).lines();
+        Ok(Self { child, lines: Mutex::new(lines) })
     }
 }
 
@@ -76,7 +81,7 @@ impl RunningNode {
                 postgres_port,
                 ..spec.clone()
             })?;
-            if process.lines.next_line().await?.is_none() {
+            if process.lines.get_mut().next_line().await?.is_none() {
                 if process.child.wait()?.code() == Some(Exit::Usage as i32) {
                     return Err(UserError::usage("the node did not start").into());
                 }
@@ -85,16 +90,20 @@ impl RunningNode {
             let (url, key) =
                 (format!("http://127.0.0.1:{http_port}"), Secret::new(&spec.service_key));
             let client = ClusterClient::new(Options::plain(vec![url.clone()], Some(key), TIME))?;
-            ProjectApplier::wait_for_feature_level(&client).await?;
-            // Email links and the issuer of tokens depend on the port.
-            client
-                .send(&ApiRequest::patch(AUTH_SETTINGS).json(&json!({ "public_url": url }))?)
-                .await?;
-            return Ok(Self { process, url, postgres_port, client });
+            let node = Self { process, url, postgres_port, client };
+            node.guard(node.configure()).await?;
+            return Ok(node);
         }
         Err(UserError::failed("the node did not start")
             .remedy("fix the error above, or delete the local data with `aerodb stop --no-backup`")
             .into())
+    }
+
+    async fn configure(&self) -> anyhow::Result<()> {
+        ProjectApplier::wait_for_feature_level(&self.client).await?;
+        // Email links and the issuer of tokens depend on the port.
+        let request = ApiRequest::patch(AUTH_SETTINGS).json(&json!({ "public_url": self.url }))?;
+        Ok(self.client.send(&request).await.map(drop)?)
     }
 
     /// The connection string with the well-known login.
@@ -108,12 +117,27 @@ impl RunningNode {
         Ok(self.client.send(&request).await.map(drop)?)
     }
 
-    pub(super) async fn wait_for_exit(&mut self) {
-        while let Ok(Some(_)) = self.process.lines.next_line().await {}
+    pub(super) async fn wait_for_exit(&self) {
+        let mut lines = self.process.lines.lock().await;
+        while let Ok(Some(_)) = lines.next_line().await {}
+    }
+
+    /// Runs `requests`, but fails as soon as the node exits, where the client would keep retrying.
+    pub(super) async fn guard<T>(
+        &self,
+        requests: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        tokio::select! {
+            result = requests => result,
+            () = self.wait_for_exit() => {
+                let error = UserError::failed("the local node exited unexpectedly");
+                Err(error.remedy("check the free memory and disk space, and retry").into())
+            }
+        }
     }
 
     /// Lets the node write its state to disk, so that the next start need not replay its log.
-    pub(super) async fn stop(mut self) {
+    pub(super) async fn stop(self) {
         os::terminate(self.process.child.id());
         // After the timeout, dropping kills it.
         let _ = tokio::time::timeout(STOP_TIMEOUT, self.wait_for_exit()).await;
@@ -136,4 +160,21 @@ pub(super) fn check_port(port: u16) -> Result<(), UserError> {
              or choose another port with --http-port",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn requests_fail_when_the_node_exits() -> anyhow::Result<()> {
+        let child = std::process::Command::new("true").stdout(Stdio::piped()).spawn()?;
+        let process = NodeProcess::watch(child)?;
+        let url = format!("http://127.0.0.1:{}", find_free_ports()?[0]);
+        let client = ClusterClient::new(Options::plain(vec![url.clone()], None, TIME))?;
+        let node = RunningNode { process, url, postgres_port: None, client };
+        let result: anyhow::Result<()> = node.guard(std::future::pending()).await;
+        assert!(result.is_err_and(|error| error.to_string().contains("exited unexpectedly")));
+        Ok(())
+    }
 }

@@ -138,7 +138,7 @@ impl LocalSession {
         self.applier.report(&result);
         control.finish_start(&result)?;
         loop {
-            let node = self.node.as_mut().context("the node is not running")?;
+            let node = self.node.as_ref().context("the node is not running")?;
             tokio::select! {
                 changed = snapshot.wait_for_change(&self.directory) => {
                     snapshot = changed?;

@@ -35,32 +35,8 @@ impl ReplayedProject {
         output: CommandOutput,
     ) -> anyhow::Result<Self> {
         let node = IsolatedNode::start().await?;
-        if rules != PostgresRules::Off {
-            run_sql(node.client(), POSTGRES_RULES_ON).await?;
-        }
         let session = MigrationSession { client: node.client(), output };
-        // A real run plans all migrations before it applies one, and can be refused already then.
-        let migrations: Vec<_> =
-            files.iter().filter(|it| parse_version(&it.version).is_some()).collect();
-        let planned = session.post(&json!({ "action": "check", "files": migrations })).await;
-        let mut report = CheckReport::default();
-        for file in files {
-            if file.is_duplicate {
-                report.refuse_file(&file.file_name, describe_duplicate());
-            }
-            replay_file(&session, file, &mut report).await?;
-            if report.stopped_at.is_some() {
-                break;
-            }
-        }
-        // Report the planning error only if no refused statement explains it.
-        if let Err(error) = planned
-            && report.refused.is_empty()
-        {
-            let version = error.problem().and_then(|it| it.body["version"].as_str());
-            let file = files.iter().find(|it| Some(it.version.as_str()) == version);
-            report.refuse_file(file.map_or("", |it| &it.file_name), read_refusal(error)?);
-        }
+        let report = node.guard(replay_files(&session, files, rules)).await?;
         Ok(Self { node, output, report })
     }
 
@@ -69,7 +45,9 @@ impl ReplayedProject {
         if self.report.stopped_at.is_none() {
             let session = MigrationSession { client: self.node.client(), output: self.output };
             let request = json!({ "action": "inspect", "blocks": self.report.list_blocks() });
-            self.report.add_findings(session.post(&request).await?.code);
+            let inspection = async { anyhow::Ok(session.post(&request).await?.code) };
+            let findings = self.node.guard(inspection).await?;
+            self.report.add_findings(findings);
         }
         Ok(self.report)
     }
@@ -78,7 +56,8 @@ impl ReplayedProject {
     pub(super) async fn list_publications(
         &self,
     ) -> anyhow::Result<BTreeMap<(String, String), bool>> {
-        let mut response = run_sql(self.node.client(), PUBLICATIONS_QUERY).await?;
+        let query = async { anyhow::Ok(run_sql(self.node.client(), PUBLICATIONS_QUERY).await?) };
+        let mut response = self.node.guard(query).await?;
         let rows: Vec<(String, String, bool)> =
             serde_json::from_value(response["results"][0]["rows"].take())?;
         Ok(rows
@@ -86,6 +65,39 @@ impl ReplayedProject {
             .map(|(schema, name, is_published)| ((schema, name), is_published))
             .collect())
     }
+}
+
+async fn replay_files(
+    session: &MigrationSession<'_>,
+    files: &[MigrationFile],
+    rules: PostgresRules,
+) -> anyhow::Result<CheckReport> {
+    if rules != PostgresRules::Off {
+        run_sql(session.client, POSTGRES_RULES_ON).await?;
+    }
+    // A real run plans all migrations before it applies one, and can be refused already then.
+    let migrations: Vec<_> =
+        files.iter().filter(|it| parse_version(&it.version).is_some()).collect();
+    let planned = session.post(&json!({ "action": "check", "files": migrations })).await;
+    let mut report = CheckReport::default();
+    for file in files {
+        if file.is_duplicate {
+            report.refuse_file(&file.file_name, describe_duplicate());
+        }
+        replay_file(session, file, &mut report).await?;
+        if report.stopped_at.is_some() {
+            break;
+        }
+    }
+    // Report the planning error only if no refused statement explains it.
+    if let Err(error) = planned
+        && report.refused.is_empty()
+    {
+        let version = error.problem().and_then(|it| it.body["version"].as_str());
+        let file = files.iter().find(|it| Some(it.version.as_str()) == version);
+        report.refuse_file(file.map_or("", |it| &it.file_name), read_refusal(error)?);
+    }
+    Ok(report)
 }
 
 /// Applies a file. If it fails, applies ever smaller parts of it to find each failing statement.

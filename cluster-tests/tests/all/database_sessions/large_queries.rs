@@ -1,11 +1,46 @@
 //! Queries that continue in temporary files, and results that exceed one response of the leader.
 
-use anyhow::{Context, Result, ensure};
-use cluster_tests::{Exposition, Options};
+use std::fs;
+use std::path::PathBuf;
 
-use super::{OK, expect, start_cluster, start_cluster_with};
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Cluster, Exposition, Options};
+use tokio_postgres::NoTls;
+
+use super::{OK, SOON, expect, start_cluster, start_cluster_with};
 
 const LATE_ROW: &str = "select g from generate_series(1, 20000) g order by -g offset 19999";
+const ENDLESS_SORT: &str =
+    "select a, b from generate_series(1, 9000) a, generate_series(1, 9000) b order by a - b";
+const USED_BYTES: &str = "aerodb_query_temporary_bytes";
+
+async fn read_metric(cluster: &Cluster, name: &str) -> Result<f64> {
+    let response = cluster.client(1).get("/metrics").await?.ok()?;
+    let metrics = Exposition::parse(response.body.as_str().context("no metrics")?)?;
+    Ok(metrics.all(name).iter().map(|(_, value)| *value).sum())
+}
+
+/// The temporary files that node 1 has open, or that have a name in its data directory.
+fn list_temporary_files(cluster: &Cluster) -> Result<Vec<PathBuf>> {
+    let node = cluster.node(1);
+    let descriptors = fs::read_dir(format!("/proc/{}/fd", node.pid().context("no process")?))?;
+    let open = descriptors.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());
+    let named = fs::read_dir(node.data_dir())?.flatten().map(|entry| entry.path());
+    Ok(open.chain(named).filter(|path| path.to_string_lossy().contains("/.spool-")).collect())
+}
+
+async fn check_files_used(cluster: &Cluster) -> Result<()> {
+    ensure!(read_metric(cluster, USED_BYTES).await? > 0.0);
+    ensure!(!list_temporary_files(cluster)?.is_empty());
+    Ok(())
+}
+
+async fn check_files_freed(cluster: &Cluster) -> Result<()> {
+    ensure!(read_metric(cluster, USED_BYTES).await? == 0.0);
+    let files = list_temporary_files(cluster)?;
+    ensure!(files.is_empty(), "temporary files remain: {files:?}");
+    Ok(())
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queries_spill_within_their_budget() -> Result<()> {
@@ -23,12 +58,43 @@ async fn queries_spill_within_their_budget() -> Result<()> {
     expect(&client, &format!("insert into test (id) {LATE_ROW} returning id"), "1").await?;
     expect(&client, "commit", OK).await?;
 
-    let response = cluster.client(1).get("/metrics").await?.ok()?;
-    let metrics = Exposition::parse(response.body.as_str().context("no metrics")?)?;
-    let read = |name: &str| metrics.all(name).iter().map(|(_, value)| *value).sum::<f64>();
-    ensure!(read("aerodb_query_temporary_written_bytes_total") > 0.0);
-    ensure!(read("aerodb_query_temporary_bytes") == 0.0);
-    Ok(())
+    ensure!(read_metric(&cluster, "aerodb_query_temporary_written_bytes_total").await? > 0.0);
+    check_files_freed(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_query_leaves_no_temporary_file() -> Result<()> {
+    let args = vec!["--limit=query_bytes_max=1048576".to_owned()];
+    let (cluster, login) = start_cluster_with(1, Options { args, ..Options::unproxied() }).await?;
+    let node = cluster.node(1);
+    let wait_for_files = || cluster.wait_until(SOON, "a spill", || check_files_used(&cluster));
+    let wait_for_cleanup = || cluster.wait_until(SOON, "cleanup", || check_files_freed(&cluster));
+
+    // The second query runs in a transaction on the leader.
+    for script in [ENDLESS_SORT.to_owned(), format!("begin; delete from test; {ENDLESS_SORT}")] {
+        let client = login.connect(node).await?;
+        let cancel = async {
+            wait_for_files().await?;
+            client.cancel_token().cancel_query(NoTls).await.context("cannot cancel")
+        };
+        tokio::try_join!(expect(&client, &script, "57014"), cancel)?;
+        wait_for_cleanup().await?;
+        expect(&client, "rollback", OK).await?;
+
+        // Aborting the connection's task closes its socket without a message.
+        let (client, connection) = tokio_postgres::connect(&login.url(node), NoTls).await?;
+        let connection = tokio::spawn(connection);
+        let disconnect = async { wait_for_files().await.map(|()| connection.abort()) };
+        tokio::try_join!(expect(&client, &script, "closed"), disconnect)?;
+        wait_for_cleanup().await?;
+    }
+
+    let client = login.connect(node).await?;
+    let kill = async { wait_for_files().await.and_then(|()| node.kill()) };
+    tokio::try_join!(expect(&client, ENDLESS_SORT, "closed"), kill)?;
+    node.start()?;
+    cluster.wait_ready(SOON).await?;
+    check_files_freed(&cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -89,14 +89,15 @@ pub(in crate::decide) fn create(
 }
 
 /// Rejects a new collection if the limit is reached. The same limit applies separately to the
-/// dropped collections that snapshots retain.
+/// dropped collections that snapshots retain. System collections do not count.
 pub(in crate::decide) fn check_collection_limit(
     overlay: &Overlay,
     limits: &Limits,
 ) -> Result<(), proto::Refusal> {
     let (max, catalog) = (limits.collections_max, overlay.catalog());
     let dropped = catalog.iter().filter(|found| found.dropped().is_some()).count();
-    let detail = if catalog.len() - dropped >= max {
+    let live = catalog.iter().filter(|it| it.dropped().is_none() && !is_system(&it.name)).count();
+    let detail = if live >= max {
         format!("the cluster has reached the limit of {max} collections: drop one first")
     } else if dropped >= max {
         format!(

@@ -222,7 +222,7 @@ fn collection_ids_are_never_used_again() {
 
 #[test]
 fn collection_count_is_limited() {
-    let limits = Limits { collections_max: 3, ..Limits::default() };
+    let limits = Limits { collections_max: 2, ..Limits::default() };
     check_with(
         limits,
         r#"

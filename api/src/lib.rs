@@ -33,6 +33,7 @@ mod router;
 #[allow(missing_docs, reason = "field comments are published in the OpenAPI document")]
 mod routes;
 mod service;
+mod service_collections;
 mod starting;
 mod switch_service;
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::routes::dashboard::{branding, offline_module, saved_queries, sign_in}
 use crate::routes::observability::{health, metrics};
 use crate::routes::{admin, cluster, dashboard, documents, manual, snapshots, telemetry};
 use crate::service::ApiService;
+use crate::service_collections::SERVICE_COLLECTIONS;
 use aerodb_api_core::caller::AccessTable;
 use aerodb_api_core::outbox;
 use aerodb_api_core::request::authenticate::{self, AccessGuard};
@@ -61,6 +62,7 @@ pub(crate) static HOOK_TRANSPORT: auth::HookTransport = auth::HookTransport {
 
 /// The whole API.
 pub fn service(state: ApiState) -> ApiService {
+    state.set_service_collections(SERVICE_COLLECTIONS);
     alerts::set_dependencies(&state, &ALERT_DEPENDENCIES);
     sql::set_dependencies(&state, &SQL_DEPENDENCIES);
     auth::set_hook_transport(&state, &HOOK_TRANSPORT);

@@ -38,6 +38,10 @@ pub use dependencies::{AlertDependencies, set_dependencies};
 pub use manage::admin_routes;
 pub use project::AlertsProject;
 
+/// The system collections that this crate declares.
+pub const SYSTEM_COLLECTIONS: &[aerodb_engine::prepare::SystemCollection] =
+    &[records::RULES, records::RECEIVERS, records::SILENCES, records::ALERTS];
+
 /// Starts the tasks that evaluate rules on the leader and report the loss of a leader.
 pub fn start(state: &ApiState) {
     tokio::spawn(watch::run(state.clone()));

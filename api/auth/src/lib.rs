@@ -58,6 +58,15 @@ use crate::routes::{
     sessions, sign_in, user, user_import, verify,
 };
 
+/// The system collections that this crate declares.
+pub const SYSTEM_COLLECTIONS: &[aerodb_engine::prepare::SystemCollection] = &[
+    flows::auth_codes::FLOWS,
+    flows::phone_sign_in::PHONE_CHANGES,
+    flows::sign_in_networks::SIGN_IN_NETWORKS,
+    model::captured_mails::MAILS,
+    model::settings::SETTINGS,
+];
+
 /// Password hashes that are computed at once, and how many more wait.
 const HASHES_RUNNING_MAX: usize = 2;
 const HASHES_WAITING_MAX: usize = 256;

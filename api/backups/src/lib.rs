@@ -57,6 +57,10 @@ use proof::ProofFailure;
 pub use readiness::find_readiness_issue;
 pub use routes::{ScheduledBackups, admin_routes};
 
+/// The system collections that this crate declares.
+pub const SYSTEM_COLLECTIONS: &[aerodb_engine::prepare::SystemCollection] =
+    &[job::JOBS, plan::PLAN];
+
 /// Stored logs and log filters refer to this name.
 const LOG_TARGET: &str = "aerodb_api::backups";
 /// How often a node looks whether a backup is due.

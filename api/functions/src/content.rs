@@ -18,7 +18,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
 
-const PARTS: SystemCollection =
+pub(crate) const PARTS: SystemCollection =
     SystemCollection { name: "_function_parts", indexes: &[], history_seconds: 0 };
 /// Bytes of a part, which is a third longer as text: a document has at most 1 MiB.
 const PART_BYTES: usize = 700 << 10;

@@ -22,7 +22,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-const DRAFTS: SystemCollection =
+pub(crate) const DRAFTS: SystemCollection =
     SystemCollection { name: "_function_drafts", indexes: &[], history_seconds: 0 };
 /// How long a push may take from its first upload on. Older drafts are leftovers.
 const DRAFT_MS_MAX: u64 = 3_600_000;

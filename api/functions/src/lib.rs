@@ -141,6 +141,10 @@ pub fn with_layers(routes: Router<ApiState>) -> Router<ApiState> {
 pub use webhook_requests::{reach_webhook, send_webhook};
 pub use webhooks::{check_webhook_secret, check_webhook_url};
 
+/// The system collections that this crate declares.
+pub const SYSTEM_COLLECTIONS: &[aerodb_engine::prepare::SystemCollection] =
+    &[content::PARTS, drafts::DRAFTS, record::FUNCTIONS, secrets::SECRETS, webhooks::WEBHOOKS];
+
 /// The jobs of the outbox that this service does.
 pub fn outbox_jobs() -> [(&'static str, JobHandler); 4] {
     [

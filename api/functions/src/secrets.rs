@@ -26,7 +26,7 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
 /// All secrets are in one document, so that an invocation needs one read.
-const SECRETS: SystemCollection =
+pub(crate) const SECRETS: SystemCollection =
     SystemCollection { name: "_function_secrets", indexes: &[], history_seconds: 0 };
 const DOCUMENT_ID: &str = "shared";
 /// The size of all values. Every invocation gets a copy.

@@ -50,6 +50,10 @@ pub use error::with_code as render_error;
 pub use read::rows_at_once;
 pub use stored_queries::QueriesProject;
 
+/// The system collections that this crate declares.
+pub const SYSTEM_COLLECTIONS: &[aerodb_engine::prepare::SystemCollection] =
+    &[stored_queries::QUERIES];
+
 /// The routes of this service.
 pub fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()

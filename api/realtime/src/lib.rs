@@ -41,6 +41,10 @@ pub use error::render_error;
 use hub::ChannelHub;
 pub use project::TopicsProject;
 
+/// The system collections that this crate declares.
+pub const SYSTEM_COLLECTIONS: &[aerodb_engine::prepare::SystemCollection] =
+    &[hub::persistent_topics::TOPICS, hub::persistent_topics::MESSAGES];
+
 /// The outbox jobs that this service runs.
 pub fn outbox_jobs() -> [(&'static str, aerodb_api_core::outbox::JobHandler); 1] {
     [(aerodb_engine::decide::SQL_BROADCAST_JOB, hub::sql_broadcasts::deliver_message)]

@@ -504,6 +504,9 @@ impl ScriptRunner<'_> {
     ) -> Result<(), Problem> {
         let range = transaction.statements.clone();
         let block = Arc::new(self.script.render_block(range.clone()));
+        if transaction.kind != TransactionKind::Data {
+            self.state.create_service_collections().await;
+        }
         let mut result = retry_conflicts(|| self.commit_block(&block, transaction)).boxed().await;
         if result.as_ref().is_err_and(|problem| self.needs_expanded_calls(problem)) {
             let mut block = self.script.render_block(range.clone());

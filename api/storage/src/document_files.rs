@@ -33,7 +33,7 @@ pub(super) use deletion::delete;
 use fields::{FileField, LostFile, file_fields, lost_files};
 
 /// How far the changes of each collection were read, by the collection's number.
-const POSITIONS: SystemCollection =
+pub(crate) const POSITIONS: SystemCollection =
     SystemCollection { name: "_document_files", indexes: &[], history_seconds: 0 };
 
 /// The kind of job that deletes files.

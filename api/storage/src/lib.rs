@@ -52,6 +52,19 @@ pub use project::BucketsProject;
 pub use s3::{is_s3_path, render_s3_error};
 pub use sql_settings::run_in_sql_session;
 
+/// The system collections that this crate declares.
+pub const SYSTEM_COLLECTIONS: &[aerodb_engine::prepare::SystemCollection] = &[
+    bucket::BUCKETS,
+    document_files::POSITIONS,
+    object::OBJECTS,
+    revocations::URL_REVOCATIONS,
+    s3::keys::KEYS,
+    s3::parts::UPLOADS,
+    s3::parts::PARTS,
+    signed_urls::SIGNED_URLS,
+    usage::USAGE,
+];
+
 /// Objects, and those of public buckets. A bucket may be called `public`: then the second is where
 /// clients upload to it.
 pub const OBJECT: &str = "/storage/v1/object/{bucket}/{*path}";

@@ -27,7 +27,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 
 /// The last revocation of each object and bucket, by [`revocation_id`].
-const URL_REVOCATIONS: SystemCollection = SystemCollection {
+pub(crate) const URL_REVOCATIONS: SystemCollection = SystemCollection {
     name: "_url_revocations",
     indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],
     history_seconds: 0,

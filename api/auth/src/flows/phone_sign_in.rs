@@ -31,7 +31,7 @@ use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Code;
 
 /// Pending number changes by the new number. Clients verify a change without their access token.
-const PHONE_CHANGES: SystemCollection = SystemCollection {
+pub(crate) const PHONE_CHANGES: SystemCollection = SystemCollection {
     name: "_phone_changes",
     indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],
     history_seconds: 0,

@@ -10,7 +10,7 @@ use crate::model::account::UserAccount;
 use crate::model::error::AuthFailure;
 use aerodb_api_http::address;
 
-const SIGN_IN_NETWORKS: SystemCollection = SystemCollection {
+pub(crate) const SIGN_IN_NETWORKS: SystemCollection = SystemCollection {
     name: "_sign_in_networks",
     indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],
     history_seconds: 0,

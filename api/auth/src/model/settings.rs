@@ -27,7 +27,7 @@ use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Settings of services, by the service's name.
-const SETTINGS: SystemCollection =
+pub(crate) const SETTINGS: SystemCollection =
     SystemCollection { name: SIGN_IN_SETTINGS.0, indexes: &[], history_seconds: 86_400 };
 pub(crate) const ID: &str = SIGN_IN_SETTINGS.1;
 /// Where the secret ones are, beside those of users.

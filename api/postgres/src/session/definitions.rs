@@ -6,7 +6,6 @@
 
 use aerodb_api_core::sql::definitions::{OnlineStatement, PlannedDefinition, RewriteMode};
 use aerodb_api_http::error::{Code, Problem};
-use aerodb_engine::prepare;
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_proto::transaction_step::Action;
@@ -141,18 +140,17 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// Creates the system collection for the snapshots that precede destructive DDL, if it is
-    /// missing. This must happen before the catalog is locked. Otherwise a commit would create the
-    /// collection without waiting for that lock, and the lock's holder would fail.
-    async fn create_snapshot_store(&self) -> Result<(), Problem> {
+    /// Creates missing system collections before the catalog is locked. The one for the snapshots
+    /// that precede destructive DDL is required. Otherwise a commit would create it without waiting
+    /// for that lock, and the lock's holder would fail.
+    async fn create_system_collections(&self) -> Result<(), Problem> {
         // It is too late once this transaction is on the leader: it may hold the catalog lock, or
         // read from a fixed snapshot.
-        let has_begun = self.transaction.leader.is_some();
-        if has_begun || self.state.local()?.system_collection(SNAPSHOTS.name).is_some() {
+        if self.transaction.leader.is_some() {
             return Ok(());
         }
-        let write = prepare::SystemWrite::new().create(&SNAPSHOTS)?;
-        self.state.write_as_service(write, None).await.map(drop)
+        self.state.create_service_collections().await;
+        self.state.create_missing_collections(vec![SNAPSHOTS]).await
     }
 
     /// Plans one DDL statement. The first one in a transaction takes the catalog lock.
@@ -161,7 +159,7 @@ impl DatabaseSession {
             Some(earlier) => earlier,
             None => {
                 let mut retries = FailoverRetries::default();
-                while let Err(problem) = Box::pin(self.create_snapshot_store()).await {
+                while let Err(problem) = Box::pin(self.create_system_collections()).await {
                     // The creation is idempotent, so it can be repeated after an unknown outcome.
                     let can_retry =
                         is_transient(&problem) || problem.code() == Code::OutcomeUnknown;

@@ -41,7 +41,7 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::route::record_function;
 
 /// The stored queries by their names.
-const QUERIES: SystemCollection =
+pub(crate) const QUERIES: SystemCollection =
     SystemCollection { name: "_stored_queries", indexes: &[], history_seconds: 0 };
 /// Rows of a stored query, at most, where a request selects among them once they are found.
 const FOUND_ROWS_MAX: usize = 10_000;

@@ -16,7 +16,7 @@ mod gossip;
 mod limits;
 mod metrics;
 mod operator_views;
-mod persistent_topics;
+pub(crate) mod persistent_topics;
 mod presence;
 mod queue;
 pub(crate) mod sql_broadcasts;

@@ -131,6 +131,9 @@ impl RowSource {
         let describe = |(kind, table): (TableKind, &str)| {
             let mapped = view.sql_schema().tables().find(|mapped| mapped.kind == kind)?;
             let collection = view.system_collection(&mapped.collection)?;
+            if view.stats(&collection).is_ok_and(|stats| stats.documents == 0) {
+                return None;
+            }
             Some(match kind {
                 TableKind::AuthIdentities => {
                     Self::new(collection, table, IDENTITY_COLUMNS, RowForm::Identities)

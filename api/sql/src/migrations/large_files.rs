@@ -167,6 +167,7 @@ impl MigrationRunner<'_> {
             checksum: compute_checksum(&file.record.sql),
             ..MigrationProgress::default()
         };
+        self.state.create_service_collections().await;
         let mut attempts = 0;
         // An error means nothing if another request has applied the file in the meantime.
         let mut failure: Option<Problem> = None;

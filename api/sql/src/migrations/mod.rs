@@ -262,6 +262,8 @@ pub(crate) async fn change(
                     .applied
                     .iter()
                     .all(|it| it.version != file.version);
+            state.create_service_collections().await;
+            let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
             let result = runner.start(view, file.clone(), snapshot, "UTC").await;
             if is_new && !file.version.starts_with(records::PART_PREFIX) {
                 history.record(MigrationEvent::Started(&[file]), result.as_ref().err()).await;

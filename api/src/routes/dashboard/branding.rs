@@ -20,7 +20,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
-const SETTINGS: SystemCollection =
+pub(crate) const SETTINGS: SystemCollection =
     SystemCollection { name: "_dashboard", indexes: &[], history_seconds: 0 };
 
 /// The only document.

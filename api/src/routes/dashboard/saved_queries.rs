@@ -21,7 +21,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::{ListPage, ProblemResponses};
 use aerodb_api_http::response::{ReadRevision, json, page};
 
-const QUERIES: SystemCollection =
+pub(crate) const QUERIES: SystemCollection =
     SystemCollection { name: "_saved_queries", indexes: &[], history_seconds: 0 };
 
 /// Saved queries of a cluster.

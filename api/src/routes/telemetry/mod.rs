@@ -10,7 +10,7 @@ mod log_stream;
 mod logs;
 mod metric_query;
 mod node_settings;
-mod persisted_settings;
+pub(crate) mod persisted_settings;
 pub(crate) mod slow_queries;
 
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::state::{NodeSetting, SettingSource};
 use aerodb_api_http::error::{Code, Problem};
 
-const COLLECTION: SystemCollection =
+pub(crate) const COLLECTION: SystemCollection =
     SystemCollection { name: "_node_settings", indexes: &[], history_seconds: 0 };
 
 /// The persisted settings of one node.

@@ -29,7 +29,7 @@ use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
 /// Keys by their access key id. They go when `expires_at` is over.
-const KEYS: SystemCollection = SystemCollection {
+pub(crate) const KEYS: SystemCollection = SystemCollection {
     name: "_s3_keys",
     indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],
     history_seconds: 0,

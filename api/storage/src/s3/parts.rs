@@ -18,7 +18,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Uploads in parts, by their ids.
-const UPLOADS: SystemCollection = SystemCollection {
+pub(crate) const UPLOADS: SystemCollection = SystemCollection {
     name: "_s3_uploads",
     indexes: &[
         r#"{"name":"name","fields":["bucket","key"]}"#,
@@ -27,7 +27,7 @@ const UPLOADS: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 /// Their parts.
-const PARTS: SystemCollection = SystemCollection {
+pub(crate) const PARTS: SystemCollection = SystemCollection {
     name: "_s3_parts",
     indexes: &[
         r#"{"name":"upload","fields":["upload","number"]}"#,

@@ -38,3 +38,7 @@ pub mod sql;
 pub mod state;
 
 pub use aerodb_engine::sql::interpreter::base::redaction;
+
+/// The system collections of this crate that can be created before their first write.
+pub const SYSTEM_COLLECTIONS: &[aerodb_engine::prepare::SystemCollection] =
+    &[caller::DATABASE_LOGINS, caller::keys::AUTH_KEYS, outbox::OUTBOX];

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use reqwest::Method;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -161,4 +162,19 @@ async fn a_large_rpc_of_a_user_sees_the_locks_of_a_connection() -> Result<()> {
     let response = user.post(path, &json!({ "needs_all": false })).await?.ok()?;
     assert_eq!(response.body, json!([2, false]));
     expect(&holder, "select count(*) from filler", "5000").await
+}
+
+#[tokio::test]
+async fn the_first_use_of_a_service_does_not_wait_for_ddl() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let holder = login.connect(cluster.node(1)).await?;
+    expect(&holder, &format!("begin; {DEFINITION}; insert into other values (1)"), OK).await?;
+
+    let account = json!({ "email": "ann@example.com", "password": "a long password" });
+    cluster.client(1).with_token(None).post("/auth/v1/signup", &account).await?.ok()?;
+    let client = cluster.client(1);
+    client.post("/storage/v1/bucket", &json!({ "name": "files" })).await?.ok()?;
+    let upload = client.request(Method::POST, "/storage/v1/object/files/first");
+    upload.bytes("text/plain", "first").send().await?.ok()?;
+    expect(&holder, "commit; select id from other", "1").await
 }

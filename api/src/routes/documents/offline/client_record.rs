@@ -11,7 +11,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_http::error::Problem;
 
 /// Clients by the digest of caller, collection and name. They go when `expires_at` is over.
-pub(super) const CLIENTS: SystemCollection = SystemCollection {
+pub(crate) const CLIENTS: SystemCollection = SystemCollection {
     name: "_offline_clients",
     indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],
     history_seconds: 0,

@@ -21,7 +21,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Given ids by the digest of caller, collection and drawn id. They go when `expires_at` is over.
-const GIVEN_IDS: SystemCollection = SystemCollection {
+pub(crate) const GIVEN_IDS: SystemCollection = SystemCollection {
     name: "_offline_ids",
     indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],
     history_seconds: 0,

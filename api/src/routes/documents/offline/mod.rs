@@ -4,9 +4,9 @@
 //! Nodes keep no client state in memory. Each request carries the client's position, and the key of
 //! its last accepted change is stored in a document ([`client_record`]).
 
-mod client_record;
+pub(crate) mod client_record;
 mod compare;
-mod drawn_ids;
+pub(crate) mod drawn_ids;
 mod members;
 mod pull;
 mod push;

@@ -29,7 +29,7 @@ use aerodb_api_http::error::{Code, Problem};
 /// The audience of access tokens.
 pub const AUDIENCE: &str = "authenticated";
 
-const AUTH_KEYS: SystemCollection =
+pub(crate) const AUTH_KEYS: SystemCollection =
     SystemCollection { name: "_auth_keys", indexes: &[], history_seconds: 0 };
 const ID: &str = "keys";
 

@@ -7,7 +7,7 @@
 mod access;
 mod database_logins;
 pub(crate) mod invocation_tokens;
-mod keys;
+pub(crate) mod keys;
 mod operators;
 mod read_only_keys;
 mod third_party;

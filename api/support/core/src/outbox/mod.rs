@@ -37,7 +37,7 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
 pub use watch::QueueWatch;
 
-const OUTBOX: SystemCollection = SystemCollection {
+pub(crate) const OUTBOX: SystemCollection = SystemCollection {
     name: "_outbox",
     indexes: &[
         r#"{"name":"due","fields":["due_ms"]}"#,

@@ -15,6 +15,7 @@ mod options;
 mod query_memory;
 mod query_permits;
 mod query_threads;
+mod service_collections;
 mod services;
 mod statement_timeout;
 

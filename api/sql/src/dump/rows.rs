@@ -10,6 +10,7 @@ use aerodb_engine::ids::parse_integer_id;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::sql::interpreter::{ColumnSource, SqlType, SqlValue};
 use aerodb_engine::sql::{MappedTable, TableKind, quote_always};
+use aerodb_engine::view::ListQuery;
 use aerodb_proto::Collection;
 
 use super::copy_text::{CopyText, replace_nul_escapes};
@@ -131,7 +132,8 @@ impl RowSource {
         let describe = |(kind, table): (TableKind, &str)| {
             let mapped = view.sql_schema().tables().find(|mapped| mapped.kind == kind)?;
             let collection = view.system_collection(&mapped.collection)?;
-            if view.stats(&collection).is_ok_and(|stats| stats.documents == 0) {
+            let first = view.list(&collection, &ListQuery::of(1), &|| false);
+            if first.is_ok_and(|page| page.items.is_empty() && page.next_cursor.is_none()) {
                 return None;
             }
             Some(match kind {

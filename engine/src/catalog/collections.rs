@@ -21,6 +21,7 @@ use crate::document::date_time::InCollection;
 use crate::document::index::CompiledIndex;
 use crate::document::json::{self, MemberNames, Value};
 use crate::document::order::list_sql_columns;
+use crate::document::order::list_sql_columns;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::DocumentRecord;
@@ -402,9 +403,20 @@ impl Catalog {
     ) -> Result<(), Error> {
         // Reuse compiled indexes, because one command can change a collection many times.
         let known = self.indexes(collection.id);
+        let columns = list_sql_columns(&collection);
+        let has_same_columns =
+            || self.by_id(collection.id).is_some_and(|it| list_sql_columns(it) == columns);
         let compile = |definition: &aerodb_proto::Index| {
-            let known = known.iter().find(|known| known.definition == *definition);
-            let new = || CompiledIndex::compile(definition.clone()).map(Arc::new);
+            // The meaning of a filter depends on the types of the columns.
+            let known = known.iter().find(|known| {
+                known.definition == *definition && (known.filter.is_none() || has_same_columns())
+            });
+            let new = || {
+                CompiledIndex::compile(definition.clone()).map(|mut index| {
+                    index.filter = index.filter.take().map(|filter| filter.with_nan_order(columns));
+                    Arc::new(index)
+                })
+            };
             known.map_or_else(new, |known| Ok(known.clone()))
         };
         let all: Arc<[Arc<CompiledIndex>]> =

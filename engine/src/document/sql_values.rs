@@ -18,6 +18,9 @@ use crate::document::json::{self, ArrayDimension, Value, VerbatimJson};
 const JSON_VALUE_BYTES: usize = 16;
 const JSON_INTEGER_BYTES: usize = 32;
 
+/// JSON has no such number, so `NaN` is stored as a string. It sorts after all numbers, as in SQL.
+pub(crate) const STORED_NAN: &str = "NaN";
+
 /// How a column's values are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoredForm {
@@ -415,6 +418,9 @@ fn write_plain(
     column_type: &SqlType,
     precision: NumberPrecision,
 ) -> SqlResult<Value> {
+    if value.is_nan() {
+        return Ok(Value::from(STORED_NAN));
+    }
     value.check_storable()?;
     Ok(match (value, column_type) {
         (SqlValue::Null, _) => Value::Null,

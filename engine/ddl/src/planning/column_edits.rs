@@ -186,8 +186,9 @@ impl EditedTable<'_> {
         // A foreign key can change how the column's values are stored.
         let mut keys = self.table.foreign_keys.iter();
         if is_truncated
-// Older nodes cannot read an infinity.
-|| (self.is_below_level_10 && value.has_infinity())
+            // Older nodes cannot read an infinity or order `NaN`.
+            || (self.is_below_level_10 && value.has_infinity())
+            || value.has_nan()
             || column.sql_type != *sql_type
             || keys.any(|key| key.columns.iter().any(|it| it == name))
         {

@@ -12,6 +12,25 @@ use crate::value::{
 const STORED_DIGITS_MAX: usize = 15;
 
 impl SqlValue {
+    /// Whether it is the number `NaN`.
+    #[inline]
+    pub fn is_nan(&self) -> bool {
+        match self {
+            Self::Float(number) => number.is_nan(),
+            Self::Real(number) => number.is_nan(),
+            Self::Numeric(number) => number.is_nan(),
+            _ => false,
+        }
+    }
+
+    /// Whether it is `NaN`, or an array or row that contains one.
+    pub fn has_nan(&self) -> bool {
+        match self {
+            Self::Array(items) | Self::Row(_, items) => items.iter().any(Self::has_nan),
+            scalar => scalar.is_nan(),
+        }
+    }
+
     /// The value as `to_jsonb` and PostgREST present it.
     pub fn to_json(&self) -> SqlResult<JsonValue> {
         let string = |text: String| JsonValue::String(text.into());

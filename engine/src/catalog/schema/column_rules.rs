@@ -1,7 +1,7 @@
 //! Shows from the typed values of a SQL row that it satisfies the table's JSON Schema.
 //!
 //! The schema that DDL derives only restates the columns' types. Few values can violate it, such as
-//! a `NaN`, which is stored as a string. Only those, and the rows under any other schema, need the
+//! a string that exceeds its length. Only those, and the rows under any other schema, need the
 //! validator.
 
 use std::collections::BTreeSet;

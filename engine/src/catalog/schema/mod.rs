@@ -29,7 +29,7 @@ use jsonschema::{Draft, PatternOptions, ReferencingError, ValidationError};
 use serde_json::Value;
 
 use self::column_rules::ColumnRules;
-use self::infinity::DateFields;
+use self::infinity::NonFiniteFields;
 use self::validator::{BoundedValidator, ValidatorOptions};
 use crate::base::work::{WORK_STEPS_MAX, WorkExceeded, WorkMeter};
 use crate::catalog::sql::MappedTable;
@@ -82,9 +82,9 @@ pub struct Schema {
     /// The paths of the foreign keys whose IDs are converted from strings to numbers before
     /// validation, because the schema declares them as numeric.
     numbers: Vec<String>,
-    /// Whether the schema belongs to a SQL table, whose `date_fields` can be infinite.
+    /// Whether the schema belongs to a SQL table, whose values need not be finite.
     is_sql_table: bool,
-    date_fields: OnceLock<DateFields>,
+    non_finite_fields: OnceLock<NonFiniteFields>,
     /// Present if the schema only restates the types of columns.
     column_rules: OnceLock<Option<ColumnRules>>,
     /// The validator, or the error message if the stored schema no longer compiles.
@@ -221,7 +221,7 @@ impl Schema {
             definition,
             numbers: Vec::new(),
             is_sql_table: false,
-            date_fields: OnceLock::new(),
+            non_finite_fields: OnceLock::new(),
             column_rules: OnceLock::new(),
             compiled: OnceLock::new(),
         }
@@ -318,9 +318,10 @@ impl Schema {
     fn read(&self, json: &[u8]) -> Result<Value, String> {
         let mut document = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         if self.is_sql_table {
-            let fields =
-                self.date_fields.get_or_init(|| DateFields::from_schema(&self.definition.json));
-            fields.replace_infinities(&mut document);
+            let fields = self
+                .non_finite_fields
+                .get_or_init(|| NonFiniteFields::from_schema(&self.definition.json));
+            fields.insert_placeholders(&mut document);
         }
         for path in &self.numbers {
             convert_integer_ids(&mut document, &path.split('.').collect::<Vec<_>>());

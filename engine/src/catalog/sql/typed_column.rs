@@ -184,6 +184,8 @@ impl<'t> TypedColumn<'t> {
     /// Encodes `value` as it would be stored. Returns `None` unless it has exactly one stored form.
     fn encode(&self, value: &SqlValue) -> Option<Value> {
         let stored = match value {
+            // Filters do not order its string relative to numbers.
+            _ if value.is_nan() => return None,
             // Equal values of these types can have different stored forms.
             SqlValue::Null | SqlValue::Citext(_) | SqlValue::Interval(_) => return None,
             SqlValue::Numeric(_) | SqlValue::Real(_) | SqlValue::Float(_)

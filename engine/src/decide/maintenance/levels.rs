@@ -52,7 +52,7 @@ impl Overlay {
             .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))
     }
 
-    /// Rejects a row with an infinite date or interval below feature level 10.
+    /// Rejects a row with an infinite date or interval below feature level 10, or `NaN` below 11.
     pub(in crate::decide) fn require_infinity_level(
         &self,
         row: &[SqlValue],
@@ -60,6 +60,9 @@ impl Overlay {
         if self.feature_level() < proto::FEATURE_LEVEL_10 && row.iter().any(SqlValue::has_infinity)
         {
             self.require_level(proto::FEATURE_LEVEL_10, "Storing infinity")?;
+        }
+        if self.feature_level() < proto::FEATURE_LEVEL_11 && row.iter().any(SqlValue::has_nan) {
+            self.require_level(proto::FEATURE_LEVEL_11, "Storing NaN")?;
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! Adapts range conditions (`$gt`, `$lt` and so on) to the column types of a SQL table: text
-//! compares linguistically, and enums in the order of their labels.
+//! compares linguistically, enums in the order of their labels, and `NaN` above every number.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use aerodb_proto::SqlColumn;
 
 use super::{FieldTest, Filter, FilterCondition, ValueSet};
-use crate::document::json::{FieldPath, Value};
+use crate::document::json::{FieldPath, JsonType, Value};
 use crate::document::order::StringOrder;
 
 impl Filter {
@@ -15,31 +15,72 @@ impl Filter {
     #[must_use]
     pub fn with_column_types(mut self, columns: &[SqlColumn]) -> Self {
         if !columns.is_empty() {
-            apply_orders(&mut self, &|path| StringOrder::find(columns, path));
+            edit_fields(&mut self, &|path, tests| {
+                apply_order(columns, path, tests);
+                admit_nan(columns, path, tests);
+            });
         }
+        self
+    }
+
+    /// Like [`Self::with_column_types`], but only for the order of `NaN`.
+    pub(crate) fn with_nan_order(mut self, columns: &[SqlColumn]) -> Self {
+        edit_fields(&mut self, &|path, tests| admit_nan(columns, path, tests));
         self
     }
 }
 
-fn apply_orders(filter: &mut Filter, find: &dyn Fn(&FieldPath) -> Option<StringOrder>) {
+fn edit_fields(filter: &mut Filter, edit: &impl Fn(&mut FieldPath, &mut [FieldTest])) {
     for condition in &mut filter.conditions {
         if let FilterCondition::And(filters)
         | FilterCondition::Or(filters)
         | FilterCondition::Nor(filters) = condition
         {
-            filters.iter_mut().for_each(|filter| apply_orders(filter, find));
+            filters.iter_mut().for_each(|filter| edit_fields(filter, edit));
         } else if let FilterCondition::Not(filter) = condition {
-            apply_orders(filter, find);
-        } else if let FilterCondition::Field { path, tests } = condition
-            && tests.iter().any(has_range)
+            edit_fields(filter, edit);
+        } else if let FilterCondition::Field { path, tests } = condition {
+            edit(path, tests);
+        }
+    }
+}
+
+fn apply_order(columns: &[SqlColumn], path: &mut FieldPath, tests: &mut [FieldTest]) {
+    if !tests.iter().any(has_range) {
+        return;
+    }
+    match StringOrder::find(columns, path) {
+        Some(StringOrder::Labels(positions)) => {
+            tests.iter_mut().for_each(|test| list_labels(test, &positions));
+        }
+        Some(order) => path.set_string_order(order),
+        None => {}
+    }
+}
+
+fn can_hold_nan(columns: &[SqlColumn], path: &FieldPath) -> bool {
+    let [only] = path.segments() else { return false };
+    only.name() != "id"
+        && columns.iter().any(|column| {
+            let field = if column.field.is_empty() { &column.name } else { &column.field };
+            field == only.name()
+                && matches!(
+                    column.sql_type.split('(').next(),
+                    Some("numeric" | "real" | "double precision")
+                )
+                && !column.sql_type.ends_with("[]")
+        })
+}
+
+fn admit_nan(columns: &[SqlColumn], path: &FieldPath, tests: &mut [FieldTest]) {
+    for test in tests {
+        if let FieldTest::Not(negated) = test {
+            admit_nan(columns, path, negated);
+        } else if let FieldTest::Gt(bound) | FieldTest::Gte(bound) = &*test
+            && bound.kind() == JsonType::Number
+            && can_hold_nan(columns, path)
         {
-            match find(path) {
-                Some(StringOrder::Labels(positions)) => {
-                    tests.iter_mut().for_each(|test| list_labels(test, &positions));
-                }
-                Some(order) => path.set_string_order(order),
-                None => {}
-            }
+            *test = FieldTest::OrNan(Box::new(test.clone()));
         }
     }
 }

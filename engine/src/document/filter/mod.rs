@@ -197,6 +197,8 @@ pub enum FieldTest {
     Lt(Value),
     /// `$lte`: of the same type and not greater.
     Lte(Value),
+    /// A `$gt` or `$gte` on a SQL column that can hold `NaN`, which exceeds every number.
+    OrNan(Box<FieldTest>),
     /// `$in`: `$eq` to one of these.
     In(ValueSet),
     /// `$nin`: the negation of `$in`.

@@ -7,6 +7,7 @@ use aerodb_proto::KeyForm;
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
 use crate::document::index::{compact, encode};
 use crate::document::json::{FieldPath, JsonType, Value};
+use crate::document::sql_values::STORED_NAN;
 use crate::storage::kv::prefix_end;
 use crate::storage::state::keys;
 
@@ -261,6 +262,12 @@ pub(super) fn translate_test(test: &FieldTest) -> Option<IntervalSet> {
         FieldTest::Lte(value) => {
             restrict_to_type(value, None, Some(KeyBound::after(encode_value(value))))
         }
+        // Strings follow numbers, and the column has no other string.
+        FieldTest::OrNan(bound) => {
+            let mut intervals = translate_test(bound)?;
+            intervals.last_mut()?.to = KeyBound::after(encode_value(&Value::from(STORED_NAN)));
+            intervals
+        }
         FieldTest::StartsWith(start) => vec![match_string_prefix(start)],
         FieldTest::Regex(pattern) => vec![match_string_prefix(&pattern.start()?)],
         // A missing field is indexed as null.
@@ -284,6 +291,7 @@ pub(crate) fn is_exact(test: &FieldTest, path: &FieldPath) -> bool {
         | FieldTest::Gte(value)
         | FieldTest::Lt(value)
         | FieldTest::Lte(value) => is_exact_bound(value),
+        FieldTest::OrNan(bound) => is_exact(bound, path),
         FieldTest::StartsWith(_) => is_indexable_test(test, path),
         _ => false,
     }

@@ -15,7 +15,7 @@ use crate::document::date_time::InCollection;
 use crate::document::filter::{FieldTest, Filter, FilterCondition, KeyHint, ValueSet, split_like};
 use crate::document::ids::{format_integer_id, span_decimal_id};
 use crate::document::json::{FieldPath, Value};
-use crate::document::order::StringOrder;
+use crate::document::order::{StringOrder, list_sql_columns};
 use crate::document::sql_values::{StoredForm, write_value};
 
 /// 2^53. Below this magnitude, comparing stored numbers gives the same result as comparing the
@@ -317,5 +317,7 @@ pub(crate) fn narrow_conditions(
     collection: &Collection,
     conditions: &[ScanCondition<'_>],
 ) -> Filter {
-    narrow_all(table, collection, conditions).comparing_date_times(collection.date_time_fields())
+    narrow_all(table, collection, conditions)
+        .comparing_date_times(collection.date_time_fields())
+        .with_nan_order(list_sql_columns(collection))
 }

@@ -159,7 +159,14 @@ impl<'f> IndexableConditions<'f> {
                 self.in_lists.push(path.to_string());
             }
             (FieldTest::Eq(_) | FieldTest::In(_), _) => self.equal.push(path.to_string()),
-            (FieldTest::Gt(_) | FieldTest::Gte(_) | FieldTest::Lt(_) | FieldTest::Lte(_), _) => {
+            (
+                FieldTest::Gt(_)
+                | FieldTest::Gte(_)
+                | FieldTest::Lt(_)
+                | FieldTest::Lte(_)
+                | FieldTest::OrNan(_),
+                _,
+            ) => {
                 self.ranges.extend(name_ordered_field(path));
             }
             (FieldTest::StartsWith(_), _) => self.ranges.push(path.to_string()),

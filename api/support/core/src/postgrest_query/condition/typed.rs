@@ -40,14 +40,14 @@ pub(in crate::postgrest_query) fn resolve_times(
     }
 }
 
-/// A leader of an older version has no infinity or `NaN` in `numeric`, so substitute a number
+/// A leader of an older version has no infinity in `numeric`, so substitute a number
 /// outside the storable range, which compares the same way.
 fn bound_infinity(literal: &str, column_type: &SqlType) -> String {
     if !matches!(column_type, SqlType::Numeric(_)) {
         return literal.to_owned();
     }
     match literal.trim_ascii().to_ascii_lowercase().as_str() {
-        "infinity" | "+infinity" | "inf" | "+inf" | "nan" => "1e999".to_owned(),
+        "infinity" | "+infinity" | "inf" | "+inf" => "1e999".to_owned(),
         "-infinity" | "-inf" => "-1e999".to_owned(),
         _ => literal.to_owned(),
     }

@@ -90,14 +90,6 @@ fn add_offset(
     })
 }
 
-fn is_nan(value: &SqlValue) -> bool {
-    match value {
-        SqlValue::Float(number) => number.is_nan(),
-        SqlValue::Numeric(number) => number.is_nan(),
-        _ => false,
-    }
-}
-
 /// An offset for an integer key. For a time of day, the days and months of an interval are ignored.
 fn read_integer_offset(offset: &SqlValue) -> i64 {
     if let SqlValue::Interval(interval) = offset { interval.micros } else { offset.int() }
@@ -113,7 +105,7 @@ fn check_offset(offset: &SqlValue, keys: &[SqlValue]) -> SqlResult<()> {
         SqlValue::Interval(interval) if !has_integer_keys => interval.total_micros() < 0,
         _ => read_integer_offset(offset) < 0,
     };
-    if is_negative || is_nan(offset) {
+    if is_negative || offset.is_nan() {
         bail!(INVALID_PRECEDING_OR_FOLLOWING_SIZE, "the offset of a frame must not be negative");
     }
     Ok(())
@@ -241,7 +233,7 @@ impl<'p> WindowPartition<'p> {
             Some(sum) => count_before(&|other| other.cmp(&sum)),
             // The edge is unbounded, so it admits every key except NaN, which sorts above all.
             None => count_before(&|other| {
-                if is_nan(other) { Ordering::Greater } else { Ordering::Equal }
+                if other.is_nan() { Ordering::Greater } else { Ordering::Equal }
             }),
         }
     }

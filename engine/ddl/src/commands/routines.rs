@@ -35,6 +35,16 @@ enum OptionKind {
     Appended,
 }
 
+/// The built-in functions of `storage`, whose definitions `supabase db pull` can repeat.
+const STORAGE_HELPERS: [&str; 6] = [
+    "allow_any_operation",
+    "allow_only_operation",
+    "extension",
+    "filename",
+    "foldername",
+    "operation",
+];
+
 // Planning has a budget of *steps*, which bounds its CPU time. These constants estimate the costs.
 const SOURCE_BYTES_PER_STEP: usize = 1024;
 const PARSED_BYTES_PER_STEP: usize = 64;
@@ -150,9 +160,13 @@ impl DefinitionReader {
     pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let FullName { schema, name } = cursor.read_key()?;
         if matches!(schema.as_str(), "auth" | "storage") {
-            // Ordinary functions are allowed here, because older projects keep the helpers of their
-            // policies in these schemas. The API never exposes them.
-            self.refuse_service_trigger_function(cursor.text)?;
+            // Older projects keep functions in these schemas. The API never exposes them.
+            if schema == "storage" && STORAGE_HELPERS.contains(&name.as_str()) {
+                cursor.take_until(&[]);
+                let message = format!("storage.{name} is built in, so this definition is skipped");
+                self.notify("warning", message);
+                return Ok(());
+            }
         } else if schema != TEMPORARY_SCHEMA {
             self.require_own_schema(&schema)?;
         } else if !self.model.schemas.contains(&schema) {
@@ -176,20 +190,6 @@ impl DefinitionReader {
             reader.compile()?.set_default_grantees(grantees);
             reader.define_routine(cursor)
         })
-    }
-
-    /// Refuses a trigger function in `auth` or `storage`. A trigger that calls one could be
-    /// mistaken for one of Supabase's own, and skipped.
-    fn refuse_service_trigger_function(&mut self, source: &str) -> SqlResult<()> {
-        let extended = self.compile()?.catalog().with_routine(source)?;
-        let created = extended.functions().find(|it| it.source() == source && it.is_trigger());
-        let Some((schema, name)) = created.map(|function| function.name()) else { return Ok(()) };
-        let mut error = refuse(
-            &format!("the trigger function {schema}.{name}"),
-            "Create it in public or in your own schema. If it is one of Supabase's, remove it.",
-        );
-        error.message += &format!(": trigger functions in {schema} belong to that service");
-        Err(error)
     }
 
     /// The function that `source` creates, if it is new and competes with another one for `name`.

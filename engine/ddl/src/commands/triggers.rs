@@ -11,6 +11,13 @@ use crate::rendering::quote_name;
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::triggers::{RULE_PREFIX, TriggerParts, switch_trigger};
 
+/// The trigger functions of Supabase's storage service. A pulled schema can define them, but they
+/// depend on tables and settings that only that service has.
+const STORAGE_TRIGGER_FUNCTIONS: &str = "delete_prefix_hierarchy_trigger \
+    enforce_bucket_name_length objects_delete_cleanup objects_insert_prefix_trigger \
+    objects_update_cleanup objects_update_level_trigger objects_update_prefix_trigger \
+    prefixes_delete_cleanup prefixes_insert_trigger protect_delete update_updated_at_column";
+
 /// Precedes `USER` where a migration has substituted it for `ALL`. Older nodes ignore it.
 pub(crate) const REPLACED_ALL_COMMENT: &str = "/* instead of all */";
 
@@ -67,9 +74,10 @@ impl DefinitionReader {
         else {
             return self.define_routine(cursor);
         };
-        // An app cannot define trigger functions in these schemas.
         if matches!(target.schema.as_str(), "storage" | "realtime")
             && function.schema == target.schema
+            && (STORAGE_TRIGGER_FUNCTIONS.split(' ').any(|name| name == function.name)
+                || !self.compile()?.has_function(&function.schema, &function.name))
         {
             cursor.take_until(&[]);
             let message = format!(

@@ -14,7 +14,6 @@ fn a_trigger_that_would_never_fire_is_refused_with_an_alternative() {
     for (script, alternative) in [
         (create_trigger("auth.sessions"), "auth.users"),
         (create_trigger("storage.buckets"), "storage.objects"),
-        (format!("create function storage.{function}"), "public"),
     ] {
         let error = try_plan(&stored, &script).unwrap_err().error;
         assert_eq!(error.code, aerodb_sql::base::sqlstate::FEATURE_NOT_SUPPORTED, "{script}");
@@ -42,4 +41,23 @@ fn triggers_on_service_tables_and_views_can_be_changed() {
             assert!(stored.definitions.service_triggers[0].contains("disabled"), "{relation}");
         }
     }
+}
+
+#[test]
+fn a_pulled_storage_schema_keeps_only_the_triggers_of_the_app() {
+    let mut stored = StoredCatalog::default();
+    let body = "returns trigger language plpgsql as 'begin return old; end'";
+    let firing = "before delete on storage.objects for each row execute function";
+    let script = format!(
+        "create or replace function storage.extension(name text) returns text return name;
+        create function storage.protect_delete() {body};
+        create function storage.log_removal() {body};
+        create trigger repeated {firing} storage.protect_delete();
+        create trigger undefined {firing} storage.added_later();
+        create trigger own {firing} storage.log_removal()"
+    );
+    apply(&mut stored, &script);
+    assert_eq!(stored.definitions.functions.len(), 2);
+    assert_eq!(stored.definitions.service_triggers.len(), 1);
+    assert!(stored.definitions.service_triggers[0].contains("log_removal"));
 }

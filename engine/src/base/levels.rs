@@ -50,6 +50,14 @@ pub fn check_definitions(
     if has_parameter_defaults {
         check(level, aerodb_proto::FEATURE_LEVEL_11, "A default parameter of connections")?;
     }
+    let is_on_sessions = |trigger: &String| {
+        let name = || aerodb_sql::SqlStatement::parse(trigger).ok()?.created_name();
+        level < aerodb_proto::FEATURE_LEVEL_11
+            && name().is_some_and(|it| it.schema == "auth" && it.name == "sessions")
+    };
+    if definitions.is_some_and(|it| it.service_triggers.iter().any(is_on_sessions)) {
+        check(level, aerodb_proto::FEATURE_LEVEL_11, "A trigger on auth.sessions")?;
+    }
     let sets_time_zone = |function: &aerodb_proto::SqlFunctionSource| {
         level < aerodb_proto::FEATURE_LEVEL_9
             && function.source.to_ascii_lowercase().contains("timezone")

@@ -8,7 +8,7 @@ use aerodb_proto::{Collection, ColumnChange, SqlDefinitions, StateMeta};
 use aerodb_sql::{RowOperation, SqlBehavior};
 use prost::Message;
 
-use crate::catalog::credential::USERS;
+use crate::catalog::credential::{SESSIONS, USERS};
 use crate::catalog::marks::RevisionMarks;
 use crate::catalog::policy::{CollectionPolicies, PredicateInputs};
 use crate::catalog::schema::Schema;
@@ -206,7 +206,7 @@ impl Catalog {
                 return true;
             }
             None => {
-                (collection.name == USERS.name || collection.name == OBJECTS_COLLECTION)
+                [USERS.name, SESSIONS.name, OBJECTS_COLLECTION].contains(&collection.name.as_str())
                     && self.sql_definitions().is_some_and(|all| !all.service_triggers.is_empty())
             }
         };

@@ -36,6 +36,7 @@ async fn services_honor_triggers_keys_and_policies_on_their_tables() {
         ("policies on operations and buckets", check_storage_policies(&service).await),
         ("usage of the schema storage", check_storage_usage(&cluster).await),
         ("the current password", check_current_password(&service).await),
+        ("sessions", check_sessions(&cluster).await),
     ]);
 }
 
@@ -56,6 +57,26 @@ async fn check_user_triggers(service: &TestClient) -> Result<()> {
         ["INSERT mfa_factors", 1]
     ]);
     expect_rows(service, "select what, count(*) from events group by 1 order by 1", counts).await
+}
+
+async fn check_sessions(cluster: &Cluster) -> Result<()> {
+    let trigger = "create trigger note after insert or delete on auth.sessions
+        for each row execute function note()";
+    cluster.define_sql(trigger).await?;
+    let service = cluster.client(1);
+    let sam = TestAccount::sign_up(&service, "sam").await?;
+    let of_sam = format!("from auth.sessions where user_id = '{}'", sam.id);
+    let listing = format!("select aal, refreshed_at {of_sam}");
+    expect_rows(&service, &listing, json!([["aal1", null]])).await?;
+    service.query_rows(&format!("delete {of_sam}")).await?;
+    let response = sam.client.get("/auth/v1/user").await?;
+    ensure!(!response.status.is_success(), "{response}");
+
+    let tess = TestAccount::sign_up(&service, "tess").await?;
+    let response = tess.client.post("/auth/v1/logout", &json!({})).await?;
+    ensure!(response.status.is_success(), "{response}");
+    let counts = "select what, count(*) from events where what ~ 'sessions' group by 1 order by 1";
+    expect_rows(&service, counts, json!([["DELETE sessions", 2], ["INSERT sessions", 2]])).await
 }
 
 async fn check_storage_keys(service: &TestClient) -> Result<()> {

@@ -32,7 +32,7 @@ fn report_missing_trigger(name: &str, table: &FullName) -> SqlError {
 fn has_service_triggers(schema: &str, table: &str) -> bool {
     matches!(
         (schema, table),
-        ("auth", "users" | "identities" | "mfa_factors") | ("storage", "objects")
+        ("auth", "users" | "identities" | "mfa_factors" | "sessions") | ("storage", "objects")
     )
 }
 
@@ -43,8 +43,7 @@ fn check_service_table(schema: &str, table: &str) -> SqlResult<()> {
     }
     let alternative = match schema {
         "auth" => {
-            "Use a trigger on auth.users, whose last_sign_in_at changes at each sign-in, or on \
-             auth.identities or auth.mfa_factors."
+            "Use a trigger on auth.users, auth.sessions, auth.identities or auth.mfa_factors."
         }
         "storage" => "Use a trigger on storage.objects, and configure buckets in migrations.",
         _ => return Ok(()),

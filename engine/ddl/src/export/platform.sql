@@ -86,6 +86,19 @@ begin
       last_sign_in_at timestamptz,
       unique (provider_id, provider)
     );
+    create table auth.sessions (
+      id uuid primary key,
+      user_id uuid not null references auth.users on delete cascade,
+      created_at timestamptz,
+      updated_at timestamptz,
+      factor_id uuid,
+      aal text,
+      not_after timestamptz,
+      refreshed_at timestamp,
+      user_agent text,
+      ip inet,
+      tag text
+    );
     create table auth.mfa_factors (
       id uuid primary key,
       user_id uuid not null references auth.users on delete cascade,

@@ -12,8 +12,13 @@ use super::table_parts::PolicyStatement;
 use super::{DefinitionModel, is_key};
 
 /// Supabase's tables on which an app can define triggers.
-const TRIGGER_TABLES: [(&str, &str); 4] =
-    [("auth", "identities"), ("auth", "mfa_factors"), ("auth", "users"), ("storage", "objects")];
+const TRIGGER_TABLES: [(&str, &str); 5] = [
+    ("auth", "identities"),
+    ("auth", "mfa_factors"),
+    ("auth", "sessions"),
+    ("auth", "users"),
+    ("storage", "objects"),
+];
 
 impl DefinitionModel {
     /// The identities of all objects, including those that the current statements have created.

@@ -12,7 +12,7 @@ fn a_trigger_that_would_never_fire_is_refused_with_an_alternative() {
         format!("create trigger t before insert on {table} for each row execute function f()")
     };
     for (script, alternative) in [
-        (create_trigger("auth.sessions"), "auth.users"),
+        (create_trigger("auth.refresh_tokens"), "auth.users"),
         (create_trigger("storage.buckets"), "storage.objects"),
     ] {
         let error = try_plan(&stored, &script).unwrap_err().error;
@@ -23,9 +23,12 @@ fn a_trigger_that_would_never_fire_is_refused_with_an_alternative() {
 
 #[test]
 fn triggers_on_service_tables_and_views_can_be_changed() {
-    for (timing, relation) in
-        [("after", "auth.identities"), ("after", "auth.mfa_factors"), ("instead of", "numbers")]
-    {
+    for (timing, relation) in [
+        ("after", "auth.identities"),
+        ("after", "auth.mfa_factors"),
+        ("after", "auth.sessions"),
+        ("instead of", "numbers"),
+    ] {
         let mut stored = StoredCatalog::default();
         let script = format!(
             "create view numbers as select 1 as n;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::system::{CatalogSources, find_provider};
 use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, SqlSchema};
-use crate::catalog::credential::USERS;
+use crate::catalog::credential::{SESSIONS, USERS};
 use crate::catalog::is_system;
 use crate::catalog::policy::{OwnerRole, PredicateInputs};
 
@@ -150,8 +150,13 @@ impl fmt::Debug for SchemaCache {
 /// to policies, settings or index build progress thus keeps the compiled schema and its plans.
 fn extract_inputs(collection: &Collection) -> Option<Collection> {
     let name = collection.name.as_str();
-    let inputs =
-        [USERS.name, OBJECTS_COLLECTION, BUCKETS_COLLECTION, super::SQL_NOTIFICATIONS.name];
+    let inputs = [
+        USERS.name,
+        SESSIONS.name,
+        OBJECTS_COLLECTION,
+        BUCKETS_COLLECTION,
+        super::SQL_NOTIFICATIONS.name,
+    ];
     if is_system(name) && !inputs.contains(&name) {
         return None;
     }

@@ -115,3 +115,8 @@ pub fn from_refusal(refusal: &Refusal) -> SqlError {
 pub(crate) fn refuse_object_write() -> SqlError {
     unsupported("SQL cannot change storage.objects", "Use the storage API at /storage/v1.")
 }
+
+/// The error for an insert or update of `auth.sessions`.
+pub(crate) fn refuse_session_write() -> SqlError {
+    unsupported("SQL cannot insert or update auth.sessions", "Use the auth API at /auth/v1.")
+}

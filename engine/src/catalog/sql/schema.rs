@@ -606,6 +606,7 @@ impl SqlSchema {
             TableKind::StorageObjects,
             TableKind::AuthIdentities,
             TableKind::AuthFactors,
+            TableKind::AuthSessions,
         ] {
             let views = self.tables().filter(|table| table.kind == kind);
             triggers.extend(views.flat_map(|view| self.list_triggers(view)));

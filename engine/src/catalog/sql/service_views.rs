@@ -4,23 +4,23 @@
 use aerodb_proto::Collection;
 use aerodb_sql::{
     ColumnSource, HIDDEN_PASSWORD_HASH, IndexDefinition, IndexKind, JsonValue, SqlResult, SqlType,
-    SqlValue, TableField,
+    SqlValue, StructuredType, TableField,
 };
 
 use super::cron_jobs::{CRON_JOBS, CRON_RUNS};
-use super::errors::refuse_object_write;
+use super::errors::{refuse_object_write, refuse_session_write};
 use super::migration_history::MIGRATIONS;
 use super::rows::is_header;
 use super::tables::{ID_FIELD, MappedTable, TableDraft, TableKind};
 use super::vault::{PLAINTEXT_COLUMN, VAULT_SECRETS};
 use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, user_rows};
-use crate::catalog::credential::USERS;
+use crate::catalog::credential::{SESSIONS, USERS};
 use crate::catalog::policy::AUTHENTICATED;
 use crate::document::json::Value;
 use crate::document::sql_values::{StoredForm, read_value, to_sql_json};
 
 /// Each view with its schema, its name and its collection.
-pub(crate) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 10] = [
+pub(crate) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 11] = [
     (TableKind::AuthUsers, "auth", "users", USERS.name),
     (TableKind::StorageObjects, "storage", "objects", OBJECTS_COLLECTION),
     (TableKind::AuthIdentities, "auth", "identities", USERS.name),
@@ -31,6 +31,7 @@ pub(crate) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 10] = [
     (TableKind::AuthFactors, "auth", "mfa_factors", USERS.name),
     (TableKind::VaultSecrets, "vault", "secrets", VAULT_SECRETS.name),
     (TableKind::DecryptedSecrets, "vault", "decrypted_secrets", VAULT_SECRETS.name),
+    (TableKind::AuthSessions, "auth", "sessions", SESSIONS.name),
 ];
 
 /// The end of the year 9999, which is the latest timestamp of SQL.
@@ -102,6 +103,19 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
             ("status", Text, None),
             ("created_at", TimestampTz, None),
             ("updated_at", TimestampTz, None),
+        ],
+        TableKind::AuthSessions => vec![
+            ("id", Uuid, Some(ID_FIELD)),
+            ("user_id", Uuid, Some("user")),
+            ("created_at", TimestampTz, None),
+            ("updated_at", TimestampTz, None),
+            ("factor_id", Uuid, None),
+            ("aal", Text, Some("aal")),
+            ("not_after", TimestampTz, None),
+            ("refreshed_at", SqlType::Timestamp, None),
+            ("user_agent", Text, Some("user_agent")),
+            ("ip", SqlType::Structured(StructuredType::Inet), None),
+            ("tag", Text, None),
         ],
         TableKind::StorageObjects => vec![
             ("id", Uuid, Some("object_id")),
@@ -181,13 +195,19 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
 /// Describes the view at `position` in [`SERVICE_VIEWS`] as a table. `collection` is `None` until
 /// the first write creates it.
 ///
-/// The views of users, objects and buckets take their collection's ID and indexes: a write through
-/// the auth or storage API finds the table's triggers and foreign keys by collection ID. Other
-/// views get a synthetic ID near `u32::MAX`.
+/// The views of users, sessions, objects and buckets take their collection's ID and indexes: a
+/// write through the auth or storage API finds the table's triggers and foreign keys by collection
+/// ID. Other views get a synthetic ID near `u32::MAX`.
 pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) -> TableDraft {
     let (kind, schema, name, _) = SERVICE_VIEWS[position];
     let collection = collection.filter(|_| {
-        matches!(kind, TableKind::AuthUsers | TableKind::StorageObjects | TableKind::StorageBuckets)
+        matches!(
+            kind,
+            TableKind::AuthUsers
+                | TableKind::AuthSessions
+                | TableKind::StorageObjects
+                | TableKind::StorageBuckets
+        )
     });
     let id = collection.map_or(u32::MAX - position as u32, |it| it.id);
     let mut draft = TableDraft::new(id, schema, name);
@@ -203,6 +223,7 @@ pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) ->
     if matches!(
         kind,
         TableKind::AuthUsers
+            | TableKind::AuthSessions
             | TableKind::StorageBuckets
             | TableKind::CronJobs
             | TableKind::VaultSecrets
@@ -279,6 +300,12 @@ pub(crate) fn compute_column(column: &str, document: &Value) -> SqlResult<SqlVal
         }
         "is_sso_user" | "avif_autodetection" => SqlValue::Bool(false),
         "is_anonymous" => SqlValue::Bool(*member("is_anonymous") == Value::Bool(true)),
+        "factor_id" => read("factor", SqlType::Uuid).unwrap_or_default(),
+        "ip" => read("address", SqlType::Structured(StructuredType::Inet))?,
+        "refreshed_at" => match (read_millis("refreshed_ms"), member("counter").as_u64()) {
+            (SqlValue::TimestampTz(micros), Some(1..)) => SqlValue::Timestamp(micros),
+            _ => SqlValue::Null,
+        },
         "name" => read(ID_FIELD, SqlType::Text)?,
         "owner" => read("owner", SqlType::Uuid).unwrap_or_default(),
         "path_tokens" => {
@@ -310,7 +337,7 @@ pub(crate) fn compute_column(column: &str, document: &Value) -> SqlResult<SqlVal
 }
 
 /// Converts a row back to document fields. Only `auth.users` is writable here; changes to
-/// `storage.objects` are ignored or rejected.
+/// `storage.objects` and `auth.sessions` are ignored or rejected.
 pub(crate) fn write_fields(
     view: &MappedTable,
     values: &mut [SqlValue],
@@ -319,7 +346,7 @@ pub(crate) fn write_fields(
     if view.kind == TableKind::AuthUsers {
         return user_rows::write_user(view, values, old);
     }
-    // Only a BEFORE trigger of `storage.objects` gets here.
+    // Only a BEFORE trigger of `storage.objects` or `auth.sessions` gets here.
     let old = old.ok_or_else(refuse_object_write)?;
     let old_values = view.read_values(old.get(ID_FIELD).and_then(Value::as_str), &old)?;
     for (at, column) in view.table.definition.columns.iter().enumerate() {
@@ -329,6 +356,7 @@ pub(crate) fn write_fields(
             "updated_at" => {}
             // `old` is a document that has not been stored yet.
             "id" | "created_at" | "last_accessed_at" if old_values[at].is_null() => {}
+            _ if view.kind == TableKind::AuthSessions => return Err(refuse_session_write()),
             _ => return Err(refuse_object_write()),
         }
     }

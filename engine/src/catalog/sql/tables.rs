@@ -40,6 +40,8 @@ pub enum TableKind {
     AuthIdentities,
     /// `auth.mfa_factors`, a view of the public part of the factors in the documents of `_users`.
     AuthFactors,
+    /// `auth.sessions`, a view of `_sessions`.
+    AuthSessions,
     /// `storage.buckets`, a view of `_buckets`.
     StorageBuckets,
     /// `cron.job`, a view of `_cron_jobs`.
@@ -57,8 +59,10 @@ pub enum TableKind {
 impl TableKind {
     /// Whether every write to such a table fires its triggers.
     pub(crate) fn can_have_triggers(self) -> bool {
-        matches!(self, Self::Collection | Self::AuthUsers | Self::StorageObjects)
-            || self.is_part_of_user()
+        matches!(
+            self,
+            Self::Collection | Self::AuthUsers | Self::AuthSessions | Self::StorageObjects
+        ) || self.is_part_of_user()
     }
 
     /// Whether its rows are stored inside the documents of users.

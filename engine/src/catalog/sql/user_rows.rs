@@ -53,12 +53,22 @@ pub(crate) fn is_token_column(column: &str) -> bool {
     column.contains("_token") && column != "path_tokens" || column == "phone_change"
 }
 
-/// Extracts the rows of an `auth` view from a user's document. Returns no rows for an operator, as
-/// in Supabase, or for a user whose ID is not a UUID.
+/// Whether SQL sees a user. It sees no operator, as in Supabase, and no ID that is not a UUID.
+pub(crate) fn is_visible_user(user: &Value) -> bool {
+    read_text(user, "role") != ADMIN && uuid::Uuid::parse_str(read_text(user, ID_FIELD)).is_ok()
+}
+
+/// Whether `session` has the session epoch of its `user`. Otherwise it has been revoked.
+pub(crate) fn has_current_epoch(session: &Value, user: &Value) -> bool {
+    let epoch = user.get("session_epoch").and_then(Value::as_u64).unwrap_or(0);
+    session.get("epoch").and_then(Value::as_u64) == Some(epoch)
+}
+
+/// Extracts the rows of an `auth` view from the document of a user, if SQL sees that user.
 pub(crate) fn read_user_rows(view: &MappedTable, body: &[u8]) -> SqlResult<Vec<StoredRow>> {
     let user = parse_document(body)?;
     let id = read_text(&user, ID_FIELD);
-    if read_text(&user, "role") == ADMIN || uuid::Uuid::parse_str(id).is_err() {
+    if !is_visible_user(&user) {
         return Ok(Vec::new());
     }
     if view.kind == TableKind::AuthIdentities {

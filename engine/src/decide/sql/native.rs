@@ -22,10 +22,13 @@ pub(super) use requests::RequestedRow;
 pub(super) use services::ServiceRow;
 
 use crate::catalog::credential::{ADMIN, USERS};
+use crate::catalog::sql::rows::parse_document;
+use crate::catalog::sql::user_rows::is_visible_user;
 use crate::catalog::sql::{MappedTable, TableKind, to_refusal};
 use crate::decide::access::file_names::OBJECTS;
 use crate::decide::base::change::DocumentPatch;
 use crate::decide::base::error::DecideError;
+use crate::decide::base::stored::parse_stored;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::json::{MemberNames, Value};
@@ -39,8 +42,8 @@ pub(in crate::decide) struct NativeState {
     /// The documents that only foreign key actions have changed.
     pub(in crate::decide) cascaded_count: usize,
     file_move: Option<moves::FileMove>,
-    /// The command writes a user. Its triggers run without a caller, as they do in Supabase, whose
-    /// auth server has its own database role.
+    /// The command writes a user or a session. Its triggers run without a caller, as they do in
+    /// Supabase, whose auth server has its own database role.
     pub(super) writes_user: bool,
     /// The first table written that can have SQL, and the operation. The query statistics list the
     /// command under them.
@@ -148,8 +151,25 @@ impl OverlayWriter<'_> {
         {
             return Ok(None);
         }
+        let table = table.clone();
+        if table.kind == TableKind::AuthSessions {
+            // The sessions of those users are exempt for the same reasons.
+            if !self.has_visible_user(versions.next().unwrap_or_default())? {
+                return Ok(None);
+            }
+            self.overlay.sql.native.writes_user = true;
+        }
         table.check_writable().map_err(refuse_sql)?;
-        Ok(Some(table.clone()))
+        Ok(Some(table))
+    }
+
+    /// Whether the JSON of a session names a user who has a row in `auth.users`.
+    fn has_visible_user(&self, session: &[u8]) -> Result<bool, DecideError> {
+        let Some(users) = self.overlay.catalog().get(USERS.name) else { return Ok(false) };
+        let session = parse_document(session).map_err(refuse_sql)?;
+        let user_id = session.get("user").and_then(Value::as_str).unwrap_or_default();
+        let Some(user) = self.overlay.document(users.id, user_id)? else { return Ok(false) };
+        Ok(is_visible_user(&parse_stored(&user)?))
     }
 
     /// The time zone that the request asks for.

@@ -2,7 +2,7 @@
 
 use aerodb_proto::{Collection, Refusal};
 
-use crate::catalog::credential::USERS;
+use crate::catalog::credential::{SESSIONS, USERS};
 use crate::catalog::is_system;
 use crate::catalog::sql::BUCKETS_COLLECTION;
 use crate::decide::access::file_names::OBJECTS;
@@ -64,7 +64,7 @@ impl From<&Collection> for TargetCollection {
     fn from(collection: &Collection) -> Self {
         let (name, integer_ids) = (collection.name.clone(), collection.integer_ids);
         let may_run_sql = collection.sql_table.is_some()
-            || [USERS.name, OBJECTS, BUCKETS_COLLECTION].contains(&name.as_str());
+            || [USERS.name, SESSIONS.name, OBJECTS, BUCKETS_COLLECTION].contains(&name.as_str());
         Self { id: collection.id, name, checked_version: 0, integer_ids, may_run_sql }
     }
 }

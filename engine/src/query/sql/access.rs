@@ -20,7 +20,9 @@ use crate::catalog::policy::{
     ANON, AUTHENTICATED, DocumentAccess, PolicyVariables, find_custom_role,
 };
 use crate::catalog::sql::AUTH_SERVICE_ROLE;
-use crate::catalog::sql::errors::{refuse_object_write, unsupported, with_hint};
+use crate::catalog::sql::errors::{
+    refuse_object_write, refuse_session_write, unsupported, with_hint,
+};
 use crate::catalog::sql::tables::{MappedTable, TableKind};
 use crate::document::json::Value;
 use crate::document::order::list_sql_columns;
@@ -189,6 +191,7 @@ pub(crate) fn decide_access(
         // The SQL of cron jobs often contains secrets.
         (CronJobs | CronRuns, _) => who.is_developer(),
         (MigrationHistory | VaultSecrets | DecryptedSecrets, _) => who.is_developer(),
+        (TableKind::AuthSessions, _) => who.is_developer(),
         (AuthUsers | AuthIdentities, _) if operation != Select => who.is_developer(),
         (kind, Principal::Scoped(_)) if kind != TableKind::Collection => false,
         _ => who.may(operation, &table.collection),
@@ -209,6 +212,7 @@ pub(crate) fn decide_access(
             SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for table secrets"),
             "Use vault.create_secret or vault.update_secret.",
         )),
+        (TableKind::AuthSessions, Insert | AccessOperation::Update) => Err(refuse_session_write()),
         (TableKind::AuthFactors, _) if operation != Select => Err(unsupported(
             "SQL cannot change auth.mfa_factors",
             "Use the admin API at /auth/v1/admin/users.",

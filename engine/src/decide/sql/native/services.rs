@@ -1,5 +1,5 @@
 //! Fires SQL triggers when the auth or storage service writes a document that SQL sees as a row of
-//! `auth.users`, `storage.objects` or `storage.buckets`.
+//! `auth.users`, `auth.sessions`, `storage.objects` or `storage.buckets`.
 //!
 //! The document is converted to a row, which the SQL interpreter passes through the triggers. The
 //! resulting row is captured in a [`ServiceRow`] instead of being stored, because the document has

@@ -16,11 +16,14 @@ use super::{SEEK_STEPS, ScanError};
 use crate::base::packed_keys::PackedKeys;
 use crate::base::work::WorkMeter;
 use crate::catalog::column_changes::upgrade_body;
+use crate::catalog::credential::USERS;
 use crate::catalog::sql::migration_history::read_history_rows;
+use crate::catalog::sql::rows::parse_document;
 use crate::catalog::sql::tables::TableKind;
-use crate::catalog::sql::user_rows::read_user_rows;
+use crate::catalog::sql::user_rows::{has_current_epoch, is_visible_user, read_user_rows};
 use crate::document::filter::Filter;
 use crate::document::index::{EntryDecoder, EntryRole};
+use crate::document::json::Value;
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
 use crate::storage::state::body::{BodyView, RecordBody};
@@ -271,9 +274,29 @@ impl<'a> PageReader<'a> {
         }
         let row = match &mut self.decoder {
             Some(decoder) => decoder.decode_document(table, id, body, self.meter)?,
-            None => decode_row(table, body, self.meter)?,
+            None => {
+                if table.kind == TableKind::AuthSessions && !self.is_visible_session(body)? {
+                    return Ok(());
+                }
+                decode_row(table, body, self.meter)?
+            }
         };
         self.add_row(row)
+    }
+
+    /// Whether a session belongs to a user whom SQL sees, and has not been revoked.
+    #[cold]
+    fn is_visible_session(&mut self, body: BodyView<'_>) -> Result<bool, ScanError> {
+        let source = self.scanned.source;
+        let Some(users) = source.catalog().get(USERS.name) else { return Ok(false) };
+        let session = parse_document(&body.to_json())?;
+        let user_id = session.get("user").and_then(Value::as_str).unwrap_or_default();
+        let Some(user) = source.read_document(users.id, user_id)? else {
+            return Ok(false);
+        };
+        self.meter.spend(SEEK_STEPS + user.len() / DECODED_BYTES_PER_STEP)?;
+        let user = parse_document(&user.view().to_json())?;
+        Ok(is_visible_user(&user) && has_current_epoch(&session, &user))
     }
 
     /// Examines an index entry instead of its document. Returns false if it lacks an exact value.

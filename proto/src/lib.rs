@@ -134,7 +134,21 @@ impl StateMeta {
     }
 }
 
+impl SqlTableSchema {
+    /// Whether it defines a table, instead of only adding triggers to a schemaless collection.
+    #[inline]
+    pub fn defines_table(&self) -> bool {
+        !self.columns.is_empty() || self.declaration.is_some()
+    }
+}
+
 impl Collection {
+    /// Whether it stores a table that SQL created.
+    #[inline]
+    pub fn is_sql_table(&self) -> bool {
+        self.sql_table.as_deref().is_some_and(SqlTableSchema::defines_table)
+    }
+
     /// The sorted paths of the fields that are compared as timestamps.
     pub fn date_time_fields(&self) -> &[String] {
         self.date_times.as_ref().map_or(&[], |fields| &fields.paths)

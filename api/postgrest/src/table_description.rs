@@ -71,7 +71,7 @@ fn definition(table: &proto::Collection, catalog: &Catalog) -> Value {
     let mut required = vec![Value::from(id)];
     let others = schema["required"].as_array().into_iter().flatten();
     required.extend(others.filter(|name| *name != id).cloned());
-    if let Some(sql) = table.sql_table.as_ref().filter(|sql| !sql.columns.is_empty()) {
+    if let Some(sql) = table.sql_table.as_ref().filter(|sql| sql.defines_table()) {
         let describe = |it: &proto::SqlColumn| (it.name.clone(), describe_sql_type(&it.sql_type));
         columns = sql.columns.iter().map(describe).collect();
         primary_key.clone_from(&sql.primary_key);

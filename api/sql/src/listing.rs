@@ -420,7 +420,7 @@ fn describe_table(
     outline: Option<SqlTableOutline>,
     show: SourceFormatter,
 ) -> Option<SqlTableDescription> {
-    let table = collection.sql_table.as_ref().filter(|table| !table.columns.is_empty())?;
+    let table = collection.sql_table.as_ref().filter(|table| table.defines_table())?;
     let columns = table.columns.iter().map(|column| SqlColumnDescription {
         name: column.name.clone(),
         sql_type: column.sql_type.clone(),

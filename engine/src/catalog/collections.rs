@@ -188,7 +188,7 @@ impl Catalog {
             // A dropped collection is hidden under a system name, and SQL does not know it.
             Some(_) if is_system(&collection.name) => false,
             Some(table) => {
-                let has_columns = !table.columns.is_empty() || !table.checks.is_empty();
+                let has_columns = table.defines_table() || !table.checks.is_empty();
                 let is_referenced = !table.referenced_by.is_empty();
                 if has_columns && (is_referenced || operation != RowOperation::Delete) {
                     return true;

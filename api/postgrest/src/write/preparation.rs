@@ -104,7 +104,7 @@ impl<'a> RowWrite<'a> {
         check_named(collection, query.columns.as_deref().unwrap_or_default(), &types)?;
         let catalog = state.catalog();
         let table = catalog.get(collection).and_then(|found| found.sql_table.as_ref());
-        let table = table.filter(|table| !table.columns.is_empty());
+        let table = table.filter(|table| table.defines_table());
         if let Some(table) = table.filter(|_| action != AccessOperation::Delete) {
             check_sql_columns(collection, table, query.columns.as_deref(), &body)?;
         }

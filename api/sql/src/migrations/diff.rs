@@ -58,7 +58,7 @@ pub(super) fn diff_schemas(
 }
 
 fn is_schemaless(collection: &StoredCollection) -> bool {
-    collection.table.as_ref().is_none_or(|table| table.columns.is_empty())
+    collection.table.as_ref().is_none_or(|table| !table.defines_table())
 }
 
 impl ReplayedFiles {

@@ -173,7 +173,7 @@ impl CollectionDescription {
                 .map(|defaults| raw(&defaults.json))
                 .transpose()?,
             builds: Vec::new(),
-            defined_in_sql: collection.sql_table.as_ref().is_some_and(|it| !it.columns.is_empty()),
+            defined_in_sql: collection.is_sql_table(),
             sql_triggers: Vec::new(),
         })
     }

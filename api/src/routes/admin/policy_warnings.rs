@@ -254,7 +254,7 @@ fn own_warnings(
 
 /// How to index `field`. A SQL table needs a migration, or other copies of it would lack the index.
 fn advise_index(collection: &Collection, field: &str, view: &StateView) -> String {
-    if aerodb_engine::order::list_sql_columns(collection).is_empty() {
+    if !collection.is_sql_table() {
         return format!("run `aerodb index create {} --field {field}`", collection.name);
     }
     let advice = IndexAdvice::for_lookup(&collection.name, vec![field.to_owned()]);

@@ -11,7 +11,7 @@ use aerodb_api_http::error::Problem;
 
 /// Whether SQL can have defined parts of `collection`, and `caller` must not see their literals.
 pub(super) fn hides_literals(caller: &Caller, collection: &proto::Collection) -> bool {
-    let is_table = collection.sql_table.as_ref().is_some_and(|table| !table.columns.is_empty());
+    let is_table = collection.is_sql_table();
     !caller.is_developer() && (is_table || collection.name == "_objects")
 }
 

@@ -13,6 +13,7 @@ use aerodb_proto::{
 use aerodb_sql::FullName;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
 
+use super::codec::encode_table;
 use super::differences::list_triggers;
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use crate::model::grants::GrantObject;
@@ -233,7 +234,8 @@ pub(super) fn extend_table(
         service_denials: list_service_denials(model, key, table),
         implied_keys: list_implied_keys(table),
         domain_columns: list_domain_columns(model, table),
-        declaration: None,
+        // Without either columns or a declaration, the table would be compiled as schemaless.
+        declaration: table.columns.is_empty().then(|| Box::new(encode_table(model, key, table))),
         identities: Vec::new(),
         translation: None,
     }

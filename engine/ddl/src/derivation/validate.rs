@@ -40,9 +40,6 @@ const NAME_RULE: &str = "Use ASCII letters, digits and _, starting with a letter
 
 /// Refuses what a collection cannot store as PostgreSQL does.
 pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
-    if table.columns.is_empty() {
-        return Err(refuse("a table without columns", "Drop the table."));
-    }
     let mut fields = BTreeMap::new();
     for column in &table.columns {
         let name = column.name.as_str();
@@ -214,6 +211,16 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         return Ok(());
     };
     Err(refuse(&format!("{what} below feature level 10"), "Finish the upgrade of all nodes."))
+}
+
+/// Refuses the definitions that nodes below feature level 11 cannot read back.
+pub(crate) fn refuse_level_11_forms(model: &DefinitionModel) -> SqlResult<()> {
+    let what = if model.tables.values().any(|table| table.columns.is_empty()) {
+        "a table without columns"
+    } else {
+        return Ok(());
+    };
+    Err(refuse(&format!("{what} below feature level 11"), "Finish the upgrade of all nodes."))
 }
 
 fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {

@@ -30,7 +30,7 @@ use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
 use crate::derivation::validate::{
     bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms,
-    refuse_level_11_settings, refuse_level_11_syntax, run_probe,
+    refuse_level_11_forms, refuse_level_11_settings, refuse_level_11_syntax, run_probe,
 };
 use crate::derivation::{CatalogDerivation, is_local_change};
 use crate::model::grants::{GrantObject, GrantSet};
@@ -380,6 +380,9 @@ fn adapt_to_older_nodes(
     reader: &mut DefinitionReader,
 ) -> Result<(), DefinitionError> {
     let has_older_nodes = old.stored.is_below_level_9 || old.stored.is_below_level_10;
+    if has_older_nodes || old.stored.is_below_level_11 {
+        refuse_level_11_forms(&reader.model)?;
+    }
     if has_older_nodes && reader.model.edit_all_grants(GrantSet::clear_service_revocations) {
         let message = "REVOKE from service_role is not enforced below feature level 10; run it \
                        again after the upgrade";

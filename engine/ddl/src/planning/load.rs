@@ -362,7 +362,7 @@ fn add_collection<'c>(
 
     // A record that has columns but does not describe this collection was copied from another
     // table. Its triggers belong to that table too, so they are ignored.
-    if key.is_some() || record.columns.is_empty() {
+    if key.is_some() || !record.defines_table() {
         let mut triggers = StoredTrigger::decode_table(record);
         triggers.retain(|trigger| !is_generated(&trigger.source));
         model.triggers.insert(collection.name.clone(), triggers);

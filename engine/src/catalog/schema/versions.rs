@@ -46,8 +46,7 @@ impl SchemaVersions {
         let references = integer_references(collection);
         let schema = |definition: &proto::Schema| {
             let mut new = Schema::with_references(definition.clone(), &references);
-            new.is_sql_table =
-                collection.sql_table.as_ref().is_some_and(|it| !it.columns.is_empty());
+            new.is_sql_table = collection.is_sql_table();
             // `numbers` lists the foreign keys whose IDs are validated as numbers.
             let is_same = |known: &&&Arc<Schema>| {
                 known.definition == *definition

@@ -49,10 +49,10 @@ struct LayoutColumn {
 type RenamedColumns<'a> = BTreeMap<&'a str, &'a str>;
 
 impl RowLayout {
-    /// The layout of `table`, or `None` if it declares no columns, as when SQL has only added
+    /// The layout of `table`, or `None` if it defines no table, as when SQL has only added
     /// triggers to a collection.
     pub fn of(table: Option<&SqlTableSchema>) -> Option<Self> {
-        let table = table.filter(|table| !table.columns.is_empty())?;
+        let table = table.filter(|table| table.defines_table())?;
         let columns = table.columns.iter().map(|column| LayoutColumn {
             name: column.name.clone(),
             field: name_field(column).clone(),

@@ -287,7 +287,7 @@ impl TableDraft {
     /// The table of a user collection. `catalog` resolves types.
     pub(crate) fn describe(collection: &Collection, catalog: &SqlCatalog) -> SqlResult<Self> {
         let stored = collection.sql_table.as_deref();
-        let mut draft = match stored.filter(|table| !table.columns.is_empty()) {
+        let mut draft = match stored.filter(|table| table.defines_table()) {
             Some(table) => Self::describe_columns(collection, table, catalog)?,
             None => Self::describe_schemaless(collection),
         };

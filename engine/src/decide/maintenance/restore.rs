@@ -39,7 +39,6 @@ use crate::decide::write::numbers::IdOrigin;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::body;
-use crate::document::order::list_sql_columns;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{self, META};
 
@@ -242,9 +241,7 @@ fn plan_restore(
     }
     // If a SQL table was dropped and recreated, restore the old rows into the new table.
     let destination = current.unwrap_or_else(|| source.clone());
-    if destination.id != source.id
-        && [&destination, &source].iter().any(|it| list_sql_columns(it).is_empty())
-    {
+    if destination.id != source.id && [&destination, &source].iter().any(|it| !it.is_sql_table()) {
         let detail = format!(
             "collection {:?} has been replaced by another with the same name: drop it first, or \
              restore under a new name",

@@ -105,7 +105,7 @@ pub(in crate::decide) fn relink_foreign_keys(
         let catalog = overlay.catalog();
         let Some(table) = catalog.by_id(target.id).cloned() else { continue };
         let is_returning = target.is_new || table.dropped().is_some();
-        if !is_returning || list_sql_columns(&table).is_empty() {
+        if !is_returning || !table.is_sql_table() {
             continue;
         }
         let mut relinked = Collection::clone(&table);

@@ -32,7 +32,6 @@ use crate::decide::base::stored::parse_stored;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::json::{MemberNames, Value};
-use crate::document::order::list_sql_columns;
 use crate::storage::state::record::DocumentRecord;
 
 /// The SQL state of the native writes of the command being decided.
@@ -178,9 +177,9 @@ impl OverlayWriter<'_> {
         name.map(|name| SessionZone::find(name)).transpose().map_err(refuse_sql)
     }
 
-    /// Whether the collection has SQL columns.
+    /// Whether the collection stores a SQL table.
     pub(in crate::decide) fn is_sql_table(&self, collection: u32) -> bool {
-        self.overlay.catalog().by_id(collection).is_some_and(|it| !list_sql_columns(it).is_empty())
+        self.overlay.catalog().by_id(collection).is_some_and(|it| it.is_sql_table())
     }
 
     /// Whether the references to `collection` are enforced as foreign keys, because it or one of

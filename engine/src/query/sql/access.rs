@@ -25,7 +25,6 @@ use crate::catalog::sql::errors::{
 };
 use crate::catalog::sql::tables::{MappedTable, TableKind};
 use crate::document::json::Value;
-use crate::document::order::list_sql_columns;
 use crate::document::sql_values::to_sql_json;
 
 const SERVICE_ROLE: &str = "service_role";
@@ -322,7 +321,7 @@ pub fn check_privilege(
         && catalog.behavior().resolves_role_membership
         && let Some(definitions) = catalog.sql_definitions()
         && definitions.roles.iter().all(|known| known.name != role)
-        && let Some(table) = catalog.get(collection).filter(|it| !list_sql_columns(it).is_empty())
+        && let Some(table) = catalog.get(collection).filter(|it| it.is_sql_table())
         && !catalog
             .policies(table.id)
             .is_some_and(|policies| policies.has_permissive_policy(who, operation))

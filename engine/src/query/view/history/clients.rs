@@ -9,7 +9,6 @@ use std::borrow::Cow;
 use aerodb_proto::{Collection, SqlClientRules};
 
 use crate::catalog::Catalog;
-use crate::document::order::list_sql_columns;
 use crate::query::view::cursor::{self, CursorPosition, PagePosition};
 use crate::query::view::list::fingerprint;
 use crate::query::view::{ListQuery, StateView};
@@ -27,7 +26,7 @@ impl Catalog {
     pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
         let definitions = self.sql_definitions()?;
         let behavior = aerodb_sql::SqlBehavior::of(definitions.postgres_rules);
-        if !behavior.restricts_changes_and_history || list_sql_columns(collection).is_empty() {
+        if !behavior.restricts_changes_and_history || !collection.is_sql_table() {
             return None;
         }
         let table_rules =

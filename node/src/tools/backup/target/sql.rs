@@ -22,7 +22,7 @@ const RESTORE_PATH: &str = "/admin/sql/restore";
 
 /// Whether `CREATE TABLE` created the collection.
 pub(super) fn is_sql_table(collection: &Collection) -> bool {
-    collection.sql_table.as_ref().is_some_and(|table| !table.columns.is_empty())
+    collection.is_sql_table()
 }
 
 /// Sends `scripts`. Returns false if the node is too old to check their layouts, and did nothing.

@@ -44,7 +44,7 @@ pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
     EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, ScanFunction,
     SqlBehavior, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition,
-    TableField, TablePartition, TriggerMode, TriggerState, ViewDefinition, is_absent_type,
+    TableField, TablePartition, TriggerMode, TriggerState, ViewDefinition,
 };
 pub use plan::host::{
     AccessCounts, AccessedObject, AdvisoryKey, CascadeAction, CatalogHost, ChannelMessage,

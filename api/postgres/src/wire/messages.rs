@@ -113,7 +113,9 @@ impl MessageFrame {
             tag::TERMINATE => return Err(ConnectionError::Disconnected),
             tag::FUNCTION_CALL => {
                 let message = "fast-path function calls and large objects are not supported";
-                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).into());
+                let mut error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
+                error.hint = Some(aerodb_sql::catalog::absent::LARGE_OBJECT_HINT.to_owned());
+                return Err(error.into());
             }
             other => return Err(reject_tag(other)),
         })

@@ -10,6 +10,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::view::InitialGrants;
 use aerodb_proto::SqlNotice;
 use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::absent::{LARGE_OBJECT_HINT, REPLICATION_HINT};
 use aerodb_sql::catalog::names::has_long_identifier;
 use aerodb_sql::syntax::DATABASE_NAME;
 use aerodb_sql::{FullName, SessionZone, SqlError, SqlResult, is_tuning_setting};
@@ -571,6 +572,12 @@ pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     let is_any = |kinds: &[&str]| kinds.iter().any(|kind| cursor.is_at(kind));
     cursor.refuse_next(if is_any(&["operator", "cast"]) {
         "Use a function."
+    } else if is_any(&["database"]) {
+        "A cluster has one database. Give each application its own schema and login role."
+    } else if is_any(&["subscription"]) {
+        REPLICATION_HINT
+    } else if is_any(&["large object"]) {
+        LARGE_OBJECT_HINT
     } else if is_any(&["rule"]) {
         "Drop the rule and create it again."
     } else if is_any(&["temp", "temporary"]) {

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{
-    FullName, SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType, is_absent_type,
-};
+use aerodb_sql::catalog::absent::{is_absent_type, is_postgis_type, report_postgis};
+use aerodb_sql::{FullName, SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
@@ -108,6 +107,9 @@ impl DefinitionReader {
             _ if key.name == "char" => {
                 let alternative = "Use char(1) without quotes, or text.";
                 return Err(start.locate(refuse("storing the type \"char\"", alternative)));
+            }
+            _ if is_postgis_type(&key.name) => {
+                return Err(start.locate(report_postgis(&key.name)));
             }
             _ if is_absent_type(&key.name) || key.name == "oidvector" => {
                 return Err(

@@ -14,6 +14,34 @@ const FUNCTIONS: &str = "bound_box cash_words cursor_to_xml database_to_xml mult
     pg_input_error_info query_to_xml schema_to_xml slope table_to_xml xml_is_well_formed xmlagg \
     xmlcomment xmlconcat xmltext xpath xpath_exists";
 
+const LARGE_OBJECT_FUNCTIONS: &str = "lo_close lo_creat lo_create lo_export lo_from_bytea lo_get \
+    lo_import lo_lseek lo_lseek64 lo_open lo_put lo_tell lo_tell64 lo_truncate lo_truncate64 \
+    lo_unlink loread lowrite";
+const REPLICATION_FUNCTIONS: &str = "pg_create_logical_replication_slot pg_drop_replication_slot \
+    pg_logical_emit_message pg_logical_slot_get_binary_changes pg_logical_slot_get_changes \
+    pg_logical_slot_peek_binary_changes pg_logical_slot_peek_changes pg_replication_slot_advance";
+/// The functions that detect PostGIS or create its values, which the other functions need.
+const POSTGIS_FUNCTIONS: &str = "addgeometrycolumn postgis_full_version postgis_lib_version \
+    postgis_version st_geogfromtext st_geographyfromtext st_geomfromewkt st_geomfromgeojson \
+    st_geomfromtext st_geomfromwkb st_makeenvelope st_makepoint st_point";
+
+/// The alternative to large objects.
+pub const LARGE_OBJECT_HINT: &str = "Use a bytea column, or the storage API at /storage/v1.";
+/// The alternative to logical replication.
+pub const REPLICATION_HINT: &str = "Subscribe to the change feed, or copy the data with pg_dump.";
+
+/// The error for a part of PostGIS. SQL can catch it, because scripts treat extensions as optional.
+pub fn report_postgis(name: &str) -> SqlError {
+    let mut error = error!(sqlstate::FEATURE_NOT_SUPPORTED, "{name} of PostGIS is not supported");
+    error.hint = Some("Store GeoJSON in a jsonb column.".to_owned());
+    error
+}
+
+/// Whether `name` is a type of PostGIS, which can be installed in any schema.
+pub fn is_postgis_type(name: &str) -> bool {
+    matches!(name, "geometry" | "geography")
+}
+
 /// Whether `name` is a built-in type of PostgreSQL that is not supported.
 pub fn is_absent_type(name: &str) -> bool {
     TYPES.split(' ').any(|absent| absent == name)
@@ -35,15 +63,25 @@ pub(crate) fn explain_failed_call(
     types: &[&SqlType],
     error: SqlError,
 ) -> SqlError {
-    if !can_be_built_in(function) {
-        return error;
-    }
     let name = function.name.as_str();
-    let is_absent = is_absent_type(name) || FUNCTIONS.split(' ').any(|absent| absent == name);
-    if is_absent && error.code == sqlstate::UNDEFINED_FUNCTION {
-        return report_absent(&format!("the function {name}"), "Compute this in the app.");
+    let is_in = |names: &str| names.split(' ').any(|absent| absent == name);
+    let alternative = if is_in(POSTGIS_FUNCTIONS) && error.code == sqlstate::UNDEFINED_FUNCTION {
+        return report_postgis(name);
+    } else if !can_be_built_in(function) {
+        return error;
+    } else if is_in(LARGE_OBJECT_FUNCTIONS) {
+        LARGE_OBJECT_HINT
+    } else if is_in(REPLICATION_FUNCTIONS) {
+        REPLICATION_HINT
+    } else if is_absent_type(name) || is_in(FUNCTIONS) {
+        "Compute this in the app."
+    } else {
+        return explain_failed_operation(name, types, error);
+    };
+    if error.code == sqlstate::UNDEFINED_FUNCTION {
+        return report_absent(&format!("the function {name}"), alternative);
     }
-    explain_failed_operation(name, types, error)
+    error
 }
 
 /// Replaces the `error` of a function or operator that has no overload for a bit string.

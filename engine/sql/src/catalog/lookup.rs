@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::{SearchPath, SqlCatalog, SqlFunction, expand_search_path};
 use crate::base::{FullName, SqlResult, sqlstate};
-use crate::catalog::absent::{can_be_built_in, is_absent_type, report_absent};
+use crate::catalog::absent::{
+    can_be_built_in, is_absent_type, is_postgis_type, report_absent, report_postgis,
+};
 use crate::catalog::{SqlTable, SqlView, TableDefinition, TableField, system};
 use crate::run::builtins;
 use crate::syntax::keywords::{ColumnSource, IndexKind};
@@ -253,6 +255,9 @@ impl SqlCatalog {
                     && let Some(table) = system::find_relation(name, path)?
                 {
                     return Ok(SqlType::Row(table.row_type.clone()));
+                }
+                if named.is_none() && is_postgis_type(&name.name) {
+                    return Err(report_postgis(&name.name));
                 }
                 if named.is_none() && can_be_built_in(name) && is_absent_type(&name.name) {
                     return Err(report_absent(&format!("the type {name}"), "Use text or jsonb."));

@@ -4,7 +4,7 @@
 //! The host builds a catalog with the `add_` methods and [`SqlCatalog::define`]. Sessions then
 //! share it without changing its definitions.
 
-pub(crate) mod absent;
+pub mod absent;
 mod behavior;
 mod call_analysis;
 mod condition_inputs;
@@ -31,7 +31,6 @@ pub(crate) mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
-pub use self::absent::is_absent_type;
 pub use self::behavior::SqlBehavior;
 pub use self::expression_keys::ExpressionKey;
 pub use self::table::{

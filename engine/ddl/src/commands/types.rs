@@ -64,6 +64,14 @@ impl DefinitionReader {
             // The types of extensions are recognized in any schema.
             Ok(_) if key.name == "tsvector" => ElementType::BuiltIn(key.name),
             Ok(_) if key.name == "citext" => ElementType::BuiltIn(key.name),
+            // An app can have its own `hstore`, which stored definitions name with its schema.
+            Ok(_)
+                if key.name == "hstore"
+                    && !(self.model.has_type(&key)
+                        || (self.is_loading() && element.contains('.'))) =>
+            {
+                ElementType::BuiltIn(key.name)
+            }
             Ok(_) if key.name == "vector" => {
                 let dimensions = name.eat("(").then(|| name.read_integer()).transpose()?;
                 let dimensions = dimensions.map(|count| format!("({count})")).unwrap_or_default();

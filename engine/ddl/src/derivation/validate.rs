@@ -215,8 +215,14 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
 
 /// Refuses the definitions that nodes below feature level 11 cannot read back.
 pub(crate) fn refuse_level_11_forms(model: &DefinitionModel) -> SqlResult<()> {
+    let fields = model.composite_types.values().flatten().map(|field| &field.1);
+    let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
+    let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
     let what = if model.tables.values().any(|table| table.columns.is_empty()) {
         "a table without columns"
+    } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "hstore"))
+    {
+        "the type hstore"
     } else {
         return Ok(());
     };

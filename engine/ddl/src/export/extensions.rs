@@ -14,12 +14,13 @@ use crate::rendering::{quote_name, render_type};
 
 /// Each extension, with the space-separated names that show its use. A name that ends in `_` is a
 /// prefix, and `exclude` stands for an exclusion constraint.
-const EXTENSIONS: [(&str, &str); 14] = [
+const EXTENSIONS: [(&str, &str); 15] = [
     ("pgcrypto", "crypt digest gen_random_bytes gen_salt hmac pgp_sym_"),
     ("uuid-ossp", "uuid_generate_ uuid_nil uuid_ns_"),
     ("btree_gist", "exclude"),
     ("citext", "citext"),
     ("fuzzystrmatch", "levenshtein"),
+    ("hstore", "hstore hstore_"),
     ("moddatetime", "moddatetime"),
     ("pg_cron", "cron"),
     ("pg_hashids", "id_encode"),

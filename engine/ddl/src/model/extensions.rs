@@ -8,6 +8,7 @@ use super::DefinitionModel;
 pub(crate) const BUILT_IN_EXTENSIONS: &[&str] = &[
     "citext",
     "fuzzystrmatch",
+    "hstore",
     "moddatetime",
     "pg_cron",
     "pg_hashids",

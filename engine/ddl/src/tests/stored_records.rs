@@ -253,7 +253,11 @@ fn a_hidden_primary_key_needs_feature_level_10() {
 #[test]
 fn newer_tables_need_feature_level_11() {
     let older = StoredCatalog { is_below_level_11: true, ..StoredCatalog::default() };
-    for script in ["create table t ()", "create table t (n int); alter table t drop n"] {
+    for script in [
+        "create table t ()",
+        "create table t (tags hstore)",
+        "create table t (n int); alter table t drop n",
+    ] {
         apply(&mut StoredCatalog::default(), script);
         let error = try_plan(&older, script).unwrap_err().error;
         assert!(error.message.contains("feature level 11"), "{script}: {error}");

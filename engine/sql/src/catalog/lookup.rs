@@ -256,6 +256,10 @@ impl SqlCatalog {
                 {
                     return Ok(SqlType::Row(table.row_type.clone()));
                 }
+                // The extension can be installed in any schema.
+                if named.is_none() && name.name == "hstore" {
+                    return Ok(SqlType::HSTORE);
+                }
                 if named.is_none() && is_postgis_type(&name.name) {
                     return Err(report_postgis(&name.name));
                 }

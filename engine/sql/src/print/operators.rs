@@ -49,6 +49,10 @@ impl DefinitionPrinter<'_> {
             let parameters = overload.inputs.iter().map(|it| it.field_type.clone()).collect();
             matches.push(OverloadMatch { overload, parameters });
         }
+        // Otherwise `hstore` would make the `jsonb` operators ambiguous for a literal.
+        if types.iter().all(|it| it.base().key.name != "hstore") {
+            matches.retain(|it| it.parameters.iter().all(|own| own.key.name != "hstore"));
+        }
         self.spend(matches.len())?;
         // An operator first assumes that a literal has the type of the other operand.
         let exact = match types {

@@ -140,6 +140,9 @@ impl SqlValue {
                 super::bytes::decode_integer(bytes, target)?
             }
             (Bool(value), To::Int4) => Int((*value).into()),
+            (Structured(value), To::Json | To::Jsonb) if value.kind == StructuredType::Hstore => {
+                Json(self.hstore().clone()).cast(&To::Jsonb, target, meter)?
+            }
             (Structured(value), To::Text | To::Varchar(_) | To::Citext) => {
                 value.cast_to_text().cast(&To::Text, target, meter)?
             }

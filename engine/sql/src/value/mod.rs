@@ -10,6 +10,7 @@ pub(crate) mod decoder;
 pub(crate) mod dimensions;
 mod dynamic_parameters;
 mod hashing;
+pub(crate) mod hstore;
 pub(crate) mod json;
 pub(crate) mod number;
 pub(crate) mod object_ids;

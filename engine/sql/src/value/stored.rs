@@ -53,6 +53,7 @@ impl SqlValue {
             Self::Row(row_type, values) => {
                 row_type.build_object(values, |value, _| value.to_json())?
             }
+            Self::Structured(it) if it.kind == StructuredType::Hstore => self.hstore().clone(),
             other => string(other.to_string()),
         })
     }
@@ -88,6 +89,9 @@ impl SqlValue {
                 let items =
                     items.iter().map(|item| item.to_stored(column.element().unwrap_or(column)));
                 JsonValue::array(items.collect::<SqlResult<_>>()?)
+            }
+            Self::Structured(it) if it.kind == StructuredType::Hstore => {
+                JsonValue::String(it.text.as_str().into())
             }
             other => other.to_json()?,
         })
@@ -168,6 +172,13 @@ impl SqlValue {
                     _ => Self::from_json_within(item, element, charge),
                 };
                 Self::build_rectangular(items.iter().map(read).collect::<SqlResult<_>>()?)?
+            }
+            (JsonValue::Object(members), SqlType::Structured(StructuredType::Hstore)) => {
+                charge(json.measure().0 * super::hstore::PAIR_EXPANSION)?;
+                let pairs = members.iter().map(|(key, value)| {
+                    (key.clone(), value.to_text().map_or(JsonValue::Null, JsonValue::String))
+                });
+                super::hstore::build_hstore(pairs.collect())
             }
             (JsonValue::Object(_), SqlType::Row(row)) => {
                 Self::row(row, row.read_document(json, charge)?)

@@ -50,6 +50,8 @@ pub enum StructuredType {
     TextQuery,
     /// `jsonpath`.
     JsonPath,
+    /// `hstore`.
+    Hstore,
     /// `int4range`.
     Int4Range,
     /// `int8range`.
@@ -75,7 +77,7 @@ pub struct StructuredValue {
     pub(crate) text_query: Option<Box<TextQueryValue>>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 26] = [
+const TYPE_NAMES: [(&str, StructuredType); 27] = [
     ("bit", StructuredType::Bits(1)),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
@@ -87,6 +89,7 @@ const TYPE_NAMES: [(&str, StructuredType); 26] = [
     ("timetz", StructuredType::TimeTz),
     ("point", StructuredType::Point),
     ("jsonpath", StructuredType::JsonPath),
+    ("hstore", StructuredType::Hstore),
     ("oid", StructuredType::ObjectId),
     ("regclass", StructuredType::ObjectName(ObjectClass::Relation)),
     ("regtype", StructuredType::ObjectName(ObjectClass::Type)),
@@ -152,6 +155,7 @@ impl StructuredType {
                 refuse!(format!("this conversion to {}", self.name()), "Use an explicit cast.")
             }
             Self::JsonPath => return super::json::path::JsonPath::parse_value(text),
+            Self::Hstore => return super::hstore::parse_hstore(text),
             Self::ObjectId => return parse_object_id(text),
             range => return ValueRange::parse(trimmed, range)?.into_value(range),
         };

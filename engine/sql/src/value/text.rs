@@ -414,6 +414,9 @@ impl SqlValue {
                 if *target == SqlType::TEXT_VECTOR || *target == SqlType::TEXT_QUERY {
                     charge(text.len() * super::structured::LEXEME_EXPANSION)?;
                 }
+                if *target == SqlType::HSTORE {
+                    charge(text.len() * super::hstore::PAIR_EXPANSION)?;
+                }
                 kind.parse(text)?
             }
             SqlType::Enum(enum_type) => match enum_type.labels.iter().position(|it| it == text) {

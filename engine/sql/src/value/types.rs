@@ -328,6 +328,7 @@ impl SqlType {
             }
             (Structured(StructuredType::Bits(_)), Int4 | Int8) => Explicit,
             (Int2 | Int4 | Int8, Bytea) | (Bytea, Int2 | Int4 | Int8) => Explicit,
+            (Structured(StructuredType::Hstore), Json | Jsonb) => Explicit,
             (Int4, Bool) | (Bool, Int4) | (Jsonb, Bool) => Explicit,
             (Jsonb, _) if to == TypeCategory::Number => Explicit,
             _ if to == TypeCategory::String => Assignment,

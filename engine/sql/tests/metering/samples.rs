@@ -78,6 +78,10 @@ pub(crate) fn list_samples(sql_type: &SqlType) -> Vec<SqlValue> {
             let paths = ["$.**.**", "$.**.keyvalue()", "$[*].string().datetime()", "$[*].double()"];
             paths.map(str::to_owned).into()
         }
+        SqlType::Structured(StructuredType::Hstore) => {
+            let pairs: Vec<_> = (0..ITEMS).map(|n| format!("k{n}=>v")).collect();
+            vec![String::new(), pairs.join(",")]
+        }
         SqlType::Vector(_) => vec!["[0]".to_owned(), repeat_item("[", "1e38", "]")],
         _ => SCALARS.split('|').map(str::to_owned).collect(),
     };

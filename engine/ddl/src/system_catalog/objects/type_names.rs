@@ -84,7 +84,10 @@ impl CatalogSnapshot {
         let types = self.types();
         let entry = match (standard, &schema) {
             (Some((_, internal)), _) => types.find(PG_CATALOG, internal),
-            _ if EXTENSION_TYPES.contains(&name.as_str()) => types.find(EXTENSIONS_SCHEMA, &name),
+            _ if EXTENSION_TYPES.contains(&name.as_str()) => {
+                let own = schema.as_ref().and_then(|schema| types.find(schema, &name));
+                own.or_else(|| types.find(EXTENSIONS_SCHEMA, &name))
+            }
             (None, Some(schema)) => types.find(schema, &name),
             (None, None) => types.search(&name, path),
         }?;

@@ -15,7 +15,7 @@ use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
 /// The types that have the name of their extension. SQL can name them in any schema.
-pub(super) const EXTENSION_TYPES: [&str; 2] = ["citext", "vector"];
+pub(super) const EXTENSION_TYPES: [&str; 3] = ["citext", "hstore", "vector"];
 pub(super) const DEFAULT_COLLATION_OID: Oid = 100;
 pub(super) const C_COLLATION_OID: Oid = 950;
 
@@ -126,7 +126,7 @@ fn contains_type(used: &SqlType, name: &str) -> bool {
     match used {
         SqlType::Array(element) => contains_type(element, name),
         SqlType::Row(row) => row.fields().iter().any(|(_, field)| contains_type(field, name)),
-        SqlType::Citext | SqlType::Vector(_) => used.to_string() == name,
+        SqlType::Citext | SqlType::Structured(_) | SqlType::Vector(_) => used.to_string() == name,
         _ => false,
     }
 }
@@ -144,6 +144,8 @@ impl CatalogSnapshot {
                         collation: DEFAULT_COLLATION_OID,
                         ..TypeEntry::new(oid, key, "citextin")
                     }
+                } else if name == "hstore" {
+                    TypeEntry::new(oid, key, "hstore_in")
                 } else {
                     TypeEntry::new(oid, key, "vector_in")
                 });

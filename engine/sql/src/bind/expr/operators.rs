@@ -99,6 +99,11 @@ impl QueryBinder<'_> {
             {
                 common = Some(SqlType::TEXT_QUERY)
             }
+            ("||", _)
+                if types.contains(&&SqlType::HSTORE) && types.contains(&&SqlType::Unknown) =>
+            {
+                common = Some(SqlType::HSTORE)
+            }
             // In `text @@ text`, the right side is plain words.
             ("@@", [_, _]) if types.iter().all(is_string) && *types[0] != SqlType::Dynamic => {
                 let words = operands.split_off(1);

@@ -21,6 +21,7 @@ mod arrays;
 mod crypto;
 mod effects;
 mod hashids;
+mod hstore;
 mod json;
 mod networks;
 mod numbers;
@@ -437,6 +438,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         numbers::discrete_math::register,
         text::fuzzy::register,
         hashids::register,
+        hstore::register,
         session::identity::register,
         services::jobs::register,
         json::register,

@@ -16,6 +16,7 @@ use crate::value::datetime::time::{
     DAY, HOUR, INFINITY, SECOND, check_date, check_timestamp, out_of_range, round_timestamp,
 };
 use crate::value::dimensions::{check_dimension_count, count_elements};
+use crate::value::hstore::{build_hstore, build_pair};
 use crate::value::range::{ValueRange, find_element_type};
 use crate::value::structured::{build_point, build_zoned_time};
 use crate::value::text::{build_vector, encode_hex};
@@ -156,6 +157,16 @@ impl<'b> BinaryInput<'b, '_> {
             }
             StructuredType::TextVector => read_text_vector(&mut self.reader)?,
             StructuredType::TextQuery => read_text_query(&mut self.reader)?,
+            StructuredType::Hstore => {
+                let mut pairs = Vec::new();
+                for _ in 0..self.reader.read_u32()? {
+                    let key = self.read_field(&SqlType::Text)?;
+                    pairs.push(build_pair(&key, &self.read_field(&SqlType::Text)?)?);
+                }
+                let map = build_hstore(pairs);
+                (self.charge)(map.measure().0)?;
+                return Ok(map);
+            }
             StructuredType::JsonPath => self.read_json_text()?.to_owned(),
             StructuredType::Int4Range
             | StructuredType::Int8Range

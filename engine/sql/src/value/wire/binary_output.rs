@@ -136,6 +136,7 @@ impl ValueEncoder<'_> {
             }
             StructuredType::TextVector => write_text_vector(&content.text, output),
             StructuredType::TextQuery => write_text_query(&value.text_query().query, output),
+            StructuredType::Hstore => write_hstore(value, output),
             StructuredType::JsonPath => {
                 output.push(JSON_VERSION);
                 append_text(value, output);
@@ -176,6 +177,17 @@ impl ValueEncoder<'_> {
             self.encode_field(&bound.value, output)?;
         }
         Ok(())
+    }
+}
+
+/// Writes the number of pairs, and then each string after its length, which is -1 for a null.
+fn write_hstore(map: &SqlValue, output: &mut Vec<u8>) {
+    let pairs = map.hstore().members();
+    output.extend((pairs.len() as u32).to_be_bytes());
+    for string in pairs.iter().flat_map(|(key, value)| [Some(key.clone()), value.to_text()]) {
+        let length: i32 = string.as_ref().map_or(-1, |it| it.len() as i32);
+        output.extend(length.to_be_bytes());
+        output.extend_from_slice(string.as_deref().unwrap_or_default().as_bytes());
     }
 }
 

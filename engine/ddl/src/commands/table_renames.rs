@@ -38,7 +38,7 @@ impl DefinitionReader {
             primary_key: table.primary_key.clone(),
             primary_key_name: format!("{FORMER_TABLE}_pkey"),
             // They determine how their columns are stored, and deletes must still cascade.
-            foreign_keys: table.foreign_keys.clone(),
+            foreign_keys: table.list_whole_keys().cloned().collect(),
             inexact_columns: std::mem::take(&mut table.inexact_columns),
             has_row_security: true,
             origin: table.origin,

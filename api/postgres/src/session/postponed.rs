@@ -2,7 +2,7 @@
 //! them. Each is authorized as if the client had sent it.
 
 use aerodb_proto::{SqlPostponedStatement, SqlResultSet};
-use aerodb_sql::{ConnectionSettings, SqlResult, TemporaryFunctions};
+use aerodb_sql::{ConnectionSettings, SqlError, SqlResult, TemporaryFunctions};
 use futures::FutureExt;
 
 use super::DatabaseSession;
@@ -47,6 +47,12 @@ impl DatabaseSession {
         }
         let query = BoundQuery { verb: "DO", text: &text, ..BoundQuery::default() };
         let is_point = false;
-        self.run_in_transaction(&query, is_point).await.map(drop)
+        let settings = self.variables.settings.clone();
+        self.run_in_transaction(&query, is_point).await?;
+        if self.variables.settings != settings {
+            let what = "changing a setting in a write that follows a function's definition";
+            return Err(SqlError::unsupported(what, "Run the write in a separate statement."));
+        }
+        Ok(())
     }
 }

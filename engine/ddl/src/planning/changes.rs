@@ -650,10 +650,11 @@ fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut
     for function in catalog.functions().filter(|function| !known.contains(function.source())) {
         for missing in catalog.list_missing_calls(function) {
             let name = function.name().1;
-            reader.notify(
-                "warning",
-                format!("function {name} uses {missing}, which is not available"),
-            );
+            let used = match missing.strip_suffix(" in a function") {
+                Some(verb) => format!("{verb}, which only a connection or a script can run"),
+                None => format!("{missing}, which is not available"),
+            };
+            reader.notify("warning", format!("function {name} uses {used}"));
         }
     }
 }

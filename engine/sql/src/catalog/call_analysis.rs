@@ -169,7 +169,7 @@ impl SqlCatalog {
 
     /// Whether the code in `pending` or a function that it calls passes `test`. Follows calls by
     /// name alone, to every overload in every schema, so it never misses one.
-    fn reaches<'a>(
+    pub(crate) fn reaches<'a>(
         &'a self,
         mut pending: Vec<&'a SyntaxSummary>,
         test: impl Fn(&SyntaxSummary) -> bool,

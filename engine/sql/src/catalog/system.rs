@@ -305,11 +305,7 @@ impl SqlSession<'_> {
         result: &SqlType,
         path: SearchPath<'_>,
     ) -> SqlResult<SqlValue> {
-        if let [SqlValue::Text(object)] = arguments
-            && (name.starts_with("to_reg") || name == "regclass")
-        {
-            self.check_postponed_name(object)?;
-        }
+        self.check_postponed_lookup(name, arguments)?;
         if let ("to_regclass" | "regclass", [SqlValue::Text(relation)]) = (name, arguments)
             && let Some(temporary) = self.identify_temporary(relation, path)
         {

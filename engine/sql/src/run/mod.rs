@@ -288,6 +288,9 @@ impl SqlSession<'_> {
             self.late_reads.slept_micros = connection.sleep_micros;
         }
         let result = run(self, query, &mut frame).and_then(|result| {
+            if !self.postponed.is_empty() {
+                self.check_postponed_order(context, query)?;
+            }
             first_write
                 .map(|first_write| self.finish_statement(first_write, frame.events))
                 .transpose()?;

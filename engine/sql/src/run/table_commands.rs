@@ -103,10 +103,13 @@ impl SqlSession<'_> {
                 self.temporary.create(indexed, rows, properties, &mut self.meter)?;
             }
             TableCommand::Drop { tables, is_optional } => {
+                let start = self.temporary.now();
                 for name in tables {
                     if let Some(table) = self.find_temporary(name, context.path)? {
                         self.remove_temporary(&table)?;
                     } else if self.catalog.has_relation(name, context.path) {
+                        // The whole statement runs again, and must not find a permanent namesake.
+                        self.temporary.roll_back(start);
                         return Ok(None);
                     } else if !is_optional {
                         bail!(sqlstate::UNDEFINED_TABLE, "table \"{name}\" does not exist");

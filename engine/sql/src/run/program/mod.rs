@@ -436,7 +436,15 @@ impl SqlSession<'_> {
         } else {
             self.meter.spend(8)?;
             let earlier_cursors: Vec<usize> = run.cursors.keys().copied().collect();
-            let outcome = self.with_savepoint(|session| session.run_statements(run, &block.body));
+            let postponed_count = self.postponed.len();
+            let outcome = self.with_savepoint(|session| {
+                session.run_statements(run, &block.body).map_err(|error| {
+                    if block.handlers.iter().any(|(codes, _)| is_caught_by(codes, &error)) {
+                        return session.bypass_handlers(error, postponed_count);
+                    }
+                    error
+                })
+            });
             for (variable, cursor) in &mut run.cursors {
                 if outcome.is_err() && !earlier_cursors.contains(variable) {
                     // The rollback has undone what opening the cursor wrote.

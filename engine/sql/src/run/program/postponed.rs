@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::ProgramRun;
 use crate::base::limits::too_complex;
 use crate::base::quoting::{quote_always, quote_string};
-use crate::base::{SqlError, SqlResult};
+use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::system::find_relation;
 use crate::plan::BoundQuery;
 use crate::run::connection::ConnectionSettings;
@@ -19,7 +19,7 @@ use crate::syntax::mentions::read_name;
 use crate::syntax::plpgsql::ADMINISTRATIVE_VERBS;
 use crate::syntax::program::{QueryId, refuse_in_function};
 use crate::syntax::tokens::{TokenCursor, tokenize};
-use crate::syntax::tree::QualifiedName;
+use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::value::{SqlType, SqlValue};
 
 /// The `routine` of the error for a definition that its caller could run through the planner.
@@ -30,7 +30,18 @@ const POSTPONED_STATEMENTS_MAX: usize = 1_000;
 const ADDITIONS: [&str; 6] =
     ["create table", "create index", "create unique index", "create schema", "comment", "grant"];
 const WRITE_VERBS: [&str; 4] = ["insert", "update", "delete", "merge"];
+/// The definitions that can change an expression which names no relation or function.
+const CONVERSION_CHANGES: [&str; 5] =
+    ["alter domain", "create cast", "drop cast", "create operator", "drop operator"];
 const SEQUENCE_FUNCTIONS: [&str; 4] = ["nextval", "setval", "currval", "lastval"];
+
+/// What a postponed statement can change.
+#[derive(Clone, Copy, PartialEq)]
+enum ChangeScope {
+    NamedRelations,
+    AnyObject,
+    AnyExpression,
+}
 
 /// What runs the definitions of functions.
 #[derive(Clone, Copy, PartialEq)]
@@ -50,8 +61,7 @@ pub struct PostponedStatement {
     /// The settings of the function at that point.
     pub settings: ConnectionSettings,
     names: BTreeSet<String>,
-    /// Whether it is one of the [`ADDITIONS`].
-    is_addition: bool,
+    scope: ChangeScope,
 }
 
 /// The identifiers of `source`, and whether it starts with one of `verbs`.
@@ -116,7 +126,8 @@ impl SqlSession<'_> {
             {
                 return Ok(false);
             }
-            return self.host.apply_definition(source).map(|()| true);
+            // This session keeps its outdated catalog, so the statement is recorded too.
+            self.host.apply_definition(source)?;
         }
         if self.postponed.len() >= POSTPONED_STATEMENTS_MAX {
             return Err(too_complex("postponed_statements_max", POSTPONED_STATEMENTS_MAX));
@@ -129,9 +140,15 @@ impl SqlSession<'_> {
         settings.set("search_path", Some(path.as_str()), SettingLifetime::Transaction)?;
         self.meter.hold_for_session(source.len() + settings.count_bytes())?;
         let (names, has_verb) = scan_source(source, &ADDITIONS)?;
-        let is_addition = has_verb && !names.contains("as");
+        let scope = if has_verb && !names.contains("as") {
+            ChangeScope::NamedRelations
+        } else if scan_source(source, &CONVERSION_CHANGES)?.1 {
+            ChangeScope::AnyExpression
+        } else {
+            ChangeScope::AnyObject
+        };
         let source = source.to_owned();
-        self.postponed.push(PostponedStatement { source, settings, names, is_addition });
+        self.postponed.push(PostponedStatement { source, settings, names, scope });
         self.write_count += 1;
         Ok(true)
     }
@@ -248,22 +265,70 @@ impl SqlSession<'_> {
         if self.postponed.is_empty() { error } else { refuse_dependent_query(Some(&error)) }
     }
 
-    fn can_change(&self, name: &QualifiedName) -> bool {
-        self.postponed.iter().any(|it| !it.is_addition || it.names.contains(&name.name))
+    /// Keeps `error` from the handlers of a block, if the delay can have caused it or hidden an
+    /// earlier one. The block has started with `earlier_count` postponed statements.
+    pub(super) fn bypass_handlers(&self, error: SqlError, earlier_count: usize) -> SqlError {
+        let is_certain = self.postponed.len() == earlier_count
+            && (earlier_count == 0 || error.code == sqlstate::RAISE_EXCEPTION);
+        if is_certain { error } else { refuse_dependent_query(Some(&error)) }
     }
 
-    /// Whether a postponed statement can change a relation that the program names anywhere.
-    fn names_changed_relation(&self, context: &QueryContext<'_>) -> bool {
-        context.program.summary.relations.iter().any(|name| {
-            self.can_change(name) || !matches!(find_relation(name, context.path), Ok(None))
+    fn can_change(&self, name: &QualifiedName) -> bool {
+        self.postponed.iter().any(|it| {
+            // A table's indexes and sequences are named after it.
+            let is_derived = ["_pkey", "_key", "_idx", "_seq", "_excl"]
+                .iter()
+                .any(|suffix| name.name.trim_end_matches(char::is_numeric).ends_with(suffix));
+            it.scope != ChangeScope::NamedRelations || it.names.contains(&name.name) || is_derived
         })
     }
 
-    /// Fails if a postponed statement can create or drop the object `name`.
-    pub(crate) fn check_postponed_name(&self, name: &str) -> SqlResult<()> {
-        let is_unchanged = self.postponed.is_empty()
-            || QualifiedName::parse(name).is_ok_and(|name| !self.can_change(&name));
-        if is_unchanged { Ok(()) } else { Err(refuse_dependent_query(None)) }
+    /// Whether a postponed statement can change a relation that the program names anywhere. This
+    /// includes the functions that it calls, because they can be inlined.
+    fn names_changed_relation(&self, context: &QueryContext<'_>) -> bool {
+        self.catalog.reaches(vec![&context.program.summary], |summary| {
+            summary.relations.iter().any(|name| {
+                self.can_change(name) || !matches!(find_relation(name, context.path), Ok(None))
+            })
+        })
+    }
+
+    /// Whether a postponed statement can change a function that `summary` calls.
+    fn calls_changed_function(&self, context: &QueryContext<'_>, summary: &SyntaxSummary) -> bool {
+        let mut changes =
+            self.postponed.iter().filter(|it| it.scope != ChangeScope::NamedRelations);
+        changes.any(|PostponedStatement { names, .. }| {
+            summary.calls.iter().any(|call| {
+                if !names.contains(&call.name) {
+                    return call.name.starts_with("enum_") && names.contains("type");
+                }
+                names.contains("function")
+                    || !self.catalog.find_functions(call, context.path).is_empty()
+            })
+        })
+    }
+
+    fn calls_changed_sequence(&self, summary: &SyntaxSummary) -> bool {
+        let mut calls = summary.calls.iter();
+        calls.any(|call| SEQUENCE_FUNCTIONS.contains(&call.name.as_str()) && self.can_change(call))
+    }
+
+    /// Fails if a postponed statement can change the result of a function that reads the catalog.
+    pub(crate) fn check_postponed_lookup(
+        &self,
+        function: &str,
+        arguments: &[SqlValue],
+    ) -> SqlResult<()> {
+        if self.postponed.is_empty() {
+            return Ok(());
+        }
+        if let [SqlValue::Text(object)] = arguments
+            && (function.starts_with("to_reg") || function == "regclass")
+            && QualifiedName::parse(object).is_ok_and(|name| !self.can_change(&name))
+        {
+            return Ok(());
+        }
+        Err(refuse_dependent_query(None))
     }
 
     /// Fails if the result of `query` can depend on a postponed statement.
@@ -273,15 +338,31 @@ impl SqlSession<'_> {
         context: &QueryContext<'_>,
         query: &BoundQuery,
     ) -> SqlResult<()> {
-        let calls_changed = context.program.summary.calls.iter().any(|call| {
-            if SEQUENCE_FUNCTIONS.contains(&call.name.as_str()) {
-                return query.is_volatile && self.can_change(call);
-            }
-            self.postponed.iter().any(|it| !it.is_addition && it.names.contains(&call.name))
-                && !self.catalog.find_functions(call, context.path).is_empty()
-        });
-        let uses_changed = query.uses_tables && self.names_changed_relation(context);
-        if calls_changed || uses_changed || !query.views.is_empty() {
+        let summary = &context.program.summary;
+        if self.postponed.iter().any(|it| it.scope == ChangeScope::AnyExpression)
+            || !query.views.is_empty()
+            || (query.uses_tables && self.names_changed_relation(context))
+            || (query.is_volatile && self.calls_changed_sequence(summary))
+            || self.catalog.reaches(vec![summary], |it| self.calls_changed_function(context, it))
+        {
+            return Err(refuse_dependent_query(None));
+        }
+        Ok(())
+    }
+
+    /// Fails if `query`, which has just run, can have overtaken a statement that its own functions
+    /// or `BEFORE` triggers have postponed. Its reads have used an earlier snapshot anyway.
+    #[cold]
+    pub(in crate::run) fn check_postponed_order(
+        &self,
+        context: &QueryContext<'_>,
+        query: &BoundQuery,
+    ) -> SqlResult<()> {
+        let summary = &context.program.summary;
+        if (query.is_write && summary.relations.iter().any(|name| self.can_change(name)))
+            || (query.is_volatile && self.calls_changed_sequence(summary))
+            || self.calls_changed_function(context, summary)
+        {
             return Err(refuse_dependent_query(None));
         }
         Ok(())

@@ -266,6 +266,8 @@ pub struct SqlMeter {
     pub(crate) function_bytes: usize,
     session_bytes: usize,
     lease: MemoryLease,
+    /// Set if the statement may have large temporary tables.
+    pub(crate) table_allowance: Option<super::memory_pool::TableAllowance>,
     /// The parts of the system catalog whose building has been charged.
     pub(crate) catalog_builds: std::collections::BTreeSet<(u32, u32)>,
     /// The path of the running scan.
@@ -291,6 +293,7 @@ impl SqlMeter {
             function_bytes: 0,
             session_bytes: 0,
             lease: MemoryLease::default(),
+            table_allowance: None,
             path: None,
             missing_index: None,
             catalog_builds: Default::default(),
@@ -432,6 +435,14 @@ impl SqlMeter {
     pub(crate) fn count_request(&mut self, bytes: usize) -> SqlResult<()> {
         self.count_write(bytes)?;
         self.spend(bytes / BYTES_PER_STEP)
+    }
+
+    /// Counts the memory of a temporary table, which raises the limit while the allowance can grow.
+    pub(crate) fn hold_for_table(&mut self, bytes: usize) -> SqlResult<()> {
+        if self.table_allowance.as_mut().is_some_and(|it| it.try_grow(bytes)) {
+            self.limits.memory_bytes_max = self.limits.memory_bytes_max.saturating_add(bytes);
+        }
+        self.hold_for_session(bytes)
     }
 
     /// Counts memory that is never released.

@@ -2,9 +2,10 @@
 //!
 //! The pool is thread-local, because policies run SQL deep inside any kind of read. Only query
 //! threads have one. The engine's decide phase, which executes writes, does not, so the result of a
-//! write never depends on the load.
+//! write depends on the load only if it needs a [`TableAllowance`].
 
 use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::base::{ErrorKind, SqlError, SqlResult, sqlstate};
 
@@ -12,6 +13,10 @@ use crate::base::{ErrorKind, SqlError, SqlResult, sqlstate};
 pub const FREE_QUERY_BYTES: usize = 2 << 20;
 /// Memory is reserved in multiples of this.
 const RESERVATION_BYTES: usize = 2 << 20;
+/// The sum of all [`TableAllowance`]s.
+const TABLE_ALLOWANCE_BYTES_MAX: usize = 512 << 20;
+
+static FREE_ALLOWANCE_BYTES: AtomicUsize = AtomicUsize::new(TABLE_ALLOWANCE_BYTES_MAX);
 
 struct MemoryPool {
     /// The sum of the live leases.
@@ -105,5 +110,33 @@ impl MemoryPool {
         self.available_bytes += missing;
         self.leased_bytes += bytes;
         true
+    }
+}
+
+/// The memory that a statement has for the rows of temporary tables, beyond its own limit. Writes
+/// have no pool, so it comes from one budget for the process.
+#[derive(Debug, Default)]
+pub(crate) struct TableAllowance(usize);
+
+impl TableAllowance {
+    /// Adds `bytes`, unless the budget lacks them.
+    pub(super) fn try_grow(&mut self, bytes: usize) -> bool {
+        let order = Ordering::Relaxed;
+        let mut free = FREE_ALLOWANCE_BYTES.load(order);
+        while let Some(rest) = free.checked_sub(bytes) {
+            let Err(current) = FREE_ALLOWANCE_BYTES.compare_exchange(free, rest, order, order)
+            else {
+                self.0 += bytes;
+                return true;
+            };
+            free = current;
+        }
+        false
+    }
+}
+
+impl Drop for TableAllowance {
+    fn drop(&mut self) {
+        FREE_ALLOWANCE_BYTES.fetch_add(self.0, Ordering::Relaxed);
     }
 }

@@ -200,7 +200,7 @@ impl TableRows {
             (0..self.indexes.len()).map(|at| self.read_indexed(at, &values)).collect();
         for stored in keys.iter().chain([&values]) {
             meter.spend(WRITE_STEPS)?;
-            meter.hold_for_session(size_of::<RowVersion>() + SqlValue::count_bytes(stored))?;
+            meter.hold_for_table(size_of::<RowVersion>() + SqlValue::count_bytes(stored))?;
         }
         for (index, key) in self.indexes.iter_mut().zip(keys) {
             index.insert((key, self.versions.len()));
@@ -366,7 +366,7 @@ impl TemporaryTables {
     ) -> SqlResult<()> {
         let table = self.locate(table)?;
         let rows = &mut self.tables[table];
-        meter.hold_for_session(2 * size_of::<TableChange>())?;
+        meter.hold_for_table(2 * size_of::<TableChange>())?;
         if let Some(old) = old {
             let number: usize = old.key.parse().unwrap_or(usize::MAX);
             let version = rows.versions.partition_point(|row| row.number < number);

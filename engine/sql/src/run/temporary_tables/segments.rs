@@ -1,7 +1,7 @@
 //! Keeps the rows of a large temporary table in immutable *segments*, which travel separately.
 //!
 //! The client's node has all segments. A statement receives only those of the tables that it can
-//! read, and returns only those that it has written. Loading in batches takes linear time.
+//! read, and returns only those that it has written. Inserts need none without unique keys.
 
 use std::sync::Arc;
 
@@ -20,8 +20,6 @@ use crate::value::SqlValue;
 const SEGMENT_BYTES: usize = 1 << 20;
 /// The largest packed size of the rows after the last segment, which travel with every statement.
 const TAIL_BYTES_MAX: usize = 16 << 10;
-/// The memory of a statement that uses temporary tables, whose rows cannot move to a file.
-const STATEMENT_MEMORY_BYTES_MAX: usize = 512 << 20;
 
 /// Consecutive rows of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,13 +156,13 @@ impl TableRows {
 }
 
 impl SqlSession<'_> {
-    /// Raises the memory limit of a connection's statement that has no limit on its work.
+    /// Gives an allowance to a connection's statement that has no limit on its work.
     pub(crate) fn allow_large_tables(&mut self) {
-        let limits = &mut self.meter.limits;
+        let limits = &self.meter.limits;
         if self.connection.is_some_and(|it| it.accepts_segments)
             && (limits.is_timed || limits.is_streaming())
         {
-            limits.memory_bytes_max = limits.memory_bytes_max.max(STATEMENT_MEMORY_BYTES_MAX);
+            self.meter.table_allowance.get_or_insert_default();
         }
     }
 }

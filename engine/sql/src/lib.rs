@@ -72,6 +72,7 @@ pub use run::program::dynamic::BlockQuery;
 pub use run::program::postponed::{PostponedStatement, UNPLANNED_DEFINITION};
 pub use run::session_state::SessionState;
 pub use run::stream::ResultSink;
+pub use run::temporary_tables::keys::SegmentKeys;
 pub use run::temporary_tables::saved::{SavedTable, SavedTables};
 pub use run::temporary_tables::segments::{RowSegment, SegmentTransfer};
 pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};

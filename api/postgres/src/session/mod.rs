@@ -102,6 +102,7 @@ pub struct DatabaseSession {
     memory: Arc<ByteQuota>,
     /// Accounts for `variables` and the channels of `listener`.
     state_memory: QuotaLease,
+    segment_keys: aerodb_sql::SegmentKeys,
     leader: LeaderConnection,
     /// The settings and sequence values. The leader has a copy only during a transaction.
     variables: ConnectionState,
@@ -150,6 +151,7 @@ impl DatabaseSession {
             activity,
             process_id,
             state_memory: memory.open_lease(),
+            segment_keys: Default::default(),
             memory,
             variables: ConnectionState::default(),
             initial_settings: ConnectionSettings::default(),

@@ -434,6 +434,9 @@ impl DatabaseSession {
         let mut results = sent.map_err(|error| self.blame_description(error))?;
         self.fetch_segments(&mut results).await?;
         let result = self.accept_results(results).await?;
+        if self.variables.temporary_tables.has_segments() {
+            Box::pin(self.check_segment_keys()).await?;
+        }
         self.confirm_description().await?;
         // A sleep sends further steps.
         if result.connection.as_ref().is_some_and(|it| it.keeps_settings && it.sleep_micros == 0)

@@ -77,6 +77,14 @@ impl DatabaseSession {
         Ok(())
     }
 
+    /// Checks new rows against the unique keys in the segments, which an insert does not receive.
+    pub(super) async fn check_segment_keys(&mut self) -> SqlResult<()> {
+        let keys = std::mem::take(&mut self.segment_keys);
+        let tables = self.variables.temporary_tables.clone();
+        self.segment_keys = self.run_on_thread(move || keys.check(&tables)).await?;
+        Ok(())
+    }
+
     /// Runs a step that has no statement, and only moves data.
     pub(super) async fn run_transfer(&mut self, call: SqlConnectionCall) -> SqlResult<SqlResults> {
         let request = RunSql { connection: Some(Box::new(call)), ..RunSql::default() };

@@ -4,6 +4,7 @@
 //! Rows are versioned: an update deletes one version and appends another. The length of the undo
 //! log is the clock for savepoints and for the snapshots of statements.
 
+pub(crate) mod keys;
 pub(crate) mod listing;
 mod packing;
 pub(crate) mod saved;
@@ -20,7 +21,7 @@ use self::segments::RowSegment;
 use self::serials::{SerialColumn, SerialCounters};
 use crate::base::profile::ScanPath;
 use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
-use crate::catalog::{SqlTable, TableField};
+use crate::catalog::{IndexDefinition, SqlTable, TableField};
 use crate::plan::host::{ScanCondition, ScanOperator, ScanPage, ScanRequest, StoredRow};
 use crate::plan::{BoundQuery, ScanPlan};
 use crate::run::SqlSession;
@@ -115,6 +116,23 @@ fn find_equal_value(conditions: &[ScanCondition<'_>], field: &TableField) -> Opt
     })
 }
 
+/// Extracts the key of `index` from a row's `values`.
+fn read_key(index: &IndexDefinition, values: &[SqlValue]) -> Vec<SqlValue> {
+    let read = |field: &TableField| match field {
+        TableField::Column(at) => values[*at].clone(),
+        TableField::Undeclared(_) => SqlValue::Null,
+    };
+    index.fields.iter().map(read).collect()
+}
+
+fn report_duplicate_key(index: &IndexDefinition) -> SqlError {
+    let error = error!(
+        sqlstate::UNIQUE_VIOLATION,
+        "duplicate key value violates unique constraint \"{}\"", index.name
+    );
+    error.with_constraint(&index.name)
+}
+
 impl TableRows {
     fn new(table: Arc<SqlTable>, properties: TableProperties) -> Self {
         Self {
@@ -129,15 +147,6 @@ impl TableRows {
             lost_versions: 0,
             lost_rows: 0,
         }
-    }
-
-    /// Extracts the key of `index` from a row's `values`.
-    fn read_indexed(&self, index: usize, values: &[SqlValue]) -> Vec<SqlValue> {
-        let read = |field: &TableField| match field {
-            TableField::Column(at) => values[*at].clone(),
-            TableField::Undeclared(_) => SqlValue::Null,
-        };
-        self.table.definition.indexes[index].fields.iter().map(read).collect()
     }
 
     /// The versions whose values in `index` start with `prefix`.
@@ -168,11 +177,14 @@ impl TableRows {
         time: usize,
         meter: &mut SqlMeter,
     ) -> SqlResult<Option<StoredRow>> {
-        let key = self.read_indexed(index, values);
+        let key = read_key(&self.table.definition.indexes[index], values);
         if key.iter().any(SqlValue::is_null) {
             return Ok(None);
         }
-        self.require_values()?;
+        // The client's node checks the segments that it has not sent.
+        if self.lost_rows > 0 {
+            self.require_values()?;
+        }
         let versions = self.look_up(index, &key);
         meter.spend(WRITE_STEPS + versions.len() / VERSIONS_PER_STEP)?;
         Ok(versions.into_iter().find_map(|version| self.read(version, time)))
@@ -189,15 +201,11 @@ impl TableRows {
             if index.kind != IndexKind::Plain
                 && self.find_duplicate(at, &values, time, meter)?.is_some()
             {
-                let error = error!(
-                    sqlstate::UNIQUE_VIOLATION,
-                    "duplicate key value violates unique constraint \"{}\"", index.name
-                );
-                return Err(error.with_constraint(&index.name));
+                return Err(report_duplicate_key(index));
             }
         }
         let keys: Vec<_> =
-            (0..self.indexes.len()).map(|at| self.read_indexed(at, &values)).collect();
+            self.table.definition.indexes.iter().map(|index| read_key(index, &values)).collect();
         for stored in keys.iter().chain([&values]) {
             meter.spend(WRITE_STEPS)?;
             meter.hold_for_table(size_of::<RowVersion>() + SqlValue::count_bytes(stored))?;
@@ -353,7 +361,9 @@ impl TemporaryTables {
         values: &[SqlValue],
         meter: &mut SqlMeter,
     ) -> SqlResult<Option<StoredRow>> {
-        self.tables[self.locate(table)?].find_duplicate(index, values, self.now(), meter)
+        let rows = &self.tables[self.locate(table)?];
+        rows.require_segments()?;
+        rows.find_duplicate(index, values, self.now(), meter)
     }
 
     /// Inserts (no `old`), updates or deletes (no `new`) a row.

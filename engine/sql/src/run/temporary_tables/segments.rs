@@ -1,7 +1,7 @@
 //! Keeps the rows of a large temporary table in immutable *segments*, which travel separately.
 //!
 //! The client's node has all segments. A statement receives only those of the tables that it can
-//! read, and returns only those that it has written. Inserts need none without unique keys.
+//! read, and returns only those that it has written. Loading in batches takes linear time.
 
 use std::sync::Arc;
 
@@ -12,8 +12,7 @@ use crate::base::SqlResult;
 use crate::catalog::SqlCatalog;
 use crate::run::SqlSession;
 use crate::syntax::facts::{CodeFacts, CodeFeature};
-use crate::syntax::keywords::IndexKind;
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tokens::{TokenCursor, is_token, tokenize};
 use crate::value::SqlValue;
 
 /// A segment ends once its unpacked rows take this much memory.
@@ -60,12 +59,11 @@ impl SavedTable {
         })
     }
 
-    /// Whether an insert needs no earlier rows, either to check a key or to convert an enum.
+    /// Whether an insert needs no earlier rows to convert an enum.
     fn can_append(&self, catalog: &SqlCatalog) -> SqlResult<bool> {
         let (definition, _) = unpack_definition(self)?;
         let mut types = definition.columns.iter().map(|column| &column.column_type);
-        Ok(definition.indexes.iter().all(|index| index.kind == IndexKind::Plain)
-            && types.all(|former| catalog.refresh_enum(former) == *former))
+        Ok(types.all(|former| catalog.refresh_enum(former) == *former))
     }
 }
 
@@ -106,6 +104,8 @@ impl SavedTables {
         if source.is_empty() || start.is_at("do") || opaque.iter().any(|it| facts.has(*it)) {
             return Ok(self.list_transfers());
         }
+        let is_plain_insert =
+            start.is_at("insert") && !tokens.iter().any(|it| is_token(&it.token, "conflict"));
         let mut needed = Vec::new();
         for table in &self.0 {
             // Policies, defaults and cascades can run functions that the facts do not include.
@@ -116,7 +116,7 @@ impl SavedTables {
             });
             let is_read = facts.reads.iter().any(|it| it.name == table.name);
             let is_written = facts.writes.iter().any(|it| it.name == table.name);
-            let only_appends = start.is_at("insert") && table.can_append(catalog)?;
+            let only_appends = is_plain_insert && table.can_append(catalog)?;
             if is_used_by_function || is_read || (is_written && !only_appends) {
                 needed.extend(table.list_transfers());
             }

@@ -84,6 +84,7 @@ pub use syntax::commands::jobs::split_job_command;
 pub use syntax::commands::session_commands::{
     DiscardTarget, SessionCommand, SettingChange, TransactionCommand, parse_session_script,
 };
+pub use syntax::commands::table_copies::rewrite_select_into;
 pub use syntax::dialect::MeteredDialect;
 pub use syntax::facts::{CodeFacts, CodeFeature};
 pub use syntax::keywords::{

@@ -194,7 +194,12 @@ impl DatabaseSession {
                 let sink = if let Some(block) =
                     self.variables.temporary_tables.redirect_definition(text)?
                 {
-                    let query = BoundQuery { verb: "DO", text: &block, ..BoundQuery::default() };
+                    let query = BoundQuery {
+                        verb: "DO",
+                        text: &block,
+                        statement: Some(run.statement),
+                        ..BoundQuery::default()
+                    };
                     Box::pin(self.run_query(&query, sink)).await?.sink
                 } else if TemporaryFunctions::is_changed_by(text) {
                     Box::pin(self.define_temporary_function(text, tag)).await?;

@@ -7,7 +7,7 @@ use aerodb_ddl::{StatementKind, classify_script, read_full_vacuum, split_mixed_s
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     CodeFacts, CodeFeature, DiscardTarget, SessionCommand, SqlError, SqlResult, SqlStatement,
-    TransactionCommand, parse_session_script,
+    TransactionCommand, parse_session_script, rewrite_select_into,
 };
 
 use super::errors::build_hinted_error;
@@ -138,11 +138,14 @@ fn split_statements(script: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
         let start = text.as_ptr().addr() - script.as_ptr().addr();
         preceding_characters += script[offset..start].chars().count();
         offset = start;
+        let mut text = text.to_owned();
         let action = match command {
-            SessionCommand::Planned => classify_planned(text)?,
+            SessionCommand::Planned => {
+                text = rewrite_select_into(&text).unwrap_or(text);
+                classify_planned(&text)?
+            }
             other => StatementAction::Command(other),
         };
-        let text = text.to_owned();
         statements.push(Arc::new(SessionStatement {
             text,
             preceding_characters,

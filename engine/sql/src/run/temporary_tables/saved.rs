@@ -17,6 +17,7 @@ use crate::run::SqlSession;
 use crate::run::connection::ConnectionContext;
 use crate::run::session_state::convert_value;
 use crate::syntax::commands::table_commands::TableCommand;
+use crate::syntax::commands::table_copies::read_permanent_copy;
 use crate::syntax::facts::CodeFacts;
 use crate::syntax::keywords::CommitAction;
 use crate::syntax::rewrite::write_tokens;
@@ -136,7 +137,7 @@ impl SavedTables {
     }
 
     /// If the DDL `source` creates, drops, truncates, extends or indexes a temporary table, returns
-    /// a block that runs it in the interpreter.
+    /// a block that runs it in the interpreter. Likewise if it copies one to a permanent table.
     ///
     /// # Errors
     /// If it uses one in another way, because the DDL planner would look for a permanent table.
@@ -177,6 +178,11 @@ impl SavedTables {
             }
         }
         if let Some(name) = names.iter().find(|name| self.contains(name)) {
+            if let Some((table, block)) = read_permanent_copy(TokenCursor::new(&tokens))
+                && !self.contains(&table)
+            {
+                return Ok(Some(block));
+            }
             refuse!(
                 format!("this statement on the temporary table \"{name}\""),
                 "Use a permanent table."

@@ -8,3 +8,4 @@ pub mod protocol_commands;
 pub(crate) mod session_commands;
 pub(super) mod settings;
 pub(crate) mod table_commands;
+pub(crate) mod table_copies;

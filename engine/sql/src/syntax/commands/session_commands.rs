@@ -3,6 +3,7 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::table_copies::read_select_into;
 use crate::base::lexer::{LexemeKind, take_lexeme};
 use crate::base::quoting::quote_string;
 use crate::base::{SourcePosition, SqlResult};
@@ -167,7 +168,9 @@ fn recognize_plain_query(script: &str) -> Option<(&str, SessionCommand)> {
             (LexemeKind::Space, [space]) => space.is_ascii_whitespace(),
             (LexemeKind::Word, digits @ [b'0'..=b'9', ..]) => digits.iter().all(u8::is_ascii_digit),
             (LexemeKind::Word, word @ [b'a'..=b'z' | b'A'..=b'Z', ..]) => {
-                word.is_ascii() && !word.eq_ignore_ascii_case(b"pgmq")
+                word.is_ascii()
+                    && !word.eq_ignore_ascii_case(b"pgmq")
+                    && !(word.eq_ignore_ascii_case(b"into") && tag == "SELECT")
             }
             // A prefix, as in `X'..'`, changes how a string is read.
             (LexemeKind::String | LexemeKind::QuotedName, _) => {
@@ -191,6 +194,9 @@ fn read_command(cursor: &mut TokenCursor<'_>, text: &str) -> SqlResult<SessionCo
         return Ok(SessionCommand::Planned);
     }
     if let Some(tag) = find_query_tag(cursor.clone()) {
+        if tag == "SELECT" && read_select_into(cursor.clone()).is_some() {
+            return Ok(SessionCommand::Planned);
+        }
         return Ok(SessionCommand::Query(tag));
     }
     if cursor.eat_any(&["prepare transaction", "commit prepared", "rollback prepared"]).is_some() {

@@ -1,6 +1,6 @@
 //! What a login can do, and what the audit log records of it.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use super::{OK, SOON, expect, start_cluster, wait_for_waiter, wait_until_closed};
@@ -45,6 +45,46 @@ async fn a_read_only_login_cannot_write_lock_or_change_its_role() -> Result<()> 
         expect(&reader, "rollback", OK).await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn api_callers_cannot_define_through_functions_or_triggers() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definitions = "create function make(n int) returns int security definer language plpgsql
+          as $$ begin
+            if n = 3 then create table made (id int); else execute 'create table made (id int)';
+            end if;
+            return n;
+          end $$;
+        create function make_for_row() returns trigger security definer language plpgsql
+          as $$ begin perform make(new.id); return new; end $$;
+        create trigger making after insert on test for each row execute function make_for_row();
+        alter table test enable row level security;
+        create policy everyone on test using (true);
+        grant all on test to anon, authenticated;
+        grant execute on function make to anon, authenticated";
+    expect(&owner, definitions, OK).await?;
+    let service = cluster.client(1);
+    let anonymous = service.with_token(None);
+    let account = json!({ "email": "ann@example.com", "password": "Tall-Window-42" });
+    let session = anonymous.post("/auth/v1/signup", &account).await?.ok()?.body;
+    let user = service.with_token(Some(session["access_token"].as_str().context("no token")?));
+    let key = json!({ "name": "device", "kind": "scoped", "collections": ["test"] });
+    let key = service.post("/admin/api-keys", &key).await?.ok()?.body;
+    let scoped = service.with_token(Some(key["key"].as_str().context("no key")?));
+    // A scoped key can already be refused the rights of the function's owner.
+    let codes = [Some("0A000"), Some("42501")];
+    for (client, codes) in [(anonymous, &codes[..1]), (user, &codes[..1]), (scoped, &codes[..])] {
+        for n in [3, 4] {
+            let called = client.call_rpc("make", &json!({ "n": n })).await?;
+            ensure!(codes.contains(&called.code()), "{called}");
+            let inserted = client.post("/rest/v1/test", &json!({ "id": n })).await?;
+            ensure!(codes.contains(&inserted.code()), "{inserted}");
+        }
+    }
+    expect(&owner, "select to_regclass('made') is null", "t").await?;
+    expect(&owner, "insert into test values (3, 0); select count(*) from made", "0").await
 }
 
 #[tokio::test]

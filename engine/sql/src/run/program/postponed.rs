@@ -20,7 +20,7 @@ use crate::syntax::plpgsql::ADMINISTRATIVE_VERBS;
 use crate::syntax::program::{QueryId, refuse_in_function};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
-use crate::value::{SqlType, SqlValue};
+use crate::value::{SqlType, SqlValue, StructuredType};
 
 /// The `routine` of the error for a definition that its caller could run through the planner.
 pub const UNPLANNED_DEFINITION: &str = "UnplannedDefinition";
@@ -76,6 +76,13 @@ fn render_value(value: &SqlValue, value_type: &SqlType) -> Option<(String, Strin
     let type_name = match value_type.element().unwrap_or(value_type) {
         SqlType::Row(_) | SqlType::Record => return None,
         SqlType::Unknown => "text".to_owned(),
+        // Without a length, these types would truncate the value.
+        SqlType::Structured(StructuredType::Char(_)) => {
+            value_type.to_string().replace("character", "bpchar")
+        }
+        SqlType::Structured(StructuredType::Bits(length)) => {
+            value_type.to_string().replace("bit", &format!("bit({length})"))
+        }
         _ => value_type.to_string(),
     };
     let text = if value.is_null() { "null".to_owned() } else { quote_string(&value.to_string()) };

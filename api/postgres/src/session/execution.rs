@@ -197,7 +197,7 @@ impl DatabaseSession {
                     let query = BoundQuery {
                         verb: "DO",
                         text: &block,
-                        statement: Some(run.statement),
+                        statement: Some(run.statement.as_ref()),
                         ..BoundQuery::default()
                     };
                     Box::pin(self.run_query(&query, sink)).await?.sink

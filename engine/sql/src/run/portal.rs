@@ -107,12 +107,11 @@ impl SqlSession<'_> {
     }
 
     /// Hashes the temporary tables that `plan` reads. They keep no versions between statements.
-    fn hash_temporary_rows(&self, plan: &CursorPlan) -> SqlResult<u64> {
+    fn hash_temporary_rows(&mut self, plan: &CursorPlan) -> SqlResult<u64> {
         let mut hasher = DefaultHasher::new();
-        for table in &self.temporary.save()?.0 {
-            let mut scans = plan.list_nodes().into_iter().filter_map(PlanNode::as_scan);
-            if scans.any(|it| it.table.is_temporary && it.table.definition.name == table.name) {
-                table.rows.hash(&mut hasher);
+        for scan in plan.list_nodes().into_iter().filter_map(PlanNode::as_scan) {
+            if scan.table.is_temporary {
+                self.temporary.pack_table(&scan.table, &mut self.meter)?.hash(&mut hasher);
             }
         }
         Ok(hasher.finish())

@@ -347,6 +347,17 @@ impl TemporaryTables {
         rows.unloaded.take().map_or(Ok(()), |saved| rows.load(&saved, meter))
     }
 
+    /// The current rows of `table` in their packed form.
+    pub(crate) fn pack_table(
+        &mut self,
+        table: &SqlTable,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Vec<u8>> {
+        self.load(table, meter)?;
+        let packed = self.tables[self.locate(table)?].pack_current(usize::MAX);
+        Ok(packed.unwrap_or_default().to_vec())
+    }
+
     pub(crate) fn save(&self, context: &ConnectionContext) -> SqlResult<SavedTables> {
         let unloaded = self.tables.iter().filter_map(|rows| rows.unloaded.as_ref());
         let unloaded_bytes: usize = unloaded.map(|saved| saved.rows.len()).sum();

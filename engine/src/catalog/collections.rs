@@ -21,7 +21,6 @@ use crate::document::date_time::InCollection;
 use crate::document::index::CompiledIndex;
 use crate::document::json::{self, MemberNames, Value};
 use crate::document::order::list_sql_columns;
-use crate::document::order::list_sql_columns;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::DocumentRecord;

@@ -4,7 +4,7 @@
 //! catalog.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::QueryFrame;
@@ -111,7 +111,7 @@ impl SqlSession<'_> {
         let mut hasher = DefaultHasher::new();
         for scan in plan.list_nodes().into_iter().filter_map(PlanNode::as_scan) {
             if scan.table.is_temporary {
-                self.temporary.pack_table(&scan.table, &mut self.meter)?.hash(&mut hasher);
+                self.temporary.hash_rows(&scan.table, &mut hasher, &mut self.meter)?;
             }
         }
         Ok(hasher.finish())

@@ -4,6 +4,7 @@
 //! Large tables have [segments](super::segments). Below feature level 11, only their definition and
 //! number of rows are kept. Such *lost* rows can be deleted, but reading their values fails.
 
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use super::packing::{pack_definition, unpack_definition};
@@ -347,15 +348,18 @@ impl TemporaryTables {
         rows.unloaded.take().map_or(Ok(()), |saved| rows.load(&saved, meter))
     }
 
-    /// The current rows of `table` in their packed form.
-    pub(crate) fn pack_table(
+    /// Adds the current rows of `table` to `hasher`.
+    pub(crate) fn hash_rows(
         &mut self,
         table: &SqlTable,
+        hasher: &mut impl Hasher,
         meter: &mut SqlMeter,
-    ) -> SqlResult<Vec<u8>> {
+    ) -> SqlResult<()> {
         self.load(table, meter)?;
-        let packed = self.tables[self.locate(table)?].pack_current(usize::MAX);
-        Ok(packed.unwrap_or_default().to_vec())
+        for row in self.tables[self.locate(table)?].list_current() {
+            row.values.hash(hasher);
+        }
+        Ok(())
     }
 
     pub(crate) fn save(&self, context: &ConnectionContext) -> SqlResult<SavedTables> {

@@ -54,11 +54,8 @@ impl SqlSession<'_> {
             }
         }
         for search in conflict.searches.iter().map(|at| &table.key_searches[*at]) {
-            // Like an index, the search ignores policies.
-            let was_definer = self.set_definer(true);
-            let found = self.search_key(table, search, proposed);
-            self.set_definer(was_definer);
-            if let Some(row) = found?
+            let found = self.run_search(table, |it| it.search_key(table, search, proposed))?;
+            if let Some(row) = found
                 && (search.predicate.is_none() || is_targeted(self, &row)?)
             {
                 return Ok(Some(row));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::absent::{is_absent_type, is_postgis_type, report_postgis};
+use aerodb_sql::catalog::absent::{explain_missing_type, is_absent_type};
 use aerodb_sql::{FullName, SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
@@ -116,15 +116,15 @@ impl DefinitionReader {
                 let alternative = "Use char(1) without quotes, or text.";
                 return Err(start.locate(refuse("storing the type \"char\"", alternative)));
             }
-            _ if is_postgis_type(&key.name) => {
-                return Err(start.locate(report_postgis(&key.name)));
-            }
             _ if is_absent_type(&key.name) || key.name == "oidvector" => {
                 return Err(
                     start.locate(refuse(&format!("the type {}", key.name), "Use text or jsonb."))
                 );
             }
-            _ => return Err(start.locate(report_missing_type(&key))),
+            _ => {
+                let error = explain_missing_type(&key.name, report_missing_type(&key));
+                return Err(start.locate(error));
+            }
         };
         Ok(ColumnType { element, is_array })
     }

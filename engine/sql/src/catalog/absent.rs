@@ -1,5 +1,8 @@
 //! Types and functions of PostgreSQL that AeroDB does not have. Using one fails with `0A000`, so
 //! that it is not mistaken for a misspelled name. An app can define its own with the same name.
+//!
+//! PostGIS, large objects and replication slots keep the codes of unknown names and only get a
+//! hint, because exception handlers detect their absence by those codes.
 
 use crate::base::{SqlError, sqlstate};
 use crate::syntax::tree::QualifiedName;
@@ -30,16 +33,14 @@ pub const LARGE_OBJECT_HINT: &str = "Use a bytea column, or the storage API at /
 /// The alternative to logical replication.
 pub const REPLICATION_HINT: &str = "Subscribe to the change feed, or copy the data with pg_dump.";
 
-/// The error for a part of PostGIS. SQL can catch it, because scripts treat extensions as optional.
-pub fn report_postgis(name: &str) -> SqlError {
-    let mut error = error!(sqlstate::FEATURE_NOT_SUPPORTED, "{name} of PostGIS is not supported");
-    error.hint = Some("Store GeoJSON in a jsonb column.".to_owned());
-    error
-}
+const POSTGIS_HINT: &str = "PostGIS is not supported. Store GeoJSON in a jsonb column.";
 
-/// Whether `name` is a type of PostGIS, which can be installed in any schema.
-pub fn is_postgis_type(name: &str) -> bool {
-    matches!(name, "geometry" | "geography")
+/// Adds a hint to the `error` for the unknown type `name`, if PostGIS has that type.
+pub fn explain_missing_type(name: &str, mut error: SqlError) -> SqlError {
+    if matches!(name, "geometry" | "geography") {
+        error.hint = Some(POSTGIS_HINT.to_owned());
+    }
+    error
 }
 
 /// Whether `name` is a built-in type of PostgreSQL that is not supported.
@@ -61,12 +62,15 @@ pub(crate) fn report_absent(what: &str, alternative: &str) -> SqlError {
 pub(crate) fn explain_failed_call(
     function: &QualifiedName,
     types: &[&SqlType],
-    error: SqlError,
+    mut error: SqlError,
 ) -> SqlError {
+    if error.code != sqlstate::UNDEFINED_FUNCTION {
+        return error;
+    }
     let name = function.name.as_str();
     let is_in = |names: &str| names.split(' ').any(|absent| absent == name);
-    let alternative = if is_in(POSTGIS_FUNCTIONS) && error.code == sqlstate::UNDEFINED_FUNCTION {
-        return report_postgis(name);
+    let hint = if is_in(POSTGIS_FUNCTIONS) {
+        POSTGIS_HINT
     } else if !can_be_built_in(function) {
         return error;
     } else if is_in(LARGE_OBJECT_FUNCTIONS) {
@@ -74,13 +78,11 @@ pub(crate) fn explain_failed_call(
     } else if is_in(REPLICATION_FUNCTIONS) {
         REPLICATION_HINT
     } else if is_absent_type(name) || is_in(FUNCTIONS) {
-        "Compute this in the app."
+        return report_absent(&format!("the function {name}"), "Compute this in the app.");
     } else {
         return explain_failed_operation(name, types, error);
     };
-    if error.code == sqlstate::UNDEFINED_FUNCTION {
-        return report_absent(&format!("the function {name}"), alternative);
-    }
+    error.hint = Some(hint.to_owned());
     error
 }
 

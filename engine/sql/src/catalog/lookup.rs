@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{SearchPath, SqlCatalog, SqlFunction, expand_search_path};
 use crate::base::{FullName, SqlResult, sqlstate};
 use crate::catalog::absent::{
-    can_be_built_in, is_absent_type, is_postgis_type, report_absent, report_postgis,
+    can_be_built_in, explain_missing_type, is_absent_type, report_absent,
 };
 use crate::catalog::{SqlTable, SqlView, TableDefinition, TableField, system};
 use crate::run::builtins;
@@ -260,14 +260,13 @@ impl SqlCatalog {
                 if named.is_none() && name.name == "hstore" {
                     return Ok(SqlType::HSTORE);
                 }
-                if named.is_none() && is_postgis_type(&name.name) {
-                    return Err(report_postgis(&name.name));
-                }
                 if named.is_none() && can_be_built_in(name) && is_absent_type(&name.name) {
                     return Err(report_absent(&format!("the type {name}"), "Use text or jsonb."));
                 }
                 named.cloned().ok_or_else(|| {
-                    error!(sqlstate::UNDEFINED_OBJECT, "type \"{name}\" does not exist")
+                    let error =
+                        error!(sqlstate::UNDEFINED_OBJECT, "type \"{name}\" does not exist");
+                    explain_missing_type(&name.name, error)
                 })
             }
             TypeSyntax::TypeOf(parts, _) => {

@@ -68,6 +68,7 @@ impl DefinitionReader {
             Ok(_)
                 if key.name == "hstore"
                     && !(self.model.has_type(&key)
+                        || self.has_table(&key)
                         || (self.is_loading() && element.contains('.'))) =>
             {
                 ElementType::BuiltIn(key.name)
@@ -85,7 +86,9 @@ impl DefinitionReader {
                 let rounded = format!("{short}({digits})");
                 ElementType::BuiltIn(if digits == 6 { printed } else { rounded })
             }
-            Ok(printed) if !printed.contains('.') && is_built_in(&printed) => {
+            Ok(printed)
+                if key.name != "hstore" && !printed.contains('.') && is_built_in(&printed) =>
+            {
                 ElementType::BuiltIn(printed)
             }
             _ if !is_field

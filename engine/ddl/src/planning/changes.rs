@@ -29,8 +29,9 @@ use crate::derivation::records::{describe_definitions, describe_native};
 use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
 use crate::derivation::validate::{
-    bind_expressions, check_storage, refuse_level_9_forms, refuse_level_10_forms,
-    refuse_level_11_forms, refuse_level_11_settings, refuse_level_11_syntax, run_probe,
+    bind_expressions, check_storage, refuse_hidden_hstore, refuse_level_9_forms,
+    refuse_level_10_forms, refuse_level_11_forms, refuse_level_11_settings, refuse_level_11_syntax,
+    run_probe,
 };
 use crate::derivation::{CatalogDerivation, is_local_change};
 use crate::model::grants::{GrantObject, GrantSet};
@@ -313,6 +314,7 @@ fn describe_wanted(
     for (_, table) in checked.iter().filter(|(_, it)| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
+    refuse_hidden_hstore(&reader.model)?;
     adapt_to_older_nodes(old, reader)?;
     for (key, table) in checked {
         check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;

@@ -218,11 +218,12 @@ impl SqlCatalog {
         };
         let (schema, name) = function.name();
         // Built-in functions such as `auth.uid` are reserved. In `public` and `jobs`, a project can
-        // reuse a built-in name.
+        // reuse a built-in name. Those of `hstore` are free, because apps can already use them.
         if schema == "pg_catalog"
             || syntax.name.schema.is_some()
                 && builtins::is_function(&syntax.name)
                 && !matches!(schema, "public" | "jobs")
+                && !builtins::is_hstore_function(name)
         {
             let mut error = error!(
                 crate::base::sqlstate::DUPLICATE_FUNCTION,

@@ -578,6 +578,10 @@ impl<'a> TokenCursor<'a> {
             *last = format!("{last} {zone}");
         }
         let name = QualifiedName::from_parts(parts)?;
+        // An app's own type of this name takes precedence, so only the catalog can resolve it.
+        if matches!(name.name.as_str(), "hstore" | "_hstore") && modifiers.is_empty() {
+            return Ok(TypeSyntax::Named(name, position));
+        }
         // The extension types `vector` and `citext` can be in any schema.
         let is_system = matches!(name.name.as_str(), "vector" | "citext")
             || matches!(name.schema.as_deref(), None | Some("pg_catalog"));

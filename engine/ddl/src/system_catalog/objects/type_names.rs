@@ -85,7 +85,11 @@ impl CatalogSnapshot {
         let entry = match (standard, &schema) {
             (Some((_, internal)), _) => types.find(PG_CATALOG, internal),
             _ if EXTENSION_TYPES.contains(&name.as_str()) => {
-                let own = schema.as_ref().and_then(|schema| types.find(schema, &name));
+                let own = match &schema {
+                    Some(schema) => types.find(schema, &name),
+                    None if name == "hstore" => types.search(&name, path),
+                    None => None,
+                };
                 own.or_else(|| types.find(EXTENSIONS_SCHEMA, &name))
             }
             (None, Some(schema)) => types.find(schema, &name),

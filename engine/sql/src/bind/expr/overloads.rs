@@ -198,6 +198,12 @@ pub(in crate::bind) fn keep_best(
     candidates.retain(|candidate| Some(score(candidate)) == best);
 }
 
+fn belongs_to_hstore(candidate: &CallCandidate) -> bool {
+    matches!(candidate.target, CallTarget::BuiltIn(function) if function.is_extension)
+        && (candidate.result == SqlType::HSTORE
+            || candidate.parameters.iter().any(|it| it.sql_type == SqlType::HSTORE))
+}
+
 /// Picks the overload for arguments of `types`. Among the candidates that implicit casts can reach,
 /// each rule in turn keeps only those with the best score. Exactly one must remain.
 pub(in crate::bind) fn choose_candidate(
@@ -217,6 +223,10 @@ pub(in crate::bind) fn choose_candidate(
             .count()
     };
     candidates.retain(|it| it.accepts(types));
+    // Without an argument of its type, `hstore` yields to `jsonb` and to the app's own functions.
+    if candidates.len() > 1 && !types.contains(&&SqlType::HSTORE) {
+        keep_best(&mut candidates, |it| usize::from(!belongs_to_hstore(it)));
+    }
     // An operator first assumes that an untyped operand has the type of the other one.
     let known = types.iter().find(|given| !given.is_untyped()).map(|given| given.base());
     let takes_only_known_type = |it: &CallCandidate| {

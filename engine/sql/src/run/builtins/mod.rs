@@ -516,6 +516,13 @@ pub(crate) fn is_operator(symbol: &str) -> bool {
     ValueComparison::from_symbol(symbol).is_some() || !find_overloads(symbol).is_empty()
 }
 
+/// Whether the extension `hstore` has a function called `name`.
+pub(crate) fn is_hstore_function(name: &str) -> bool {
+    const NAMES: &str = "akeys avals defined delete each exist hstore hstore_to_json \
+        hstore_to_jsonb skeys slice svals";
+    NAMES.split(' ').any(|known| known == name)
+}
+
 /// Whether a function belongs to TimescaleDB, which is not installed.
 pub(crate) fn is_timescale_function(name: &QualifiedName) -> bool {
     const NAMES: &str = "add_compression_policy add_continuous_aggregate_policy \

@@ -162,8 +162,8 @@ pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
     Err(refuse(&format!("{what} below feature level 9"), "Finish the upgrade of all nodes."))
 }
 
-/// Refuses stored code that nodes below feature level 11 cannot parse.
-pub(crate) fn refuse_level_11_syntax(model: &DefinitionModel) -> SqlResult<()> {
+/// Whether stored code has a list that nodes below feature level 11 cannot parse.
+fn has_long_lists(model: &DefinitionModel) -> bool {
     let is_newer = |source: &str| CodeFacts::of_script(source).has(CodeFeature::Level11Syntax);
     let functions = model.functions.iter().map(|function| &function.source);
     let mut code = functions.chain(model.views.values().map(|view| &view.query));
@@ -172,11 +172,27 @@ pub(crate) fn refuse_level_11_syntax(model: &DefinitionModel) -> SqlResult<()> {
     let policies = lists.flatten().chain(&model.file_policies);
     let checks = model.tables.values().flat_map(|table| &table.checks).map(|it| &it.expression);
     let mut conditions = policies.flat_map(|it| it.using.iter().chain(&it.check)).chain(checks);
-    if code.any(|it| is_newer(it)) || conditions.any(|it| is_newer(&format!("select ({it})"))) {
-        let what = "a list of AND, OR or UNION of this length below feature level 11";
-        return Err(refuse(what, "Finish the upgrade of all nodes."));
-    }
-    Ok(())
+    code.any(|it| is_newer(it)) || conditions.any(|it| is_newer(&format!("select ({it})")))
+}
+
+/// Counts the definitions that name the built-in type or function `hstore`.
+fn count_hstore_uses(model: &DefinitionModel) -> usize {
+    let can_name = |source: &str| source.to_ascii_lowercase().contains("hstore");
+    let types = model.enums.keys().chain(model.domains.keys()).chain(model.composite_types.keys());
+    let has_own_type =
+        types.chain(model.tables.keys()).chain(model.views.keys()).any(|key| key.name == "hstore");
+    let has_own_function = model
+        .functions
+        .iter()
+        .filter(|it| can_name(&it.source))
+        .filter_map(|it| SqlStatement::parse(&it.source).ok()?.created_name())
+        .any(|key| key.name == "hstore");
+    let is_use = |facts: &CodeFacts| {
+        (!has_own_type && facts.types.iter().any(|it| it.name == "hstore"))
+            || (!has_own_function && facts.calls.iter().any(|it| it.name == "hstore"))
+    };
+    let definitions = model.list_definitions(|_, source| can_name(source));
+    definitions.iter().filter(|it| is_use(&it.collect_facts())).count()
 }
 
 /// Refuses the function `source` if it sets a parameter that nodes below feature level 11 lack.
@@ -238,14 +254,16 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
 }
 
 /// Refuses the definitions that nodes below feature level 11 cannot read back.
-pub(crate) fn refuse_level_11_forms(model: &DefinitionModel) -> SqlResult<()> {
-    let fields = model.composite_types.values().flatten().map(|field| &field.1);
-    let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
-    let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
+pub(crate) fn refuse_level_11_forms(
+    old: &DefinitionModel,
+    model: &DefinitionModel,
+) -> SqlResult<()> {
     let what = if model.tables.values().any(|table| table.columns.is_empty()) {
         "a table without columns"
-    } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "hstore"))
-    {
+    } else if has_long_lists(model) {
+        "a list of AND, OR or UNION of this length"
+    } else if stores_hstore(model) || count_hstore_uses(model) > count_hstore_uses(old) {
+        // Older nodes accept a function that makes unknown calls, so existing ones can stay.
         "the type hstore"
     } else {
         return Ok(());

@@ -30,8 +30,7 @@ use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
 use crate::derivation::validate::{
     bind_expressions, check_storage, refuse_hidden_hstore, refuse_level_9_forms,
-    refuse_level_10_forms, refuse_level_11_forms, refuse_level_11_settings, refuse_level_11_syntax,
-    run_probe,
+    refuse_level_10_forms, refuse_level_11_forms, refuse_level_11_settings, run_probe,
 };
 use crate::derivation::{CatalogDerivation, is_local_change};
 use crate::model::grants::{GrantObject, GrantSet};
@@ -382,9 +381,6 @@ fn adapt_to_older_nodes(
     reader: &mut DefinitionReader,
 ) -> Result<(), DefinitionError> {
     let has_older_nodes = old.stored.is_below_level_9 || old.stored.is_below_level_10;
-    if has_older_nodes || old.stored.is_below_level_11 {
-        refuse_level_11_forms(&reader.model)?;
-    }
     if has_older_nodes && reader.model.edit_all_grants(GrantSet::clear_service_revocations) {
         let message = "REVOKE from service_role is not enforced below feature level 10; run it \
                        again after the upgrade";
@@ -407,7 +403,7 @@ fn adapt_to_older_nodes(
     }
     if old.stored.is_below_level_11 {
         reader.collect_routines();
-        refuse_level_11_syntax(&reader.model)?;
+        refuse_level_11_forms(&old.model, &reader.model)?;
         for function in reader.model.functions.iter() {
             if !old.model.functions.contains(function) {
                 refuse_level_11_settings(&function.source)?;

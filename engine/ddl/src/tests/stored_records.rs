@@ -256,6 +256,7 @@ fn newer_tables_need_feature_level_11() {
     for script in [
         "create table t ()",
         "create table t (tags hstore)",
+        "create view v as select hstore('a', 'b') -> 'a' as a",
         "create table t (n int); alter table t drop n",
     ] {
         apply(&mut StoredCatalog::default(), script);

@@ -5,10 +5,12 @@
 
 use crate::base::SqlResult;
 use crate::base::quoting::quote_always;
+use crate::catalog::names::list_row_references;
 use crate::catalog::{DOCUMENT_ID_COLUMN, TableDefinition};
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
+use crate::value::SqlType;
 
 /// A constraint that has an expression among its keys, a condition, or no index.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +40,25 @@ pub(crate) struct KeySearch {
     pub(crate) query: ProgramSyntax,
     /// Like `query`, but returns an array of up to two keys, because a stored row finds itself.
     pub(crate) pair_query: ProgramSyntax,
+    /// The positions of the keys that are equal in conflicting rows, whoever computes them.
+    pub(crate) locked_keys: Vec<usize>,
     pub(crate) definition: ExpressionKey,
+}
+
+/// Whether `expression` computes with a column that settings such as `TimeZone` can affect. Unlike
+/// in PostgreSQL, a key need not be immutable, so it can be `created_at::date`.
+fn can_depend_on_session(table: &TableDefinition, expression: &str) -> bool {
+    use SqlType::{Bool, Citext, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid};
+    let Ok(references) = list_row_references(expression) else { return true };
+    table.columns.iter().any(|column| {
+        let element = column.column_type.element().unwrap_or(&column.column_type);
+        references.iter().any(|it| it.name == column.name)
+            && quote_always(&column.name) != expression
+            && !matches!(
+                element.base(),
+                Bool | Int2 | Int4 | Int8 | Numeric(_) | Text | Citext | Uuid | Json | Jsonb
+            )
+    })
 }
 
 impl KeySearch {
@@ -51,11 +71,15 @@ impl KeySearch {
         let equals = if key.has_equal_nulls { "is not distinct from" } else { "=" };
         let mut conditions: Vec<_> = key.predicate.iter().map(|it| format!("({it})")).collect();
         let mut variables = Vec::new();
+        let mut locked_keys = Vec::new();
         for (at, expression) in key.expressions.iter().enumerate() {
             let operator = key.operators.get(at).map_or(equals, String::as_str);
             let variable = format!("aerodb key {at}");
             conditions.push(format!("(({expression}) {operator} {})", quote_always(&variable)));
             variables.push(variable);
+            if operator == equals && !can_depend_on_session(table, expression) {
+                locked_keys.push(at);
+            }
         }
         let query = format!(
             "select {} from {}.{} where {}",
@@ -75,6 +99,7 @@ impl KeySearch {
                 &tokenize(&format!("array({query} limit 2)"))?,
                 &variables,
             )?,
+            locked_keys,
             definition: key.clone(),
         })
     }

@@ -58,9 +58,8 @@ impl SqlSession<'_> {
             if !search.definition.has_equal_nulls && key.values.iter().any(SqlValue::is_null) {
                 return Ok(());
             }
-            for (at, value) in key.values.iter().enumerate() {
-                let is_equality = search.definition.operators.get(at).is_none_or(|it| it == "=");
-                if is_equality && has_stable_hash(value) {
+            for value in search.locked_keys.iter().map(|at| &key.values[*at]) {
+                if has_stable_hash(value) {
                     value.hash(&mut hasher);
                 }
             }

@@ -254,11 +254,12 @@ fn own_warnings(
 
 /// How to index `field`. A SQL table needs a migration, or other copies of it would lack the index.
 fn advise_index(collection: &Collection, field: &str, view: &StateView) -> String {
-    if !collection.is_sql_table() {
+    // A push passes a preview, which has neither the ID nor the SQL definition.
+    let Some(stored) = view.collection(&collection.name).filter(|it| it.is_sql_table()) else {
         return format!("run `aerodb index create {} --field {field}`", collection.name);
-    }
+    };
     let advice = IndexAdvice::for_lookup(&collection.name, vec![field.to_owned()]);
-    match view.sql_schema().table(collection.id).and_then(|table| advice.render_sql(table)) {
+    match view.sql_schema().table(stored.id).and_then(|table| advice.render_sql(table)) {
         Some(statement) => format!("add `{statement}` to a migration"),
         None => "create the index in a migration".to_owned(),
     }

@@ -9,8 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_string;
-use aerodb_sql::value::wire::copy::CopyFormat;
-use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState};
+use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
+use aerodb_sql::value::wire::copy::{CopyDirection, CopyFormat, CopyOption};
+use aerodb_sql::{
+    FullName, RowType, SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState,
+};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::foreign_keys::has_reference;
@@ -88,12 +91,16 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
             let Some((target, options)) = copy_target(&output[first..offset + end]) else {
                 continue;
             };
-            if !options.is_empty() || !line[at..].trim().is_empty() {
-                let alternative = "Use the text format of pg_dump, or `aerodb import`.";
-                return Err(locate_line(refuse("COPY in this form", alternative), number));
+            if !line[at..].trim().is_empty() {
+                return Err(locate_line(refuse_copy(), number));
             }
+            let format = if options.is_empty() {
+                CopyFormat::of_dump()
+            } else {
+                read_format(&output[first..offset + end]).map_err(|it| locate_line(it, number))?
+            };
             let line_breaks = "\n".repeat(output[first..].matches('\n').count());
-            let insert = convert_rows(&target, &line_breaks, number, &mut lines)?;
+            let insert = convert_rows(&target, &format, &line_breaks, number, &mut lines)?;
             // A `COPY` without rows leaves only its line breaks.
             if !insert.trim_start().is_empty() {
                 let locate = |line: &str| line.as_ptr().addr() - script.as_ptr().addr();
@@ -109,14 +116,36 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
     Ok(ExpandedCopies { script: Cow::Owned(output), originals })
 }
 
+fn refuse_copy() -> SqlError {
+    refuse("COPY in this form", "Use the text format of pg_dump, or `aerodb import`.")
+}
+
+/// Reads the options of a `COPY`. It accepts only those with which each line is one row.
+fn read_format(statement: &str) -> SqlResult<CopyFormat> {
+    let command = ProtocolCommand::parse(statement)?;
+    let ProtocolCommand::CopyFrom { options, condition: None, .. } = command else {
+        return Err(refuse_copy());
+    };
+    let is_supported = |option: &CopyOption| match option.name.as_str() {
+        "delimiter" | "null" | "encoding" | "freeze" => true,
+        "format" => option.values == ["text"],
+        _ => false,
+    };
+    if !options.iter().all(is_supported) {
+        return Err(refuse_copy());
+    }
+    let row_type = RowType::new(Vec::new())?;
+    CopyFormat::new(&options, &row_type, CopyDirection::FromClient)
+}
+
 /// Reads the rows after the `COPY` at `copy_line`, and returns their `INSERT`.
 fn convert_rows<'s>(
     target: &RowTarget,
+    format: &CopyFormat,
     line_breaks: &str,
     copy_line: u64,
     lines: &mut impl Iterator<Item = (u64, &'s str)>,
 ) -> SqlResult<String> {
-    let format = CopyFormat::of_dump();
     let mut rows = Vec::new();
     loop {
         let Some((number, line)) = lines.next() else {
@@ -128,9 +157,7 @@ fn convert_rows<'s>(
         };
         match line.trim_end_matches(['\r', '\n']) {
             "\\." => break,
-            row => {
-                rows.push(convert_row(&format, row).map_err(|error| locate_line(error, number))?)
-            }
+            row => rows.push(convert_row(format, row).map_err(|error| locate_line(error, number))?),
         }
     }
     if rows.is_empty() {

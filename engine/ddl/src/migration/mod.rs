@@ -275,8 +275,9 @@ struct MigrationPlanner<'p, 'r> {
 }
 
 impl MigrationPlanner<'_, '_> {
-    fn plan_script(&mut self, script: &str) -> SqlResult<()> {
-        let ExpandedCopies { script, originals } = dumps::expand_copies(script)?;
+    fn plan_script(&mut self, source: &str) -> SqlResult<()> {
+        let ExpandedCopies { script, originals } = dumps::expand_copies(source)?;
+        self.planned.has_expansions |= script != source;
         let mut copy_offsets: Vec<usize> = originals.into_keys().collect();
         let script = expand_script(&script, &mut copy_offsets)?;
         let mut statements = classify_script(&script)?;

@@ -137,7 +137,10 @@ impl ScriptRunner<'_> {
             let script = request_steps(script);
             return sql_migration::run_script(&self.client, &script, *dry_run, output).await;
         }
-        if has_buckets && sql_migration::needs_migration(&self.client, script, output).await {
+        let has_copy_rows = can_migrate && script.lines().any(|line| line == r"\.");
+        if (has_buckets || has_copy_rows)
+            && sql_migration::needs_migration(&self.client, script, output).await
+        {
             return sql_migration::run_script(&self.client, script, *dry_run, output).await;
         }
         // A script can have several transactions, so only one that changes nothing is repeatable.

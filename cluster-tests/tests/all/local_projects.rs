@@ -123,6 +123,17 @@ impl SupabaseRepository {
         (child, wait_until(DEADLINE, expected, read).await.unwrap())
     }
 
+    /// Waits until a command of [`Self::spawn`] has printed `expected`.
+    async fn wait_for_output(&self, expected: &str) {
+        let look = || async {
+            let files = fs::read_dir(self.root.path())?.flatten();
+            let logs: String = files.filter_map(|it| fs::read_to_string(it.path()).ok()).collect();
+            ensure!(logs.contains(expected), "{logs}");
+            Ok(())
+        };
+        wait_until(DEADLINE, expected, look).await.unwrap();
+    }
+
     async fn start(&self) -> (ChildGuard, String) {
         let (child, output) = self.spawn(&["start"], "Watching for changes.").await;
         assert!(output.contains("The project is applied."), "{output}");
@@ -200,6 +211,7 @@ async fn start_applies_a_supabase_directory_and_reset_keeps_the_keys() {
     // Other commands find the node, and a failed reset keeps the data.
     app.run(&["sql", "insert into notes values (7)"], 0);
     app.write("seeds/more.sql", "insert into missing values (1);");
+    app.wait_for_output("more.sql has changed and was not run again").await;
     assert!(app.run(&["db", "reset"], 1).contains("seeds/more.sql"));
     assert_eq!(list_notes(&service).await, [1, 2, 7]);
     assert_eq!(count_notes(&database_url).await, 3);

@@ -111,7 +111,7 @@ impl DevMigrator<'_> {
             let (state, label) = (status.find_state(&seed), seed.label());
             if !seed.has_statements()
                 || state == FileState::Applied
-                || declined.contains(&seed.version)
+                || (declined.contains(&seed.version) && status.has_run_seed(&seed))
             {
                 continue;
             }

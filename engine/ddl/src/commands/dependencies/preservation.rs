@@ -16,6 +16,7 @@ use aerodb_sql::{ErrorKind, SqlResult};
 use super::definitions::{Definition, DefinitionKind};
 use super::graph::BoundDefinition;
 use crate::commands::reader::DefinitionReader;
+use crate::derivation::validate::check_storage;
 use crate::model::column_edits::ColumnEdit;
 use crate::syntax::cursor::refuse;
 
@@ -73,9 +74,12 @@ impl DefinitionReader {
         if let CatalogObject::Column { relation, name } = &added[0]
             && !preserved.is_empty()
         {
-            let after = self.compile()?;
+            let after = self.compile()?.clone();
             let table = after.catalog().table(&relation.schema, &relation.name);
             if table.is_some_and(|table| table.row_type.find(name).is_none()) {
+                if let Some(declared) = self.model.tables.get(relation) {
+                    check_storage(&self.model, declared)?;
+                }
                 after.check_against(&before)?;
             }
         }

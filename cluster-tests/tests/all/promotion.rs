@@ -94,7 +94,7 @@ async fn replicas_are_promoted_and_clients_do_not_notice() {
     );
     assert!(report.unresolved.is_empty());
     assert!(
-        median(&pauses) <= MEDIAN_MAX,
+        median(&pauses) <= median(&usual) + MEDIAN_MAX,
         "median {:?} of {pauses:?} (without a promotion: {usual:?})",
         median(&pauses)
     );

@@ -38,6 +38,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::errors::sql_problem;
+use super::retries::retry_conflicts;
 use super::{run_planner, stored};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
@@ -281,9 +282,11 @@ pub(crate) async fn change(
         }
         SqlMigrationRequest::Abandon { version } => runner.abandon(&version).await?,
         SqlMigrationRequest::Revert { version } => {
-            status.restores = runner.revert(&version).await?
+            status.restores = Box::pin(retry_conflicts(|| runner.revert(&version))).await?;
         }
-        SqlMigrationRequest::FinishRevert { version } => runner.finish_revert(&version).await?,
+        SqlMigrationRequest::FinishRevert { version } => {
+            Box::pin(retry_conflicts(|| runner.finish_revert(&version))).await?;
+        }
         SqlMigrationRequest::Save { file } => {
             let directory = state.options().migrations_dir.clone();
             let save = move || local_files::save_file(directory.as_deref(), &view, &file);

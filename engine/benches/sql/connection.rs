@@ -77,7 +77,7 @@ impl<'a> Connection<'a> {
     fn run_query(&mut self, query: &Query<'_>, sink: &mut dyn RowSink) -> Result<u64> {
         let view = self.leader.engine.view()?;
         let catalog = view.sql_schema().catalog();
-        let path = self.state.settings.search_path();
+        let path = self.state.settings.search_path(catalog, None);
         let tables = &self.state.temporary_tables;
         let prepared =
             catalog.prepare_with_tables(query.source, query.types, &[], path.as_deref(), tables)?;

@@ -111,7 +111,7 @@ impl ClientConnection<'_> {
             let query =
                 self.prepare_text(&format!("select * from {}", quote_table(table)), &[]).await?;
             let view = self.session.view()?;
-            let path = self.session.search_path();
+            let path = self.session.search_path(&view);
             let generated =
                 view.sql_schema().catalog().list_generated_columns(&table.name, path.as_deref());
             names.extend(require_columns(&query)?.row_type.fields().iter().map(|it| it.0.clone()));

@@ -1,7 +1,6 @@
 //! The defaults that `ALTER DATABASE` and `ALTER ROLE` give to new connections.
 
 use aerodb_api_core::state::ApiState;
-use aerodb_engine::sql::quote_always;
 
 use super::AuthenticatedClient;
 
@@ -18,10 +17,6 @@ pub(super) fn list_parameter_defaults(
     let mut roles = vec![Some("all"), None, Some("postgres"), Some(login)];
     if client.caller.login_role().is_some() {
         roles.retain(|role| *role != Some("postgres"));
-        // This is what `"$user"` means in the default path.
-        if definitions.schemas.iter().any(|usage| usage.schema == login) {
-            settings.push(("search_path".to_owned(), format!("{}, public", quote_always(login))));
-        }
     }
     for role in roles {
         for default in definitions.parameter_defaults.iter().filter(|it| it.role.as_deref() == role)

@@ -96,9 +96,10 @@ impl DatabaseSession {
                 "Connect with a service key.",
             ));
         }
+        let path = self.search_path(&*self.view()?);
         let statement = OnlineStatement {
             text: text.to_owned(),
-            search_path: self.search_path().unwrap_or_else(|| vec!["public".to_owned()]),
+            search_path: path.unwrap_or_else(|| vec!["public".to_owned()]),
             time_zone: self.variables.settings.encode_zone(),
             mode: self.read_rewrite_mode(),
         };
@@ -172,7 +173,7 @@ impl DatabaseSession {
                 self.definitions.begin(&self.state, &self.caller, view)
             }
         };
-        let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
+        let path = self.search_path(&earlier.view()).unwrap_or_else(|| vec!["public".to_owned()]);
         let planning = earlier.plan(text, path, self.zone(), self.transaction.effects.has_written);
         let planned = self.interrupt.guard(planning).await?;
         planned.map_err(|problem| self.report_problem(&problem))

@@ -126,7 +126,7 @@ impl DatabaseSession {
         types: &[SqlType],
         details: &[DeclaredType],
     ) -> SqlResult<Arc<PreparedStatement>> {
-        let path = self.variables.settings.search_path();
+        let path = self.search_path(view);
         let tables = self.variables.temporary_tables.clone();
         let functions = self.variables.temporary_functions.list_needed(text);
         if text.len() <= INLINE_SOURCE_BYTES_MAX && functions.is_empty() {

@@ -53,9 +53,9 @@ impl DatabaseSession {
         self.variables.settings.zone()
     }
 
-    /// The schemas of the search path, unless it is the default.
-    pub fn search_path(&self) -> Option<Vec<String>> {
-        self.variables.settings.search_path()
+    /// The schemas of the search path, unless that is only `public`.
+    pub fn search_path(&self, view: &StateView) -> Option<Vec<String>> {
+        self.variables.settings.search_path(view.sql_schema().catalog(), self.caller.login_role())
     }
 
     /// The value of a configuration parameter.

@@ -61,6 +61,8 @@ async fn assert_denied(client: &Client, statements: &str) {
 async fn a_login_role_owns_what_it_creates() -> Result<()> {
     let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
     assert_eq!(read_text(&wiki, "select current_user || ' ' || session_user").await?, "wiki wiki");
+    wiki.batch_execute(r#"set search_path = "$user", public"#).await?;
+    assert_eq!(read_text(&wiki, "select current_schema()::text").await?, "wiki");
     let owner = "select tableowner::text from pg_tables where tablename = 'pages'";
     assert_eq!(read_text(&postgres, owner).await?, "wiki");
     wiki.batch_execute(

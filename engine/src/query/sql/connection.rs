@@ -442,7 +442,7 @@ impl ConnectionStatement<'_> {
         let (types, details) = unpack_parameter_types(&self.call.parameter_types)?;
         let mut values = self.load_parameters(session, mode)?;
 
-        let mut path = settings.search_path();
+        let mut path = settings.search_path(session.catalog(), self.who.login_role());
         if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {
             transaction.portals.restore_search_path(fetch.id, &mut path);
         }

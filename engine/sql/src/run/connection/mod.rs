@@ -73,7 +73,8 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<()> {
         self.connection = Some(context);
         self.set_zone(state.settings.zone());
-        self.path_owner = state.settings.search_path().map(|path| self.catalog.intern_path(path));
+        let path = state.settings.search_path(self.catalog, self.confinement.login.as_deref());
+        self.path_owner = path.map(|path| self.catalog.intern_path(path));
         self.seeded_generator = state.random_state.map(SeededGenerator);
         self.sequence_values =
             SequenceValues { values: state.sequence_values, latest: state.latest_sequence };

@@ -121,10 +121,23 @@ impl ConnectionSettings {
             && !Self::is_transaction_mode(name)
     }
 
-    /// The schemas of the search path, unless it is the default.
-    pub fn search_path(&self) -> Option<Vec<String>> {
-        let mut schemas = parameters::parse_search_path(self.0.get("search_path")?)?;
-        schemas.retain(|schema| !matches!(schema.as_str(), "" | "$user"));
+    /// The schemas of the search path, unless that is only `public`. `"$user"` is the schema that
+    /// is named after the current role, if that role can log in.
+    pub fn search_path(&self, catalog: &SqlCatalog, login: Option<&str>) -> Option<Vec<String>> {
+        let user_schema = self.assumed_role().or(login).filter(|role| {
+            catalog.logins.roles.contains_key(*role) && catalog.schema_grantees.contains_key(*role)
+        });
+        let Some(value) = self.0.get("search_path") else {
+            return user_schema.map(|schema| vec![schema.to_owned(), "public".to_owned()]);
+        };
+        let mut schemas: Vec<String> = Vec::new();
+        for schema in parameters::parse_search_path(value)? {
+            if schema == "$user" {
+                schemas.extend(user_schema.map(str::to_owned));
+            } else if !schema.is_empty() {
+                schemas.push(schema);
+            }
+        }
         (schemas != ["public"]).then_some(schemas)
     }
 

@@ -442,8 +442,7 @@ impl RequestExecution<'_> {
             });
             let columns: Vec<_> = columns.collect();
             self.writer.count_bytes(columns.iter().map(Message::encoded_len).sum())?;
-            // A write without `RETURNING` has no columns.
-            self.writer.write_rows(if columns.is_empty() { &[] } else { &result.rows })?;
+            self.writer.write_rows(&result.rows)?;
             let json = self.writer.take_json()?.into();
             results.push(SqlResultSet {
                 columns,

@@ -54,8 +54,11 @@ async fn postgresql_restores_each_format() -> Result<()> {
         assert_eq!(describe_app(&target).await?, expected, "{format}");
     }
 
-    // Built-in objects have their initial privileges, so only the app's grants are dumped.
     let client = login.connect(cluster.node(1)).await?;
+    // The dump of a Supabase project starts with this statement.
+    client.batch_execute("create schema extensions").await?;
+
+    // Built-in objects have their initial privileges, so only the app's grants are dumped.
     client.batch_execute("grant select on app.teams to anon").await?;
     let dump = run_client("pg_dump", &source, &["--schema-only"]).await?;
     assert!(dump.contains("GRANT SELECT ON TABLE app.teams TO anon;"), "{dump}");

@@ -463,7 +463,8 @@ impl DefinitionReader {
                 sqlstate::DUPLICATE_SCHEMA,
                 format!("schema \"{name}\" already exists"),
             );
-            return self.fail_unless(is_optional, error);
+            // A dump creates `extensions` before the extensions that it puts there.
+            return self.fail_unless(is_optional || name == EXTENSIONS_SCHEMA, error);
         }
         self.model.schemas.insert(name.clone());
         self.set_owner(&ObjectName::Schema(name), owner.as_deref());

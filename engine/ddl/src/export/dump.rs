@@ -145,6 +145,7 @@ pub fn plan_dump(
         format!("{}\n{}{guard}\n{before}", super::platform::PLATFORM, join_statements(&setup));
     plan.after_rows = after + &join_statements(&dump_comments(&model, compiled.catalog())?);
     plan.omissions.extend(list_lost_settings(&model));
+    plan.omissions.extend(list_partition_keys(&model));
     Ok(plan)
 }
 
@@ -328,5 +329,19 @@ fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
     }
     let tables = model.tables.iter().filter(|(_, table)| table.has_client_history);
     omissions.extend(tables.map(|(key, _)| format!("the history of {}", describe_key(key))));
+    omissions
+}
+
+/// A partitioned table becomes an ordinary one, whose foreign keys would apply to all of its rows.
+fn list_partition_keys(model: &DefinitionModel) -> Vec<String> {
+    let mut omissions = Vec::new();
+    for key in model.tables.values().flat_map(|table| &table.foreign_keys) {
+        let Some(partition) = &key.partition else { continue };
+        omissions.push(format!(
+            "foreign key {} on partition {}: use pg_dump to keep partitions",
+            key.name,
+            describe_key(partition)
+        ));
+    }
     omissions
 }

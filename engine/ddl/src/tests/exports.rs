@@ -150,3 +150,17 @@ fn a_dump_keeps_the_collations_of_columns() {
         assert!(script.contains(column), "{script}");
     }
 }
+
+#[test]
+fn the_foreign_key_of_a_partition_is_reported() {
+    let (old, new) = build_catalogs(
+        "create table payers (id int primary key);
+         create table fees (day int, payer int) partition by range (day);
+         create table early_fees partition of fees for values from (1) to (10)",
+        "alter table early_fees add constraint early_payer foreign key (payer) references payers",
+    );
+    let omissions = plan_dump(&new, &[]).unwrap().omissions;
+    for messages in [omissions, describe_remainder(&old, &new).unwrap()] {
+        assert!(messages.iter().any(|it| it.contains("early_payer")), "{messages:?}");
+    }
+}

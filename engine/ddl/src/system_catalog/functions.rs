@@ -21,6 +21,7 @@ use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue};
 use super::declarations::Oid;
 use super::objects::SearchPath;
 use super::printing::{CatalogPrinter, VisibleSchema};
+use super::quoting::quote_all_names;
 use super::row_set::CatalogCell;
 use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, can_read_literals, redact_value};
@@ -40,6 +41,8 @@ struct FunctionCall<'f> {
     path: SearchPath<'f>,
     role: &'f str,
     zone: &'f SessionZone,
+    /// The value of `quote_all_identifiers`.
+    quotes_all_identifiers: bool,
     /// Receives the work of printing a definition.
     printer_steps: &'f Cell<usize>,
     /// Receives the reason why a printed definition differs from PostgreSQL's.
@@ -91,8 +94,15 @@ impl FunctionCall<'_> {
         let mut printer = CatalogPrinter { catalog: self.catalog, path: self.path, style, sql };
         let printed = print(&mut printer);
         self.printer_steps.set(printer.sql.steps());
-        self.deviation.set(printer.sql.take_deviation());
-        Ok(printed.into())
+        if let Some(deviation) = printer.sql.take_deviation() {
+            self.deviation.set(Some(deviation));
+            return Ok(printed.into());
+        }
+        Ok(printed.map(|sql| self.apply_quoting(sql)).into())
+    }
+
+    fn apply_quoting(&self, printed: String) -> String {
+        if self.quotes_all_identifiers { quote_all_names(&printed) } else { printed }
     }
 
     /// The result of a function that returns a set of rows.
@@ -183,6 +193,7 @@ pub(super) fn call_function(
         path: session.search_path(),
         role: session.role(),
         zone: session.zone(),
+        quotes_all_identifiers: session.quotes_all_identifiers(),
         printer_steps: &printer_steps,
         deviation: &deviation,
         authorize_schema: &|schema| session.authorize_schema(schema),

@@ -2,8 +2,27 @@
 //! names in `rendering`, which write stored definitions, quote more words, such as `storage`.
 
 use aerodb_sql::FullName;
+use aerodb_sql::catalog::names::{apply_edits, quote_always};
+
+use crate::syntax::tokens::{TokenKind, tokenize};
 
 pub(super) use aerodb_sql::catalog::names::quote_printed as quote_name;
+
+/// The unreserved keywords that are printed in lowercase, in type names and partition bounds.
+const LOWERCASE_KEYWORDS: [&str; 12] = [
+    "day",
+    "double",
+    "hour",
+    "minute",
+    "modulus",
+    "month",
+    "remainder",
+    "second",
+    "varying",
+    "without",
+    "year",
+    "zone",
+];
 
 pub(super) fn quote_key(FullName { schema, name }: &FullName) -> String {
     format!("{}.{}", quote_name(schema), quote_name(name))
@@ -12,4 +31,20 @@ pub(super) fn quote_key(FullName { schema, name }: &FullName) -> String {
 /// Quotes `names` where necessary, and joins them with commas.
 pub(super) fn list_names(names: &[String]) -> String {
     names.iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
+}
+
+/// Applies `quote_all_identifiers` to printed SQL. Its keywords are in uppercase or reserved, so
+/// other words are names. A name in [`LOWERCASE_KEYWORDS`] stays unquoted, which is equivalent.
+pub(super) fn quote_all_names(printed: &str) -> String {
+    let mut edits = Vec::new();
+    for token in tokenize(printed) {
+        let word = &printed[token.offset..token.end];
+        if token.kind == TokenKind::Word
+            && quote_name(word) == word
+            && !LOWERCASE_KEYWORDS.contains(&word)
+        {
+            edits.push((token.offset..token.end, quote_always(word)));
+        }
+    }
+    apply_edits(printed, edits)
 }

@@ -220,6 +220,11 @@ impl SystemContext<'_, '_> {
         self.session.list_settings(constants)
     }
 
+    /// The value of `quote_all_identifiers`.
+    pub fn quotes_all_identifiers(&self) -> bool {
+        self.session.settings.get("quote_all_identifiers").is_some_and(|value| &**value == "on")
+    }
+
     /// The session's time zone.
     pub fn zone(&self) -> &crate::value::SessionZone {
         &self.session.meter.zone

@@ -181,7 +181,7 @@ fn find_by_name(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 fn format_type(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let modifier = call.integer(1).unwrap_or(-1);
     let used = call.arguments[0].as_oid().map(|oid| TypeUse { oid, modifier });
-    Ok(used.map(|used| call.catalog.format_type(used, call.path)).into())
+    Ok(used.map(|used| call.apply_quoting(call.catalog.format_type(used, call.path))).into())
 }
 
 pub(super) fn register(table: &mut FunctionTable) {

@@ -73,3 +73,14 @@ async fn restore_into_keeps_definitions_and_sequences_without_firing_triggers() 
     let policies = client.get("/admin/collections/copy/policies").await.unwrap().ok().unwrap();
     assert_eq!(policies.body["items"][0]["operation"], "select");
 }
+
+#[tokio::test]
+async fn a_query_without_columns_returns_its_rows() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql("create table marks ()").await?;
+    let script = json!({ "sql": "insert into marks default values; select * from marks" });
+    let response = cluster.client(1).post("/admin/sql", &script).await?.ok()?;
+    assert_eq!(response.body["results"][0]["rows"], json!([]));
+    assert_eq!(response.body["results"][1]["rows"], json!([[]]));
+    Ok(())
+}

@@ -128,7 +128,6 @@ impl<'a> TransactionBuilder<'a> {
                 is_internal: step.is_internal,
                 is_replica: step.is_replica,
                 copy_positions: step.copy_positions.clone(),
-                truncation: step.truncation.clone(),
                 ..Default::default()
             },
             // `head` is a write without its `WHERE` clause. It runs here without batches.
@@ -136,9 +135,19 @@ impl<'a> TransactionBuilder<'a> {
                 statements: vec![format!("{head} where ({})", rows.filter)],
                 skips_triggers: !fires_triggers,
                 is_internal: !fires_triggers,
-                truncation: step.truncation.clone(),
                 ..Default::default()
             },
+            StepAction::Truncate { collections, .. } => {
+                self.planned.origins.push(ResultOrigin {
+                    line: step.line,
+                    is_internal: true,
+                    is_definition: false,
+                    requires_empty: None,
+                });
+                let collections = collections.clone();
+                self.push(Action::Truncate(proto::SqlTruncation { collections }));
+                return Ok(());
+            }
             // The leader fails with this error if the query finds a violating row.
             StepAction::Verify { rows, sqlstate, message } => {
                 let RowSelection { table, alias, key, filter, .. } = rows;

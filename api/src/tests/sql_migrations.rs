@@ -155,7 +155,6 @@ async fn an_online_file_truncates_a_large_table_at_one_revision() {
     let sql = "-- aerodb:no-transaction\ntruncate nodes cascade";
     let file = json!({ "version": "1", "name": "clear", "sql": sql });
     let start = json!({ "action": "start", "file": file, "snapshot": "before" });
-    // Each of these requests runs at least one of the two steps.
     let advance = json!({ "action": "advance", "version": "1" });
     for request in [&start, &advance, &advance] {
         let response = api.send(Method::POST, PATH, &[], request.to_string()).await;

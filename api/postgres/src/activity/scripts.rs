@@ -36,8 +36,16 @@ pub(crate) fn register_script(state: &ApiState, operation: &SqlTransaction) -> L
 fn join_statements(operation: &SqlTransaction) -> String {
     let mut query = String::new();
     for step in &operation.steps {
-        let Some(Action::Run(run)) = &step.action else { continue };
-        for statement in &run.statements {
+        let truncation;
+        let statements = match &step.action {
+            Some(Action::Run(run)) => run.statements.as_slice(),
+            Some(Action::Truncate(tables)) => {
+                truncation = format!("truncate {}", tables.collections.join(", "));
+                std::slice::from_ref(&truncation)
+            }
+            Some(Action::Define(_)) | None => continue,
+        };
+        for statement in statements {
             let separator = if query.is_empty() { "" } else { ";\n" };
             for part in [separator, statement.as_str()] {
                 let end = part.floor_char_boundary(ACTIVITY_QUERY_BYTES_MAX - query.len());

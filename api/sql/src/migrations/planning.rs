@@ -90,6 +90,7 @@ pub(super) fn check_files(
                     it,
                     StepAction::Verify { .. }
                         | StepAction::Load(_)
+                        | StepAction::Truncate { .. }
                         | StepAction::Write { fires_triggers: false, .. }
                 )
             });
@@ -124,6 +125,9 @@ pub(super) fn read_facts(action: &StepAction) -> CodeFacts {
         }
         StepAction::Write { head, rows, .. } => {
             facts = CodeFacts::of_script(&format!("{head} where ({})", rows.filter));
+        }
+        StepAction::Truncate { tables, .. } => {
+            facts = CodeFacts::of_script(&format!("truncate {}", tables.join(", ")));
         }
         StepAction::Define { .. } | StepAction::Verify { .. } => {}
     }

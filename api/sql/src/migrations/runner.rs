@@ -218,11 +218,6 @@ impl MigrationRunner<'_> {
             ready.progress.phase = MigrationPhase::Ready;
             return self.submit(ready.save()?).await;
         };
-        for table in step.truncated_collections.iter().filter_map(|name| view.collection(name)) {
-            if !run.is_batched && view.stats(&table)?.documents > WRITE_BATCH_ROWS_MAX {
-                return Box::pin(self.truncate(current, step)).await;
-            }
-        }
         let result = match step.action.clone() {
             StepAction::Define { statements, is_rewrite, temporary } => {
                 let plan_step = move |current: &CurrentMigration| {
@@ -264,6 +259,7 @@ impl MigrationRunner<'_> {
             StepAction::Write { rows, head, .. } => {
                 self.write_batch(run, &rows, &head, step.trigger_mode()).await
             }
+            StepAction::Truncate { .. } => return Box::pin(self.truncate(current, step)).await,
             StepAction::Verify { rows, sqlstate, message } => {
                 self.verify_batch(run, &rows, SqlState::decode(&sqlstate), &message).await
             }

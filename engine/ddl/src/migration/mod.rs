@@ -8,6 +8,7 @@
 //! are *closed* to clients. Its last definition step opens them again.
 
 mod actions;
+mod below_level_11;
 mod check;
 mod data;
 mod dumps;
@@ -30,7 +31,7 @@ mod truncation;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use aerodb_proto::{SqlNotice, SqlTruncation};
+use aerodb_proto::SqlNotice;
 use aerodb_sql::{FullName, SourcePosition, SqlResult, TriggerMode};
 use serde::{Deserialize, Serialize};
 
@@ -81,13 +82,6 @@ pub struct MigrationStep {
     /// Which statements of this `Run` or `Load` stand for `COPY ... FROM`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copy_positions: Vec<u32>,
-    /// What a transaction runs instead of this deletion, if it is part of a `TRUNCATE`.
-    #[serde(skip)]
-    pub truncation: Option<SqlTruncation>,
-    /// What an online migration truncates instead. It includes the referencing tables, because
-    /// clients can have written to those since an earlier step emptied them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub truncated_collections: Vec<String>,
 }
 
 impl MigrationStep {
@@ -99,8 +93,6 @@ impl MigrationStep {
             is_replica: false,
             has_disabled_triggers: false,
             copy_positions: Vec::new(),
-            truncation: None,
-            truncated_collections: Vec::new(),
         }
     }
 
@@ -148,6 +140,13 @@ pub enum StepAction {
         head: String,
         /// True for the user's own statement, and false for one that the planner generated.
         fires_triggers: bool,
+    },
+    /// Empties tables at one revision, without firing triggers. It needs feature level 11.
+    Truncate {
+        /// Their quoted names, including those that `CASCADE` adds.
+        tables: Vec<String>,
+        /// The collections that store them.
+        collections: Vec<String>,
     },
     /// Fails if there is such a row.
     Verify {
@@ -366,7 +365,7 @@ impl MigrationPlanner<'_, '_> {
     fn add_access_steps(&mut self) {
         let is_definition = |it: &MigrationStep| matches!(it.action, StepAction::Define { .. });
         let writes = |it: &MigrationStep| {
-            matches!(it.action, StepAction::Run(_) | StepAction::Load(_) | StepAction::Write { .. })
+            !matches!(it.action, StepAction::Define { .. } | StepAction::Verify { .. })
         };
         // Tables must close before rows are written that a later definition protects.
         let steps = &mut self.planned.steps;

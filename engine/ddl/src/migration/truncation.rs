@@ -1,25 +1,20 @@
 //! Plans `TRUNCATE`, and the `RESTART` of sequences and identity columns.
 //!
 //! If `books` references `authors`, then `TRUNCATE authors RESTART IDENTITY CASCADE` empties
-//! `books`, then `authors`, and calls `setval` on the sequences that these tables own.
-//!
-//! Each step also has the form of a `DELETE` without triggers. Leaders below feature level 11 need
-//! it, and so does an online migration that cannot lock the tables.
+//! both in one step, and then calls `setval` on the sequences that they own.
 
 use std::collections::BTreeSet;
 
-use aerodb_proto::SqlTruncation;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult};
 
-use super::rewrite::has_text_key;
-use super::{MigrationPlanner, RowSelection, StepAction};
+use super::{MigrationPlanner, StepAction};
 use crate::commands::script::ScriptStatement;
-use crate::derivation::records::{describe_table, is_id_counter};
+use crate::derivation::records::is_id_counter;
 use crate::model::{
     DefinitionModel, ModelTable, ValueSource, describe_key, report_missing_relation,
 };
-use crate::rendering::{quote_always, quote_key, quote_string};
+use crate::rendering::{quote_key, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::restarts::SequenceRestart;
 use crate::syntax::tokens::tokenize;
@@ -28,61 +23,13 @@ use crate::syntax::trigger_events::TriggerEvents;
 const ALTERNATIVE: &str = "Use DELETE.";
 
 /// The other tables that have a foreign key to the table `key`.
-fn list_referencing<'m>(model: &'m DefinitionModel, key: &FullName) -> Vec<&'m FullName> {
+pub(super) fn list_referencing<'m>(
+    model: &'m DefinitionModel,
+    key: &FullName,
+) -> Vec<&'m FullName> {
     let others = model.tables.iter().filter(|(other, _)| *other != key);
     let found = others.filter(|(_, table)| table.foreign_keys.iter().any(|it| it.table == *key));
     found.map(|(other, _)| other).collect()
-}
-
-/// `tables`, and the tables that reference them directly or indirectly.
-fn list_with_referencing<'m>(
-    model: &'m DefinitionModel,
-    tables: &'m [FullName],
-) -> BTreeSet<&'m FullName> {
-    let mut found = BTreeSet::new();
-    let mut pending: Vec<&FullName> = tables.iter().collect();
-    while let Some(key) = pending.pop() {
-        if found.insert(key) {
-            pending.extend(list_referencing(model, key));
-        }
-    }
-    found
-}
-
-/// Whether one of `tables` has a foreign key that forbids deleting referenced rows of `key`.
-fn is_deletion_blocked(model: &DefinitionModel, key: &FullName, tables: &[FullName]) -> bool {
-    let others = tables.iter().filter(|other| *other != key);
-    let mut foreign_keys =
-        others.filter_map(|other| model.tables.get(other)).flat_map(|it| &it.foreign_keys);
-    foreign_keys
-        .any(|it| it.table == *key && !matches!(it.on_delete.as_str(), "cascade" | "set null"))
-}
-
-/// Empties `tables` in one statement. This works even if they reference each other, because
-/// foreign keys are checked when the statement ends. A `Load` step fires no triggers.
-fn delete_together(tables: &[FullName]) -> StepAction {
-    let deletions = tables.iter().enumerate();
-    let deletions: Vec<_> = deletions
-        .map(|(at, key)| format!("aerodb_deleted_{at} as (delete from {})", quote_key(key)))
-        .collect();
-    StepAction::Load(vec![format!("with {} select 1", deletions.join(", "))])
-}
-
-/// Empties one table in batches.
-fn delete_all_rows(model: &DefinitionModel, key: &FullName, table: &ModelTable) -> StepAction {
-    // Rows that can reference each other must be deleted in a single batch.
-    let references_itself = table.foreign_keys.iter().any(|it| it.table == *key);
-    let batch_column = if references_itself { None } else { table.primary_key.first() };
-    let FullName { name, .. } = key;
-    let rows = RowSelection {
-        table: quote_key(key),
-        alias: quote_always(name),
-        key: batch_column.map(|column| quote_always(column)),
-        is_key_text: has_text_key(&describe_table(model, key, table)),
-        filter: "true".to_owned(),
-    };
-    let head = format!("delete from {}", quote_key(key));
-    StepAction::Write { rows, head, fires_triggers: false }
 }
 
 /// A parsed `TRUNCATE` statement.
@@ -202,20 +149,19 @@ impl MigrationPlanner<'_, '_> {
         model: &DefinitionModel,
         statement: &ScriptStatement<'_>,
     ) -> SqlResult<()> {
-        let TruncateStatement { tables: mut pending, restarts_identity } =
+        let TruncateStatement { mut tables, restarts_identity } =
             read_truncation(model, statement.text)?;
-        for partition in pending.clone() {
+        for partition in tables.clone() {
             let Some(parent) = model.find_parent(&partition) else { continue };
-            pending.retain(|key| *key != partition);
-            if !pending.contains(&parent) {
-                self.empty_partition(model, &parent, partition, statement.position)?;
+            tables.retain(|key| *key != partition);
+            if !tables.contains(&parent) {
+                self.empty_partition(model, &parent, &partition, statement.position)?;
             }
         }
-        pending.iter().try_for_each(|key| self.catalog.author.require_owner(model, key))?;
-        while !pending.is_empty() {
-            let key = self.take_next_table(model, &mut pending, statement.position);
-            let table = self.require_truncatable(model, &key)?;
-            let collection = model.name_collection(&key);
+        tables.iter().try_for_each(|key| self.catalog.author.require_owner(model, key))?;
+        for key in &tables {
+            let table = self.require_truncatable(model, key)?;
+            let collection = model.name_collection(key);
             // `populated` lists the tables that may have rows, and `uncertain` those among them
             // that may also be empty.
             if self.inputs.populated.contains(&collection) {
@@ -225,21 +171,31 @@ impl MigrationPlanner<'_, '_> {
                 // The table is not certainly empty afterwards, because clients can insert rows.
                 self.inputs.uncertain.insert(collection);
             }
-            self.push(statement.position, delete_all_rows(model, &key, table));
-            self.attach_truncation(model, std::slice::from_ref(&key));
-            if restarts_identity {
-                self.restart_sequences(model, &key, statement.position)?;
+        }
+        if self.catalog.is_below_level_11 {
+            self.push_deletions(model, &tables, statement.position);
+        } else if !tables.is_empty() {
+            let action = StepAction::Truncate {
+                tables: tables.iter().map(quote_key).collect(),
+                collections: tables.iter().map(|key| model.name_collection(key)).collect(),
+            };
+            self.push(statement.position, action);
+        }
+        if restarts_identity {
+            for key in &tables {
+                self.restart_sequences(model, key, statement.position)?;
             }
         }
         Ok(())
     }
 
     /// Deletes the rows of one partition, as `pg_restore --jobs` requests before it loads them.
+    /// A partition is a filter on its parent's rows, so it has no range of keys to clear.
     fn empty_partition(
         &mut self,
         model: &DefinitionModel,
         parent: &FullName,
-        partition: FullName,
+        partition: &FullName,
         position: SourcePosition,
     ) -> SqlResult<()> {
         self.catalog.author.require_owner(model, parent)?;
@@ -250,52 +206,14 @@ impl MigrationPlanner<'_, '_> {
         if self.inputs.populated.contains(&collection) {
             self.inputs.uncertain.insert(collection);
         }
-        self.push(position, delete_together(&[partition]));
+        let name = quote_key(partition);
+        let deletion = format!("with aerodb_deleted as (delete from {name}) select 1");
+        self.push(position, StepAction::Load(vec![deletion]));
         Ok(())
     }
 
-    /// Lets a transaction truncate `tables`, instead of running the deletion in the last step.
-    fn attach_truncation(&mut self, model: &DefinitionModel, tables: &[FullName]) {
-        if !self.catalog.is_below_level_11
-            && let Some(step) = self.planned.steps.last_mut()
-        {
-            let referrers = tables.iter().flat_map(|key| list_referencing(model, key));
-            step.truncation = Some(SqlTruncation {
-                collections: tables.iter().map(|key| model.name_collection(key)).collect(),
-                emptied_referrers: referrers.map(|key| model.name_collection(key)).collect(),
-            });
-            let all = list_with_referencing(model, tables).into_iter();
-            step.truncated_collections = all.map(|key| model.name_collection(key)).collect();
-        }
-    }
-
-    /// Removes the table to empty next from `pending`: one that no other pending table references.
-    /// If there is none, the foreign keys form a cycle, and this may add a step that empties all
-    /// pending tables at once.
-    fn take_next_table(
-        &mut self,
-        model: &DefinitionModel,
-        pending: &mut Vec<FullName>,
-        position: SourcePosition,
-    ) -> FullName {
-        let is_unreferenced =
-            |key: &FullName| list_referencing(model, key).iter().all(|it| !pending.contains(it));
-        if let Some(index) = pending.iter().position(is_unreferenced) {
-            return pending.remove(index);
-        }
-        // One statement must fit into one transaction, so a migration prefers batches if the
-        // foreign keys allow them. Below feature level 9, it has no `Load` step to use instead.
-        if self.inputs.is_transaction
-            || (!self.catalog.is_below_level_9 && is_deletion_blocked(model, &pending[0], pending))
-        {
-            self.push_internal(position, delete_together(pending));
-            self.attach_truncation(model, pending);
-        }
-        pending.remove(0)
-    }
-
     /// Returns the SQL table `key`. Fails for other relations, and for a table with a `TRUNCATE`
-    /// trigger, which the deletions would not fire.
+    /// trigger, which would not fire.
     fn require_truncatable<'m>(
         &self,
         model: &'m DefinitionModel,

@@ -182,6 +182,9 @@ fn truncate_empties_each_table_once_and_a_cycle_in_one_statement() {
     assert_eq!(migrate(&mut stored, "truncate books, books").unwrap().len(), 1);
     apply(&mut stored, "alter table authors add debut bigint references books");
     let actions = migrate(&mut stored, "truncate authors, books").unwrap();
+    assert!(matches!(actions[..], [StepAction::Truncate { .. }]), "{actions:?}");
+    stored.is_below_level_11 = true;
+    let actions = migrate(&mut stored, "truncate authors, books").unwrap();
     assert!(matches!(actions[0], StepAction::Load(_)), "{actions:?}");
 }
 

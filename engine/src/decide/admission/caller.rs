@@ -199,7 +199,7 @@ fn is_allowed(principal: &Principal, caller: &proto::Caller, command: &Command) 
             principal.can_run_transactions()
                 && transaction.steps.iter().all(|step| match &step.action {
                     Some(StepAction::Define(change)) => is_sql_change(change),
-                    Some(StepAction::Run(_)) => true,
+                    Some(StepAction::Run(_) | StepAction::Truncate(_)) => true,
                     None => false,
                 })
         }

@@ -145,7 +145,7 @@ impl OpenRun {
                 self.overlay().request_catalog_lock();
                 self.raise_provisional_revision()?;
             }
-            // SQL that DDL generates, such as the delete of `TRUNCATE`, must not miss any row.
+            // SQL that DDL generates, such as the update of a rewrite, must not miss any row.
             self.overlay().locks.locks_scanned_tables = match &substep.action {
                 Some(SubstepAction::Run(run)) => run.is_internal || locks_reads,
                 _ => locks_reads,

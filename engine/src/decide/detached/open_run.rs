@@ -247,6 +247,9 @@ impl OpenRun {
     pub(super) fn step(&mut self, step: &SqlTransactionStep) -> Result<(), DecideError> {
         match &step.action {
             Some(Action::Run(run)) => self.context.write(|writer| self.statements.run(writer, run)),
+            Some(Action::Truncate(truncation)) => {
+                self.context.write(|writer| self.statements.truncate(writer, truncation))
+            }
             Some(Action::Define(change)) => {
                 self.define(change)
                     .map_err(|error| error.with_index(self.statements.position()))?;

@@ -1,17 +1,12 @@
 //! Runs the data statements of a transaction that has several steps, and collects their results.
 
-use std::sync::Arc;
-
 use aerodb_proto::{
     RunSql, SqlResultSet, SqlResults, SqlStatementStep, SqlTruncation, SystemWrite, outcome,
 };
-use aerodb_sql::{
-    SessionState, SqlError, SqlMeter, SqlState, SqlTable, TransactionHost, TriggerMode,
-};
+use aerodb_sql::{SessionState, SqlError, SqlMeter, SqlState, TriggerMode};
 use prost::Message;
 
 use super::{run_request, stage_system_write, with_host};
-use crate::catalog::Catalog;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
@@ -59,18 +54,6 @@ impl StatementSteps {
             parameters: step.parameters.clone(),
             ..RunSql::default()
         };
-        if let Some(truncation) = &step.truncation
-            && let Some(tables) = resolve_truncation(writer.overlay.catalog(), truncation)
-        {
-            let truncated = with_host(writer, Some(&request), |_, host, limits| {
-                let mut meter = SqlMeter::new(limits);
-                let result = tables.iter().try_for_each(|table| host.truncate(table, &mut meter));
-                (result, meter.steps())
-            });
-            truncated.map_err(|error| error.with_index(position))?;
-            self.push_empty_result();
-            return Ok(());
-        }
         if step.is_replica {
             request.settings = TriggerMode::Replica.list_settings();
         } else if step.skips_triggers && !step.is_internal && !step.is_query {
@@ -110,6 +93,30 @@ impl StatementSteps {
         Ok(())
     }
 
+    /// Empties the tables of `truncation`, and appends one result.
+    pub(in crate::decide) fn truncate(
+        &mut self,
+        writer: &mut OverlayWriter<'_>,
+        truncation: &SqlTruncation,
+    ) -> Result<(), DecideError> {
+        writer.overlay.require_level(aerodb_proto::FEATURE_LEVEL_11, "TRUNCATE")?;
+        if writer.principal.is_none() {
+            return Err(refusal("forbidden", "SQL cannot run without a caller").into());
+        }
+        writer.overlay.sql.skips_triggers = true;
+        writer.overlay.sql.is_internal_step = true;
+        let truncated = with_host(writer, Some(&RunSql::default()), |_, host, limits| {
+            let mut meter = SqlMeter::new(limits);
+            let result = host.truncate_together(&truncation.collections, limits, &mut meter);
+            (result, meter.steps())
+        });
+        writer.overlay.sql.skips_triggers = false;
+        writer.overlay.sql.is_internal_step = false;
+        truncated.map_err(|error| error.with_index(self.position()))?;
+        self.push_empty_result();
+        Ok(())
+    }
+
     pub(in crate::decide) fn into_results(self) -> SqlResults {
         let notices = self.notices.into_notices();
         SqlResults { results: self.results, notices, ..SqlResults::default() }
@@ -128,23 +135,6 @@ impl StatementSteps {
         let results = writer.overlay.seal_results(results)?;
         Ok(writer.finish(outcome::Result::Sql(results))?.into_result())
     }
-}
-
-/// The tables of `truncation`, unless a collection that keeps its documents references one.
-fn resolve_truncation(catalog: &Catalog, truncation: &SqlTruncation) -> Option<Vec<Arc<SqlTable>>> {
-    let is_emptied = |id: u32| {
-        let mut emptied = truncation.collections.iter().chain(&truncation.emptied_referrers);
-        catalog.by_id(id).is_some_and(|referrer| emptied.any(|name| *name == referrer.name))
-    };
-    let mut tables = Vec::new();
-    for name in &truncation.collections {
-        let id = catalog.get(name)?.id;
-        if !catalog.referrers(id).iter().all(|(referrer, _)| is_emptied(*referrer)) {
-            return None;
-        }
-        tables.push(catalog.sql().table(id)?.table.clone());
-    }
-    Some(tables)
 }
 
 /// Runs a statement of an interactive transaction. Its results are not stored in the log, so they

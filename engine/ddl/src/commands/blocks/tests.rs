@@ -58,6 +58,7 @@ impl TestCluster {
         let list = steps.into_iter().flat_map(|step| match step.action {
             StepAction::Define { statements, .. } | StepAction::Run(statements) => statements,
             StepAction::Write { head, .. } => vec![head.trim().to_owned()],
+            StepAction::Truncate { tables, .. } => vec![format!("truncate {}", tables.join(", "))],
             StepAction::Verify { .. } | StepAction::Load(_) => Vec::new(),
         });
         list.collect()
@@ -230,10 +231,13 @@ fn long_inserts_are_divided_and_updates_fill_no_table() {
 }
 
 #[test]
-fn truncation_starts_with_referencing_tables() {
+fn truncation_includes_referencing_tables() {
     let mut cluster = TestCluster::create();
     assert_eq!(cluster.migrate("truncate teams").unwrap_err().code, "0A000");
     let statements = cluster.list_statements("truncate table teams restart identity cascade");
+    assert_eq!(statements, ["truncate public.teams, public.tasks"]);
+    cluster.0.is_below_level_11 = true;
+    let statements = cluster.list_statements("truncate teams cascade");
     assert_eq!(statements, ["delete from public.tasks", "delete from public.teams"]);
 }
 
@@ -246,7 +250,7 @@ fn truncation_restarts_sequences_and_id_counters() {
     let truncation = "truncate slips restart identity";
     let restart = "select setval('public.slips_turn_seq', 5, false)";
     let counter = "select setval('public.slips_id_seq', 1, false)";
-    assert_eq!(cluster.list_statements(truncation), ["delete from public.slips", counter, restart]);
+    assert_eq!(cluster.list_statements(truncation), ["truncate public.slips", counter, restart]);
     assert_eq!(
         cluster.list_statements("do $$ begin alter table slips alter turn restart; end $$"),
         [restart]

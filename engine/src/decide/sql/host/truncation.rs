@@ -1,27 +1,139 @@
-//! Empties tables for `TRUNCATE`, without triggers or foreign key checks.
+//! Empties tables for `TRUNCATE`, without firing triggers.
 //!
 //! Hidden steps clear a large table (`overlay/truncation.rs`). Otherwise, the deletion of each row
 //! is staged, within the caller's limits.
+//!
+//! A top-level `TRUNCATE` includes the tables that have foreign keys to its own, but keeps document
+//! collections. Their references follow their deletion rules once all tables are empty.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{AccessedObject, LockMode, RoleHost, RowOperation, SqlError, SqlMeter};
+use aerodb_sql::{
+    AccessedObject, LockMode, OpenStatement, RoleHost, RowOperation, SqlError, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, StatementHost, TransactionHost,
+};
 
 use super::{HostError, OverlayHost};
+use crate::catalog::column_changes::upgrade_record;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::policy::{DocumentAccess, PolicySide};
 use crate::catalog::sql::MappedTable;
 use crate::decide::locks::LockTarget;
+use crate::decide::sql::keys::changes::DocumentVersion;
 use crate::decide::sql::rows::check_operation;
 use crate::decide::sql::shares::ACCESS_STEPS_MAX;
 use crate::decide::sql::staging::{INDEX_STEPS, WRITE_STEPS};
 use crate::query::sql::check_service_scan;
 use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, keys};
 
 /// The number of staged rows that one SQL step can pass over.
 const STAGED_ROWS_PER_STEP: usize = 64;
 
+/// A truncated table to which a collection that keeps its documents has a reference.
+struct ReferencedTable {
+    id: u32,
+    /// The rows that it had besides the stored ones.
+    rows_in_memory: Vec<DocumentVersion>,
+}
+
+fn parse_id(key: &[u8]) -> Result<&str, Error> {
+    std::str::from_utf8(keys::doc_id(key)).map_err(|error| Error::malformed("a document ID", error))
+}
+
 impl OverlayHost<'_, '_> {
+    /// Runs a top-level `TRUNCATE` of `collections`.
+    pub(in crate::decide::sql) fn truncate_together(
+        &mut self,
+        collections: &[String],
+        limits: SqlLimits,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let schema = self.schema;
+        let mut tables = Vec::new();
+        for name in collections {
+            let found = self.writer.overlay.catalog().get(name).and_then(|it| schema.table(it.id));
+            let Some(table) = found else {
+                let message = format!("relation {name:?} does not exist");
+                return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
+            };
+            tables.push(table);
+        }
+        self.finish_spill();
+        let former = self.writer.overlay.snapshot();
+        let ids: Vec<u32> = tables.iter().map(|table| table.id()).collect();
+        let referenced = self.list_referenced_tables(&ids);
+        for table in tables {
+            self.truncate(&table.table, meter)?;
+        }
+        if referenced.is_empty() {
+            return Ok(());
+        }
+
+        self.begin_statement();
+        let queued = self.attempt(|host| {
+            referenced.into_iter().try_for_each(|it| host.queue_former_rows(it, &*former, meter))
+        });
+        let result = queued.and_then(|()| {
+            let mut session = SqlSession::new(schema.catalog(), &mut *self, limits);
+            session.finish_rows(&mut OpenStatement::default())?;
+            meter.spend(session.meter().steps() as usize)
+        });
+        self.end_statement();
+        result
+    }
+
+    /// Those of the tables `truncated` that some other collection references.
+    fn list_referenced_tables(&self, truncated: &[u32]) -> Vec<ReferencedTable> {
+        let overlay = &*self.writer.overlay;
+        let mut referenced = Vec::new();
+        for &id in truncated {
+            if overlay.catalog().referrers(id).iter().any(|(it, _)| !truncated.contains(it)) {
+                let rows = overlay.list_rows(id).into_iter();
+                let rows = rows.map(|(key, row)| DocumentVersion::new(key, row.clone()));
+                referenced.push(ReferencedTable { id, rows_in_memory: rows.collect() });
+            }
+        }
+        referenced
+    }
+
+    /// Queues the deletion rules for the rows that `table` had, in memory or in `former`.
+    fn queue_former_rows(
+        &mut self,
+        table: ReferencedTable,
+        former: &dyn KvSnapshot,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let record = self.writer.overlay.catalog().by_id(table.id);
+        let column_changes = record.map(|it| it.column_changes.clone()).unwrap_or_default();
+        let from = keys::collection_prefix(table.id);
+        let mut stored = former.scan(DOC, &from, &keys::collection_end(table.id), false);
+        while let Some((key, value)) = stored.next().map_err(Error::from)? {
+            let id = parse_id(key)?;
+            let mut row =
+                DocumentRecord::decode(id.as_bytes(), value.to_vec()).map_err(Error::from)?;
+            upgrade_record(&column_changes, &mut row)?;
+            self.queue_if_referenced(table.id, DocumentVersion::new(id, row), meter)?;
+        }
+        for row in table.rows_in_memory {
+            self.queue_if_referenced(table.id, row, meter)?;
+        }
+        Ok(())
+    }
+
+    fn queue_if_referenced(
+        &mut self,
+        collection: u32,
+        row: DocumentVersion,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let queue = &mut self.statement.constraints;
+        queue.write_count += 1;
+        queue.add(self.writer.overlay.catalog(), collection, Some(row), None);
+        self.drop_satisfied_change(meter)
+    }
+
     /// Deletes all rows of `table`, as the only work of the current statement.
     pub(super) fn empty_table(
         &mut self,
@@ -56,9 +168,7 @@ impl OverlayHost<'_, '_> {
             let from = keys::collection_prefix(collection);
             let mut rows = stored.scan(DOC, &from, &keys::collection_end(collection), false);
             while let Some((key, _)) = rows.next().map_err(Error::from)? {
-                let id = std::str::from_utf8(keys::doc_id(key))
-                    .map_err(|error| Error::malformed("a document ID", error))?;
-                self.delete_truncated_row(collection, id, meter)?;
+                self.delete_truncated_row(collection, parse_id(key)?, meter)?;
             }
         }
         in_memory.iter().try_for_each(|id| self.delete_truncated_row(collection, id, meter))

@@ -45,25 +45,7 @@ fn a_definition_waits_for_writers_and_then_blocks_them() {
 fn a_truncation_waits_for_the_rows_that_it_cannot_see_yet() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play("a insert into loose (id) values ('x')");
-
-    // The planner turns `TRUNCATE` into a step like this one.
-    let action = proto::sql_transaction_step::Action::Run(proto::SqlStatementStep {
-        statements: vec!["delete from loose".to_owned()],
-        is_internal: true,
-        truncation: Some(proto::SqlTruncation {
-            collections: vec!["loose".to_owned()],
-            emptied_referrers: Vec::new(),
-        }),
-        ..Default::default()
-    });
-    let truncation = proto::SqlTransaction {
-        time_zone: String::new(),
-        mode: proto::SqlTransactionMode::Statement.into(),
-        stored_results: None,
-        catalog_revision: clients.leader.node.view().catalog_revision(),
-        steps: vec![proto::SqlTransactionStep { action: Some(action) }],
-    };
-    assert_eq!(clients.run(b'b'.into(), Action::Define(truncation)), "waits");
+    assert_eq!(clients.truncate(b'b', "loose"), "waits");
     clients.play("a commit \n b resume \n b commit \n http select count(*) from loose => [[0]]");
     clients.finish();
 }

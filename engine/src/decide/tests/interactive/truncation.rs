@@ -185,6 +185,19 @@ fn truncate_between(before: &str, after: &str) -> Command {
 }
 
 impl TestClients {
+    /// Runs a top-level `TRUNCATE` on the connection whose letter is `owner`.
+    pub(super) fn truncate(&mut self, owner: u8, table: &str) -> String {
+        let truncation = proto::SqlTruncation { collections: vec![table.to_owned()] };
+        let action = Some(proto::sql_transaction_step::Action::Truncate(truncation));
+        let steps = proto::SqlTransaction {
+            mode: proto::SqlTransactionMode::Statement.into(),
+            catalog_revision: self.leader.node.view().catalog_revision(),
+            steps: vec![proto::SqlTransactionStep { action }],
+            ..Default::default()
+        };
+        self.run(owner.into(), Action::Define(steps))
+    }
+
     /// Commits `command` as a detached run.
     fn commit_detached(&mut self, command: &Command) -> String {
         let verdict = race(&mut self.leader, command, &[]).unwrap();
@@ -267,5 +280,45 @@ fn an_unfinished_index_is_cleared_and_completes_afterwards() {
     clients.play("a insert into c values ('1', 7, 7) \n a commit");
     clients.leader.build(usize::MAX);
     clients.play("b select code from c where n > 0 => [[7]]");
+    clients.finish();
+}
+
+#[test]
+fn documents_follow_the_deletion_rules_of_their_references() {
+    for (rule, outcome, expected) in [
+        ("cascade", "ok", "[[1,0]]"),
+        ("set_null", "ok", "[[3,0]]"),
+        ("restrict", "error 23503", "[[2,1]]"),
+    ] {
+        for start in [TestClients::new, TestClients::with_early_spills] {
+            let mut clients = start(IsolationLevel::ReadCommitted);
+            let references =
+                format!(r#"[{{"field":"parent","collection":"c","on_delete":"{rule}"}}]"#);
+            clients.leader.submit(&crate::testing::relate("children", &references));
+            clients.play(
+                "http insert into children (id, parent) values ('x', '1'), ('y', null)
+                 a insert into c values ('3', 3, 3)
+                 a insert into children (id, parent) values ('z', '3')",
+            );
+            assert_eq!(clients.truncate(b'a', "c"), outcome, "{rule}");
+            if outcome == "ok" {
+                clients.play("a commit \n http select count(*) from c => [[0]]");
+            }
+            clients
+                .play(&format!("http select count(*), count(parent) from children => {expected}"));
+        }
+    }
+}
+
+#[test]
+fn a_table_that_documents_reference_is_cleared_without_logging_its_rows() {
+    let mut clients = start_with_rows();
+    let start = clients.leader.log.len();
+    assert_eq!(clients.truncate(b'a', "c"), "ok");
+    clients.play("a commit \n b select count(*) from c => [[0]]");
+    for entry in &clients.leader.log[start..] {
+        let crate::apply::ApplyPayload::Batch(bytes) = &entry.payload else { panic!() };
+        assert!(bytes.len() < 1_000, "{}", bytes.len());
+    }
     clients.finish();
 }

@@ -20,8 +20,8 @@
 //! Each node numbers its commands within a *session*, so that resends can be recognized. Session 0
 //! marks internal commands, which are not deduplicated.
 
+mod below_level_11;
 mod commands;
-mod large_commit;
 mod large_writes;
 mod proposals;
 mod turns;
@@ -49,7 +49,7 @@ use crate::base::types::{EntryResult, TypeConfig};
 use crate::connections::ConnectionRegistry;
 use crate::leadership::Leadership;
 use crate::read::read_index::LeaderReads;
-use large_commit::LargeCommit;
+use below_level_11::LargeCommit;
 use large_writes::LargeWrite;
 use proposals::EncodedBatch;
 

@@ -148,7 +148,7 @@ impl MigrationRunner<'_> {
                 Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
             }
             // From feature level 11, only work that stays in memory has such a limit, for example
-            // rows of `auth.users`. Version 0.3.0 applied these files, so they cannot be refused.
+            // queued HTTP requests. Version 0.3.0 applied these files, so they cannot be refused.
             Err(problem) if exceeds_limit(&problem) => {
                 let reason = format!("it does not fit into one transaction ({})", problem.detail());
                 Ok(AtomicOutcome::Prevented(reason))

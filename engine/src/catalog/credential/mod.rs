@@ -62,6 +62,14 @@ pub const SESSIONS: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
+/// The collection of the networks that each user has signed in from, by user ID.
+pub(crate) const SIGN_IN_NETWORKS: &str = "_sign_in_networks";
+
+/// Whether a SQL write to `auth.users` can change the system collection `name`.
+pub(crate) fn stores_accounts(name: &str) -> bool {
+    [USERS.name, USER_SECRETS.name, SESSIONS.name, SIGN_IN_NETWORKS].contains(&name)
+}
+
 /// The collection and document ID of the auth settings, which include whether admins need MFA.
 pub const SIGN_IN_SETTINGS: (&str, &str) = ("_settings", "auth");
 

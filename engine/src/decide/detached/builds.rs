@@ -65,8 +65,12 @@ fn choose_row_source(overlay: &Overlay, table: u32) -> Result<RowSource, DecideE
     let counts = state::collection_counts(&|key| stored.get(META, key), table)?;
     let row_count = overlay.count_loaded() + counts.documents as usize;
     let bytes = overlay.detached.as_ref().map_or(0, |it| it.loaded_bytes) + counts.bytes as usize;
-    let fits = row_count <= limits.transaction_memory_rows_max / LOCKED_MEMORY_DIVISOR
-        && bytes <= limits.large_bytes_max / LOCKED_MEMORY_DIVISOR;
+    let fits = if overlay.prefers_memory(table) {
+        row_count <= limits.large_documents_max && bytes <= limits.large_bytes_max
+    } else {
+        row_count <= limits.transaction_memory_rows_max / LOCKED_MEMORY_DIVISOR
+            && bytes <= limits.large_bytes_max / LOCKED_MEMORY_DIVISOR
+    };
     Ok(if fits { RowSource::Memory } else { RowSource::Storage })
 }
 
@@ -99,6 +103,7 @@ pub(super) fn complete_builds(
     writer: &mut OverlayWriter<'_>,
     validation: RowValidation,
 ) -> Result<(), DecideError> {
+    writer.overlay.check_marked_definitions()?;
     let tables = writer.overlay.catalog().iter().filter(|table| !is_system(&table.name));
     for id in tables.map(|table| table.id).collect::<Vec<_>>() {
         // A new schema can start the replacement of indexes, which the second round builds.

@@ -9,11 +9,13 @@ use aerodb_sql::LockMode;
 use prost::Message;
 
 use super::Overlay;
-use super::transfer::needs_reindexing_at_commit;
+use super::transfer::{indexes_stamps, needs_reindexing_at_commit};
 use super::truncation::ClearedBase;
 use crate::catalog::Catalog;
+use crate::catalog::credential::stores_accounts;
 use crate::catalog::marks::RevisionMarks;
 use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_lost_transaction};
+use crate::decide::base::refusal;
 use crate::decide::hidden::{PlannedStep, StepAction, StepIndexes, TransactionSize};
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::write::audit::DocumentWrites;
@@ -107,16 +109,43 @@ impl Overlay {
         Ok(collection_counts(&|key| stored.get(META, key), collection)?.bytes)
     }
 
-    /// Whether the rows of `collection` can leave memory while statements run. Schemaless ones
-    /// cannot, because later statements would read the revisions and times of the steps.
+    /// Whether the rows of `collection` can leave memory while statements run. Those of a table
+    /// that indexes a system field cannot, because a later statement may redefine it.
     pub(in crate::decide) fn can_mark(&self, collection: u32) -> bool {
-        self.catalog().by_id(collection).is_some_and(|table| table.sql_table.is_some())
-            && self.can_mark_for_commit(collection)
+        let catalog = self.catalog();
+        let has_accounts = catalog.by_id(collection).is_some_and(|it| stores_accounts(&it.name));
+        self.can_mark_for_commit(collection)
+            && (has_accounts || !indexes_stamps(catalog, collection))
     }
 
-    /// Whether steps can store the rows of `collection` with the index changes that they have now.
+    /// Whether `collection` is marked only when a large write could not hold its rows. Statements
+    /// then read the revisions and times of the steps, and a mark on accounts delays sign-ins.
+    pub(in crate::decide) fn prefers_memory(&self, collection: u32) -> bool {
+        self.catalog().by_id(collection).is_none_or(|table| table.sql_table.is_none())
+    }
+
+    /// Whether steps can store the rows of `collection` with correct index entries.
     fn can_mark_for_commit(&self, collection: u32) -> bool {
-        self.can_hide_rows(collection) && !needs_reindexing_at_commit(self.catalog(), collection)
+        self.can_hide_rows(collection)
+            && (!needs_reindexing_at_commit(self.catalog(), collection)
+                || self.can_reindex_steps(collection))
+    }
+
+    /// Refuses definitions after which the steps of a marked table would index provisional
+    /// revisions or times.
+    pub(in crate::decide) fn check_marked_definitions(&self) -> Result<(), DecideError> {
+        let catalog = self.catalog();
+        for table in self.hidden.list_marked().filter_map(|id| catalog.by_id(id)) {
+            if indexes_stamps(catalog, table.id) && !self.can_reindex_steps(table.id) {
+                let detail = format!(
+                    "the transaction has changed too many rows of {:?} to index a system field: \
+                     commit the rows first",
+                    table.name
+                );
+                return Err(refusal("too_large", detail).into());
+            }
+        }
+        Ok(())
     }
 
     /// Whether hidden steps can store the rows of `collection`. They cannot if the decide task must
@@ -155,21 +184,25 @@ impl Overlay {
         let Some(mut sizes) = self.measure_large_commit() else { return Vec::new() };
         sizes.retain(|id, _| !self.hidden.has_marked(*id));
         let bytes_min = self.choose_remainder_bytes() / sizes.len().max(1);
-        let can_mark = |id: u32| {
-            self.can_mark_for_commit(id) || (self.can_hide_rows(id) && self.can_reindex_steps(id))
-        };
-        sizes.retain(|id, bytes| *bytes >= bytes_min && can_mark(*id));
+        sizes.retain(|id, bytes| *bytes >= bytes_min && self.can_mark_for_commit(*id));
         sizes.into_keys().collect()
     }
 
-    /// The unmarked tables that have a considerable share of the rows in memory.
+    /// The unmarked tables that have a considerable share of the rows in memory. Of those that
+    /// prefer memory, at most the largest is chosen.
     pub(super) fn choose_tables_to_mark(&self) -> Vec<u32> {
         let mut sizes = self.measure_tables();
         let bytes_min = sizes.values().sum::<usize>() / MARKED_SHARE_DIVISOR.max(sizes.len());
         sizes.retain(|id, bytes| {
             *bytes >= bytes_min && !self.hidden.has_marked(*id) && self.can_mark(*id)
         });
-        sizes.into_keys().collect()
+        let (postponed, mut chosen): (BTreeMap<u32, usize>, BTreeMap<u32, usize>) =
+            sizes.into_iter().partition(|(id, _)| self.prefers_memory(*id));
+        // The sizes include the old versions.
+        if postponed.values().sum::<usize>() > 2 * self.limits().large_bytes_max {
+            chosen.extend(postponed.into_iter().max_by_key(|(_, bytes)| *bytes));
+        }
+        chosen.into_keys().collect()
     }
 
     /// Locks `table` against other writers, and marks it. Ends the attempt if it has to wait, or if

@@ -10,6 +10,7 @@ use super::Overlay;
 use super::effects::describe_write;
 use super::spill::{StepBuilder, measure_body};
 use super::transfer::needs_reindexing_at_commit;
+use crate::catalog::is_system;
 use crate::decide::hidden::ENTRY_BYTES_MAX;
 use crate::decide::locks::LockTarget;
 use crate::decide::write::audit;
@@ -28,6 +29,7 @@ impl Overlay {
     /// Whether steps can store the rows that a detached run has written to `collection`.
     pub(super) fn can_move_to_steps(&self, collection: u32) -> bool {
         self.catalog.by_id(collection) == self.catalog().by_id(collection)
+            && self.catalog.by_id(collection).is_some_and(|it| !is_system(&it.name))
             && (!needs_reindexing_at_commit(&self.catalog, collection)
                 || self.can_reindex_steps(collection))
     }

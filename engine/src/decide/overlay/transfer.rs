@@ -9,6 +9,7 @@ use aerodb_proto::{Effect, IndexChange};
 
 use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::{DocKey, DocRef, HashMap, IndexMap};
+use crate::catalog::credential::stores_accounts;
 use crate::catalog::{Catalog, is_system};
 use crate::decide::base::CommitStamp;
 use crate::decide::write::references::ReferenceEntry;
@@ -55,17 +56,23 @@ fn is_stamp(field: &str) -> bool {
 /// revision or a time, or the commit itself may write the documents again.
 pub(super) fn needs_reindexing_at_commit(catalog: &Catalog, collection: u32) -> bool {
     catalog.by_id(collection).is_none_or(|found| is_system(&found.name))
-        || catalog.indexed_members(collection).is_some_and(|it| it.names().any(is_stamp))
+        || indexes_stamps(catalog, collection)
+}
+
+/// Whether an index of `collection` contains the revision or a time of its documents.
+pub(super) fn indexes_stamps(catalog: &Catalog, collection: u32) -> bool {
+    catalog.indexed_members(collection).is_some_and(|it| it.names().any(is_stamp))
 }
 
 impl Overlay {
-    /// Whether `collection` indexes revisions or times, and the decide task can compute those
-    /// entries for a hidden step. It knows only committed definitions, and checks no unique values.
+    /// Whether `collection` needs reindexing, and the decide task can do that for a hidden step. It
+    /// knows only committed definitions, and checks no unique values. Of the system collections,
+    /// only those of accounts qualify: SQL checks their keys, and no commit writes them itself.
     pub(super) fn can_reindex_steps(&self, collection: u32) -> bool {
         let record = self.catalog.by_id(collection);
         let mut indexes = self.catalog.indexes(collection).iter();
         needs_reindexing_at_commit(&self.catalog, collection)
-            && record.is_some_and(|it| !is_system(&it.name))
+            && record.is_some_and(|it| !is_system(&it.name) || stores_accounts(&it.name))
             && record == self.catalog().by_id(collection)
             && !indexes.any(|it| it.definition.unique && it.members.names().any(is_stamp))
     }

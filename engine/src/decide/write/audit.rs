@@ -175,20 +175,25 @@ impl DocumentWrites {
     }
 }
 
-/// Counts the rows that a transaction's hidden steps have changed in audited tables. It reads all
-/// of them, so it runs on the transaction's thread, after the last step.
+/// Counts the rows that a transaction's hidden steps have changed in audited tables, and the
+/// audited users. It reads all of them, so it runs on the transaction's thread, after the last
+/// step.
 pub(in crate::decide) fn count_hidden_writes(
     overlay: &Overlay,
 ) -> Result<BTreeMap<u32, DocumentWrites>, Error> {
     let mut writes = BTreeMap::new();
     for id in overlay.hidden.list_marked() {
         if let Some(table) = overlay.catalog().by_id(id)
-            && table.audit() != AuditScope::None
+            && (table.audit() != AuditScope::None || table.name == USERS.name)
             && let Some(mark_revision) = overlay.hidden.find_mark_revision(id)
             && let Some(state) = &overlay.detached
         {
             let mut found = DocumentWrites { collection: table.name.clone(), ..Default::default() };
-            let add = |row: &str, existed: bool, exists: bool| found.add(row, existed, exists);
+            let add = |row: &str, existed: bool, exists: bool| {
+                if table.audit() != AuditScope::None || overlay.sql.audited_users.contains(row) {
+                    found.add(row, existed, exists);
+                }
+            };
             state.snapshot.read_unrecorded(|| {
                 visit_written_documents(&*state.snapshot, id, mark_revision - 1, add)
             })?;

@@ -6,7 +6,7 @@ use aerodb_sql::{
     CascadeAction, HIDDEN_PASSWORD_HASH, SqlError, SqlMeter, SqlValue, StoredRow, TableField,
 };
 
-use crate::catalog::credential::{SESSIONS, USER_SECRETS, USERS};
+use crate::catalog::credential::{SESSIONS, SIGN_IN_NETWORKS, USER_SECRETS, USERS};
 use crate::catalog::sql::user_rows::read_user_rows;
 use crate::catalog::sql::{
     MappedTable, TableKind, increment_session_epoch, read_identities, refuse_operator,
@@ -19,7 +19,7 @@ use crate::document::json::Value;
 use crate::storage::state::record::DocumentRecord;
 
 /// The collections that store further data of a user, under the same document ID as the user.
-const USER_COLLECTIONS: [&str; 2] = [USER_SECRETS.name, "_sign_in_networks"];
+const USER_COLLECTIONS: [&str; 2] = [USER_SECRETS.name, SIGN_IN_NETWORKS];
 /// The bcrypt costs that the auth service verifies.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=15;
 /// Reading and staging a document costs `DOCUMENT_STEPS` SQL steps, plus one for each

@@ -4,9 +4,32 @@ use super::hidden::apply_hidden_steps;
 use super::*;
 use crate::decide::tests::audit::checked_entries;
 use crate::decide::tests::quota::{applied_bytes, set_quota};
-use crate::testing::create_index;
+use crate::testing::{create_index, sign_in};
+
+const INSERT_USERS: &str = "a insert into auth.users (id, email, encrypted_password) \
+    select gen_random_uuid(), 'u' || g || '@example.com', '' from generate_series(1, 200) g";
 
 impl TestClients {
+    /// Has one user, and limits under which 200 rows exceed a large write.
+    fn with_small_large_writes() -> Self {
+        let limits = Limits {
+            transaction_memory_rows_max: 3,
+            large_bytes_max: 16 << 10,
+            ..Limits::default()
+        };
+        let mut clients = Self::with_limits(IsolationLevel::ReadCommitted, limits);
+        let id = "00000000-0000-4000-8000-000000000001";
+        clients.leader.submit(&sign_in(id, "authenticated", "{}"));
+        // This creates the collection of secrets.
+        clients.play("http update auth.users set encrypted_password = ''");
+        clients
+    }
+
+    fn is_marked(&self, table: &str) -> bool {
+        let catalog = self.leader.decider.overlay.catalog();
+        catalog.marks().find_open(catalog.get(table).unwrap().id).is_some()
+    }
+
     /// How many transactions have committed hidden steps in `table`.
     fn count_hidden_commits(&self, table: &str) -> usize {
         let catalog = self.leader.decider.overlay.catalog();
@@ -93,12 +116,61 @@ fn an_audit_entry_has_the_net_changes_of_hidden_steps() {
 }
 
 #[test]
-fn schemaless_documents_leave_memory_only_during_the_commit() {
+fn a_few_schemaless_documents_leave_memory_only_during_the_commit() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play("a insert into loose (id, n) select g::text, g from generate_series(1, 12) g");
     assert!(!clients.leader.node.engine().has_hidden_writes());
     clients.play("a commit \n http select count(*) from loose => [[12]]");
     assert_eq!(clients.count_hidden_commits("loose"), 1);
+    clients.finish();
+}
+
+#[test]
+fn schemaless_documents_beyond_a_large_write_leave_memory_at_once() {
+    let mut clients = TestClients::with_small_large_writes();
+    clients.play("a insert into loose (id, n) select g::text, g from generate_series(1, 200) g");
+    assert!(clients.is_marked("loose"));
+    clients.play(
+        "http select count(*) from loose => [[0]]
+         a update loose set n = 0
+         a commit
+         http select count(*) from loose where n = 0 => [[200]]",
+    );
+    clients.finish();
+}
+
+#[test]
+fn spilled_users_are_hidden_unique_indexed_and_audited() {
+    let mut clients = TestClients::with_small_large_writes();
+    clients.play(INSERT_USERS);
+    assert!(clients.is_marked("_users"));
+    let view = clients.leader.node.view();
+    let users = view.system_collection("_users").unwrap();
+    assert_eq!(view.stats(&users).unwrap().documents, 1);
+    // Later steps get another time than the transaction has assumed.
+    clients.leader.clock_ms += 1_000;
+    clients.play(
+        "http select count(*) from auth.users where email = 'u1@example.com' => [[0]]
+         a savepoint
+         a update auth.users set email = 'u1@example.com' where email is null => error 23505
+         a undo
+         a delete from auth.users where email = 'u2@example.com'
+         a insert into auth.users (id, encrypted_password) values (gen_random_uuid(), '')
+         a commit
+         http select count(*) from auth.users => [[201]]",
+    );
+    assert_eq!(clients.leader.node.view().index_problems(&users).unwrap(), [""; 0]);
+    assert_eq!(checked_entries(&clients.leader).last().unwrap()["detail"]["inserted"], 200);
+    clients.finish();
+}
+
+#[test]
+fn a_large_load_with_a_few_users_does_not_mark_them() {
+    let mut clients = TestClients::with_small_large_writes();
+    clients.play(&INSERT_USERS.replace("200", "5"));
+    clients.play("a insert into loose (id, n) select g::text, g from generate_series(1, 200) g");
+    assert!(clients.is_marked("loose") && !clients.is_marked("_users"));
+    clients.play("a commit \n http select count(*) from auth.users => [[6]]");
     clients.finish();
 }
 

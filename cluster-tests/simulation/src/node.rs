@@ -130,6 +130,8 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
             } else {
                 Limits::default().transaction_memory_rows_max
             },
+            // Helpers are real threads, which the simulation cannot schedule.
+            query_helpers_max: 0,
             ..Limits::default()
         },
         fence,

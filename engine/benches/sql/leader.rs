@@ -191,6 +191,8 @@ fn open_engine(dir: &TempDir) -> Result<Arc<Engine>> {
     let limits = Limits {
         document_cache_bytes_max: DOCUMENT_CACHE_BYTES,
         derived_cache_bytes_max: DERIVED_CACHE_BYTES,
+        // The counts must not depend on how threads are scheduled.
+        query_helpers_max: 0,
         ..Limits::default()
     };
     Ok(Arc::new(Engine::open(env, &dir.path().join("state"), limits)?))

@@ -129,9 +129,9 @@ pub struct ScanRequest<'a> {
     pub is_blind_write: bool,
     /// Conditions to narrow the scan with. The host can ignore any; the interpreter checks them.
     pub conditions: &'a [ScanCondition<'a>],
-    /// Filters from the joins above the scan, which can differ between pages. The host can ignore
-    /// any.
-    pub key_filters: Vec<std::rc::Rc<KeyFilter>>,
+    /// Filters from the joins above the scan. Each holds for all later pages too. The host can
+    /// ignore any.
+    pub key_filters: Vec<Arc<KeyFilter>>,
     /// The preferred order. The host reports in [`ScanPage::ordered_keys`] how many of its keys the
     /// scan satisfies.
     pub order: Option<&'a ScanOrder>,

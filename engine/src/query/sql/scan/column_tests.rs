@@ -25,6 +25,7 @@ const CONTAINED_OPERANDS_MAX: usize = 4;
 
 /// The literal parts of a `LIKE` pattern, which every match contains. The interpreter matches the
 /// pattern itself.
+#[derive(Clone)]
 struct PatternLiterals {
     /// Empty for `ILIKE`, and for a pattern that starts with a wildcard.
     prefix: String,
@@ -45,6 +46,7 @@ impl PatternLiterals {
 }
 
 /// A condition on the columns of a row.
+#[derive(Clone)]
 pub(super) enum ColumnCondition {
     /// A test, and the position of its decoded value, which all tests of a column share.
     Test(ColumnTest, usize),
@@ -149,6 +151,7 @@ impl<'a> ConditionBuilder<'a> {
 }
 
 /// A comparison of a column with constants.
+#[derive(Clone)]
 pub(super) struct ColumnTest {
     pub(super) column: usize,
     /// Whether the column is stored as the document's ID.

@@ -84,7 +84,16 @@ impl ColumnDecoder {
         }
         let id_column = table.id_column().filter(is_needed);
         let columns = (0..declared).filter(|at| is_needed(at) && Some(*at) != id_column).collect();
-        Some(Self {
+        Some(Self::with_columns(id_column, columns))
+    }
+
+    /// A decoder that can only test documents, for another thread.
+    pub(super) fn copy_tests(&self) -> Self {
+        Self { tests: self.tests.clone(), ..Self::with_columns(self.id_column, Vec::new()) }
+    }
+
+    fn with_columns(id_column: Option<usize>, columns: Vec<usize>) -> Self {
+        Self {
             id_column,
             columns,
             locator: ColumnLocator::default(),
@@ -93,7 +102,7 @@ impl ColumnDecoder {
             tests: Vec::new(),
             tested_values: Vec::new(),
             key_value: SqlValue::Null,
-        })
+        }
     }
 
     /// Takes the rows of the previous page, to decode the next ones into.

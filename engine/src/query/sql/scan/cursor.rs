@@ -12,6 +12,7 @@ use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP};
 use super::gather::IdCollector;
 use super::key_walk::KeyWalk;
 use super::page::{PageReader, RowSelection};
+use super::parallel::ParallelScan;
 use super::planning::{ID_LOOKUP, ScannedTable, describe_access};
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::errors::with_hint;
@@ -32,6 +33,8 @@ const UNSORTED_ROWS_MAX: u64 = 1_024;
 /// A sorted run has at most this many IDs for each row that was read before it. That bounds the
 /// wasted work if the query stops early.
 const RUN_GROWTH: u64 = 32;
+/// The rows that a scan reads before it can be split, so that a short one starts no thread.
+const SERIAL_ROWS_MAX: u64 = 4_096;
 
 /// The unread keys of a scan.
 enum RemainingKeys {
@@ -39,6 +42,8 @@ enum RemainingKeys {
     Ids(Vec<Vec<u8>>),
     /// Key ranges that are read incrementally.
     Walk(KeyWalk),
+    /// A long range of IDs, which other threads help to read.
+    Parallel(ParallelScan),
     /// An index scan whose order does not matter. Once it proves long, it sorts a *run* of IDs
     /// before it fetches their documents. In index order, a table that is larger than the cache
     /// would have one block decompressed for each row.
@@ -236,6 +241,7 @@ impl TableScan {
         page.key_filters = &request.key_filters;
         let is_complete = match &mut self.keys {
             RemainingKeys::Ids(ids) => page.read_ids(ids),
+            RemainingKeys::Parallel(scan) => scan.read_page(scanned, &mut page),
             // The walk can have more keys after this run.
             RemainingKeys::SortedRuns { run, .. } if !run.is_empty() => {
                 page.read_ids(run).map(|_| false)
@@ -249,7 +255,16 @@ impl TableScan {
         let bytes = Some(page.row_bytes);
         self.matched += (rows.len() + page.excluded) as u64;
         drop(page);
+        let was_short = self.examined < SERIAL_ROWS_MAX;
         self.examined += examined;
+        if was_short
+            && self.examined >= SERIAL_ROWS_MAX
+            && meter.is_timed()
+            && let RemainingKeys::Walk(walk) = &self.keys
+            && let Some(scan) = ParallelScan::try_from_walk(scanned, walk, &self.selection)
+        {
+            self.keys = RemainingKeys::Parallel(scan);
+        }
         // A page that has exceeded a limit is reported too, so that the error can name an index.
         let advice = self.suggest_index(scanned);
         if let Some(statement) = advice.as_ref().and_then(|it| it.render_sql(scanned.table)) {

@@ -85,6 +85,14 @@ impl KeyWalk {
         Self { index, prefix, ..Self::over_ids(collection, scan.list_ranges(), scan.reverse) }
     }
 
+    /// The unread keys, if they are one ascending range of document IDs.
+    pub(super) fn as_ascending_ids(&self) -> Option<&EntryRange> {
+        match &self.ranges[..] {
+            [range] if self.index.is_none() && !self.reverse => Some(range),
+            _ => None,
+        }
+    }
+
     /// Visits the next keys until `visit` returns false. Returns whether the walk is complete.
     pub(super) fn visit_keys<E: From<Error>>(
         &mut self,

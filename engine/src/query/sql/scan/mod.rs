@@ -2,7 +2,8 @@
 //! SQL that writes and policy predicates all scan through this module.
 //!
 //! `planning` turns a request into a query, `cursor` keeps the scan between pages, `key_walk` and
-//! `gather` produce its keys, and `page` and `columns` turn those into rows.
+//! `gather` produce its keys, and `page` and `columns` turn those into rows. `parallel` and
+//! `prefetch` let other threads help with a large scan.
 //!
 //! On the leader, a scan also sees *changed* documents, which are not applied yet: *pending* ones
 //! from earlier commands, and *staged* ones from the running command.
@@ -14,7 +15,9 @@ mod gather;
 mod key_walk;
 mod members;
 mod page;
+mod parallel;
 mod planning;
+mod prefetch;
 mod sample;
 mod statistics;
 

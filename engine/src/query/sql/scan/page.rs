@@ -5,13 +5,15 @@
 //! Work counts against the interpreter's budget of *SQL steps*, which `meter` tracks.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::sync::Arc;
 
+use aerodb_proto::ColumnChange;
 use aerodb_sql::{KeyFilter, SqlMeter, SqlValue, StoredRow};
 
 use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP, decode_row, has_exact_types};
 use super::key_walk::{KeyWalk, WalkedKey, parse_id};
 use super::planning::ScannedTable;
+use super::prefetch::{PrefetchedRows, RowVerdict};
 use super::{SEEK_STEPS, ScanError};
 use crate::base::packed_keys::PackedKeys;
 use crate::base::work::WorkMeter;
@@ -74,7 +76,7 @@ pub(super) struct PageReader<'a> {
     rows_wanted: usize,
     pub(super) rows: Vec<StoredRow>,
     pub(super) examined: usize,
-    pub(super) key_filters: &'a [Rc<KeyFilter>],
+    pub(super) key_filters: &'a [Arc<KeyFilter>],
     /// The number of rows that met the conditions, but that `key_filters` excluded.
     pub(super) excluded: usize,
     pub(super) row_bytes: usize,
@@ -106,7 +108,7 @@ impl<'a> PageReader<'a> {
         }
     }
 
-    fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.rows.len() >= self.rows_wanted
             || self.examined >= PAGE_EXAMINED_MAX
             || self.row_bytes >= PAGE_BYTES_MAX
@@ -149,13 +151,7 @@ impl<'a> PageReader<'a> {
                 (None, _) => self.fetch_alone(key.id)?,
                 // In a scan by ID, the stored value is the document.
                 (Some(stored), _) if index.is_none() => {
-                    self.examined += 1;
-                    let record = RecordView::parse(stored).map_err(Error::from)?;
-                    let body = record.body(key.id.as_bytes()).map_err(Error::from)?;
-                    // Apply the column changes made since the document was written.
-                    let upgraded = upgrade_body(changes, record.revision, body)?;
-                    let body = upgraded.as_ref().map_or(body, RecordBody::view);
-                    self.visit_document(key.id, body, false)?;
+                    self.visit_record(key.id, stored, changes)?;
                 }
                 // An ordinary index scan fetches documents in batches.
                 (Some(_), None) => self.queue_document(key.id.as_bytes())?,
@@ -176,6 +172,46 @@ impl<'a> PageReader<'a> {
         self.meter.spend(std::mem::take(&mut walk.steps))?;
         self.fetch_batch(false)?;
         Ok(is_complete)
+    }
+
+    /// Reads the next rows that a helper has prefetched. Returns whether none are left.
+    pub(super) fn read_prefetched(&mut self, rows: &mut PrefetchedRows) -> Result<bool, ScanError> {
+        let ScannedTable { source, collection, .. } = self.scanned;
+        let changes = source.catalog().column_changes(collection.id);
+        while !self.is_full()
+            && let Some(verdict) = rows.verdicts.pop_front()
+        {
+            match verdict {
+                RowVerdict::Kept(at) => {
+                    self.visit_record(parse_id(rows.ids.get(at))?, rows.records.get(at), changes)?;
+                }
+                RowVerdict::Rejected { body_bytes } | RowVerdict::Excluded { body_bytes } => {
+                    self.examined += 1;
+                    self.excluded += usize::from(matches!(verdict, RowVerdict::Excluded { .. }));
+                    self.meter.count_read(body_bytes)?;
+                    if !self.residual.conditions.is_empty() {
+                        self.meter.spend(body_bytes / TESTED_BYTES_PER_STEP)?;
+                    }
+                }
+            }
+        }
+        Ok(rows.verdicts.is_empty())
+    }
+
+    #[inline]
+    fn visit_record(
+        &mut self,
+        id: &str,
+        stored: &[u8],
+        changes: &[ColumnChange],
+    ) -> Result<(), ScanError> {
+        self.examined += 1;
+        let record = RecordView::parse(stored).map_err(Error::from)?;
+        let body = record.body(id.as_bytes()).map_err(Error::from)?;
+        // Apply the column changes made since the document was written.
+        let upgraded = upgrade_body(changes, record.revision, body)?;
+        let body = upgraded.as_ref().map_or(body, RecordBody::view);
+        self.visit_document(id, body, false)
     }
 
     fn push_key(&mut self, id: &[u8]) {

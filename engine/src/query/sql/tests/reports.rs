@@ -126,6 +126,37 @@ fn batches_give_the_results_and_errors_of_single_rows() {
 }
 
 #[test]
+fn parallel_and_serial_scans_give_equal_results() {
+    let mut leader = create_sales(Limits { query_helpers_max: 3, ..Limits::default() });
+    add_sales(&mut leader, ROWS..6 * ROWS);
+    let view = leader.node.view();
+    let all_ids = crate::storage::state::keys::ids_after(None);
+    assert!(view.find_middle_id(view.collection("c").unwrap().id, &all_ids).unwrap().is_some());
+    let cases = [
+        ("select id, note from c", "[["),
+        ("select n from c where price < 2 or note like 'é%3'", "[["),
+        ("select n from c where id > 'r00100' and id < 'r08000' and price > 20", "[["),
+        ("select flag, sum(price), sum(1 / (n + 0.3)::float8) from c group by 1", "[["),
+        ("select sum(a.n) from c a join c b on b.n = a.n where b.price = 1", "[["),
+        ("select n from c offset 6000 limit 1", "[[6000]]"),
+        // The product overflows from row 7159 on, and the error of the earlier row is raised.
+        ("select sum(1 / (n - 7100)), sum(n * 300000) from c", "22012"),
+        ("select sum(1 / (n - 7200)), sum(n * 300000) from c", "22003"),
+    ];
+    for (source, start) in cases {
+        let parallel = query(&leader, source);
+        assert!(parallel.starts_with(start), "{source}: {parallel}");
+        let helpers: Vec<_> = std::iter::from_fn(|| view.reserve_helper()).collect();
+        assert_eq!(helpers.len(), 3, "{source} has left a helper running");
+        assert_eq!(query(&leader, source), parallel, "{source}");
+    }
+
+    // Without helpers the scan is still split, so check separately that its parts are complete.
+    let numbers: Vec<_> = (0..6 * ROWS).map(|n| [n]).collect();
+    assert_eq!(query(&leader, "select n from c"), json!(numbers).to_string());
+}
+
+#[test]
 fn reused_rows_change_no_value_that_is_kept() {
     let leader = create_sales(Limits::default());
     let source =

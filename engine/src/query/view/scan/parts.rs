@@ -149,6 +149,21 @@ pub(in crate::query::view) struct DividedRange<'a> {
 }
 
 impl StateView {
+    /// Reserves one helper thread, if any is free.
+    pub(crate) fn reserve_helper(&self) -> Option<ThreadPermit> {
+        Some(self.helpers.take(1)).filter(|permit| permit.threads() > 0)
+    }
+
+    /// A position that divides a range of IDs about equally, unless the range is small.
+    pub(crate) fn find_middle_id(
+        &self,
+        collection: u32,
+        range: &EntryRange,
+    ) -> Result<Option<Vec<u8>>, QueryError> {
+        let middle = self.find_boundaries(&DividedRange::from_ids(collection, range), 2)?.pop();
+        Ok(middle.filter(|middle| range.0 < *middle && *middle < range.1))
+    }
+
     /// Splits a scan into parts of about equal size, and reserves threads for all but the first.
     /// Returns no parts if that is not worthwhile.
     fn split_scan(
@@ -237,15 +252,19 @@ impl StateView {
 }
 
 impl<'a> DividedRange<'a> {
+    fn from_ids(collection: u32, range: &'a EntryRange) -> Self {
+        let prefix = keys::collection_prefix(collection);
+        // IDs contain no bytes below a space. A boundary with such a byte could fall
+        // between the keys of a document's current and historical versions.
+        Self { cf: DOC, prefix, range, byte_min: b' ' }
+    }
+
     /// Returns the keys of `access` if it can be split: it must be a full scan, or an index-only
     /// scan of a single range.
     fn from_access(collection: u32, access: &'a PlannedAccess) -> Option<Self> {
         match access {
             PlannedAccess::Ids(IdRangeScan { bounded: false, ranges, .. }) => {
-                let prefix = keys::collection_prefix(collection);
-                // IDs contain no bytes below a space. A boundary with such a byte could fall
-                // between the keys of a document's current and historical versions.
-                Some(Self { cf: DOC, prefix, range: ranges.first()?, byte_min: b' ' })
+                Some(Self::from_ids(collection, ranges.first()?))
             }
             PlannedAccess::Index(IndexScan {
                 index_only: true,

@@ -2,7 +2,7 @@
 //! skips the rows without a match, and so do all joins in between.
 
 use std::ptr::from_ref;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use super::JoinRun;
 use crate::plan::host::KeyFilter;
@@ -17,7 +17,7 @@ pub(super) const UNFILTERED_ROWS: u64 = 256;
 struct PassedFilter {
     join: usize,
     scan: usize,
-    filter: Rc<KeyFilter>,
+    filter: Arc<KeyFilter>,
 }
 
 /// The filters of a statement's running joins.
@@ -25,7 +25,7 @@ struct PassedFilter {
 pub(in crate::run) struct PassedFilters(Vec<PassedFilter>);
 
 impl PassedFilters {
-    pub(in crate::run) fn list_for(&self, scan: &ScanPlan) -> Vec<Rc<KeyFilter>> {
+    pub(in crate::run) fn list_for(&self, scan: &ScanPlan) -> Vec<Arc<KeyFilter>> {
         let passed = self.0.iter().filter(|it| it.scan == from_ref(scan).addr());
         passed.map(|it| it.filter.clone()).collect()
     }
@@ -83,7 +83,7 @@ impl JoinRun<'_> {
                 frame.key_filters.0.push(PassedFilter {
                     join: from_ref(self.join).addr(),
                     scan: from_ref(scan).addr(),
-                    filter: Rc::new(filter),
+                    filter: Arc::new(filter),
                 });
             }
         }

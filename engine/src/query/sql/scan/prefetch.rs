@@ -1,0 +1,157 @@
+//! Reads a range of a table on a helper thread, and keeps the records that can match the scan.
+//!
+//! A helper reports no errors and runs no policies. It keeps a record that it cannot judge, and
+//! stops at a failed read. The query's thread then meets the same error at its place in the scan.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+
+use aerodb_sql::{KeyFilter, MemoryLease};
+
+use super::columns::ColumnDecoder;
+use crate::base::packed_keys::PackedKeys;
+use crate::catalog::sql::tables::MappedTable;
+use crate::document::index::EntryRange;
+use crate::query::scan_threads::{ThreadPermit, begin_helper_thread, repeat_panic};
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::record::RecordView;
+use crate::storage::state::{DOC, keys};
+
+/// The size of the rows that one helper buffers.
+pub(super) const PREFETCHED_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 4 << 20 };
+/// A helper checks whether it must stop after this many rows.
+const STOP_CHECK_ROWS: usize = 64;
+
+/// What a helper has found out about a row.
+#[derive(Clone, Copy)]
+pub(super) enum RowVerdict {
+    /// It fails the conditions of the scan.
+    Rejected { body_bytes: usize },
+    /// It meets them, but a key filter excludes it.
+    Excluded { body_bytes: usize },
+    /// It can match, and is at this position of [`PrefetchedRows::ids`] and of its records.
+    Kept(usize),
+}
+
+/// The first rows of a range.
+#[derive(Default)]
+pub(super) struct PrefetchedRows {
+    /// One for each row, so that the query counts the same work as without a helper.
+    pub(super) verdicts: VecDeque<RowVerdict>,
+    pub(super) ids: PackedKeys,
+    pub(super) records: PackedKeys,
+    /// The rest of the range.
+    pub(super) unread: Option<EntryRange>,
+}
+
+/// The input of a helper.
+pub(super) struct PrefetchJob {
+    pub(super) snapshot: Arc<dyn KvSnapshot>,
+    pub(super) collection: u32,
+    pub(super) range: EntryRange,
+    pub(super) table: Arc<MappedTable>,
+    /// Records from before this revision have other columns than `table`.
+    pub(super) columns_revision: u64,
+    /// Its tests replace all conditions of the scan.
+    pub(super) decoder: ColumnDecoder,
+    pub(super) key_filters: Vec<Arc<KeyFilter>>,
+}
+
+impl PrefetchJob {
+    fn read_rows(mut self, must_stop: &AtomicBool) -> PrefetchedRows {
+        let (mut from, to) = std::mem::take(&mut self.range);
+        let start = keys::doc(self.collection, &from);
+        let prefix_bytes = start.len() - from.len();
+        let snapshot = self.snapshot.clone();
+        let mut scan = snapshot.scan(DOC, &start, &keys::doc(self.collection, &to), false);
+        let mut rows = PrefetchedRows::default();
+        let mut bytes = 0;
+        while let Ok(pair) = scan.next() {
+            let Some((key, record)) = pair else { return rows };
+            let id = &key[prefix_bytes..];
+            let skipped = self.try_skip(id, record);
+            bytes += size_of::<RowVerdict>();
+            if skipped.is_none() {
+                bytes += id.len() + record.len();
+            }
+            let is_check_due = (rows.verdicts.len() + 1).is_multiple_of(STOP_CHECK_ROWS);
+            if bytes > PREFETCHED_BYTES_MAX || (is_check_due && must_stop.load(Ordering::Relaxed)) {
+                id.clone_into(&mut from);
+                return PrefetchedRows { unread: Some((from, to)), ..rows };
+            }
+            rows.verdicts.push_back(skipped.unwrap_or(RowVerdict::Kept(rows.ids.len())));
+            if skipped.is_none() {
+                rows.ids.push([id]);
+                rows.records.push([record]);
+            }
+        }
+        PrefetchedRows { unread: Some((from, to)), ..PrefetchedRows::default() }
+    }
+
+    /// Returns `None` unless the scan is certain to skip the row.
+    fn try_skip(&mut self, id: &[u8], record: &[u8]) -> Option<RowVerdict> {
+        let Self { table, decoder, key_filters, columns_revision, .. } = self;
+        let has_tests = !decoder.tests.is_empty();
+        if !has_tests && key_filters.is_empty() {
+            return None;
+        }
+        let record = RecordView::parse(record).ok()?;
+        if record.revision < *columns_revision {
+            return None;
+        }
+        let body = record.body(id).ok()?;
+        let body_bytes = body.len();
+        let id = std::str::from_utf8(id).ok()?;
+        decoder.begin_document(table, &body);
+        if has_tests && !decoder.test_document(table, id, body)? {
+            return Some(RowVerdict::Rejected { body_bytes });
+        }
+        let is_excluded = key_filters.iter().any(|it| decoder.test_exclusion(table, id, body, it));
+        is_excluded.then_some(RowVerdict::Excluded { body_bytes })
+    }
+}
+
+/// A helper, which is stopped and joined on drop.
+pub(super) struct PrefetchThread {
+    thread: Option<JoinHandle<PrefetchedRows>>,
+    must_stop: Arc<AtomicBool>,
+    /// Covers the rows, so this value must be kept for as long as they are.
+    _lease: MemoryLease,
+}
+
+impl PrefetchThread {
+    /// Returns `None` if there is no memory for the rows, or the system refuses another thread.
+    pub(super) fn spawn(job: PrefetchJob, permit: ThreadPermit) -> Option<Self> {
+        let lease = MemoryLease::default();
+        lease.cover(PREFETCHED_BYTES_MAX).ok()?;
+        let must_stop = Arc::new(AtomicBool::new(false));
+        let signal = must_stop.clone();
+        let work = move || {
+            // The permit ends with the work, so a paused scan holds none.
+            let _permit = permit;
+            begin_helper_thread();
+            job.read_rows(&signal)
+        };
+        let thread = thread::Builder::new().name("scan".into()).spawn(work).ok()?;
+        Some(Self { thread: Some(thread), must_stop, _lease: lease })
+    }
+
+    /// Stops the helper and takes the rows that it has read so far. Later calls return `None`.
+    pub(super) fn stop(&mut self) -> Option<PrefetchedRows> {
+        let thread = self.thread.take()?;
+        self.must_stop.store(true, Ordering::Relaxed);
+        match thread.join() {
+            Ok(rows) => Some(rows),
+            Err(_) if thread::panicking() => None,
+            Err(panic) => repeat_panic(&*panic),
+        }
+    }
+}
+
+impl Drop for PrefetchThread {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

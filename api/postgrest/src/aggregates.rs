@@ -13,6 +13,9 @@ use aerodb_api_core::postgrest_query::{
     AggregateCast, AggregateFunction, SelectItem, SelectedAggregate,
 };
 
+/// How `NaN` is stored and returned.
+const NAN: &str = "NaN";
+
 /// What an aggregate has met.
 #[derive(Clone, Debug)]
 pub(super) struct AggregateTally {
@@ -58,7 +61,9 @@ impl AggregateTally {
     /// Adds a value that so many rows have. Null does not count, nor does text for a mean.
     pub(super) fn add_value(&mut self, value: &Value, rows: u64) {
         let counts = match self.function {
-            AggregateFunction::Sum | AggregateFunction::Avg => value.to_float().is_some(),
+            AggregateFunction::Sum | AggregateFunction::Avg => {
+                value.to_float().is_some() || is_nan(value)
+            }
             _ => !value.is_null(),
         };
         if counts {
@@ -83,6 +88,7 @@ impl AggregateTally {
                 Value::Float(number) => {
                     *self.fraction.get_or_insert(0.0) += number * times as f64;
                 }
+                _ if is_nan(value) => self.fraction = Some(f64::NAN),
                 _ => {}
             },
             AggregateFunction::Min => self.take_extreme(value, Ordering::Less),
@@ -121,6 +127,7 @@ impl AggregateTally {
                 self.extreme.clone().unwrap_or(Value::Null)
             }
             _ if self.count == 0 => Value::Null,
+            _ if self.sum().is_nan() => Value::from(NAN),
             AggregateFunction::Avg => number(self.sum() / self.count as f64),
             AggregateFunction::Sum => match (self.fraction, i64::try_from(self.whole)) {
                 (None, Ok(whole)) => Value::Int(whole),
@@ -154,6 +161,10 @@ impl AggregateTally {
     fn sum(&self) -> f64 {
         self.whole as f64 + self.fraction.unwrap_or(0.0)
     }
+}
+
+pub(super) fn is_nan(value: &Value) -> bool {
+    value.as_str() == Some(NAN)
 }
 
 /// A float as JSON: null if it is not finite.

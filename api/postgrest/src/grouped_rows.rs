@@ -12,7 +12,7 @@ use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::{AGGREGATES_MAX, Aggregate, CountMode, GROUP_PATHS_MAX, Grouping};
 use bytes::Bytes;
 
-use super::aggregates::{AggregateTally, GroupCell, GroupCells, RowGroups, column};
+use super::aggregates::{AggregateTally, GroupCell, GroupCells, RowGroups, column, is_nan};
 use super::embed::{Embedder, IDS_MAX, keys, one_of, query, query_time};
 use super::embedded_lists::add;
 use super::error::{RestError, RestFailure};
@@ -314,6 +314,16 @@ impl Embedder<'_> {
             .hint("select fewer columns or aggregates")
             .into());
         }
+        // The engine's sums skip `NaN`. It exceeds every number, so the maximum reveals it.
+        for (position, member) in members.iter().enumerate() {
+            if types.is_sql_table()
+                && let PlannedMember::Figure(aggregate) = member
+                && matches!(aggregate.function, AggregateFunction::Sum | AggregateFunction::Avg)
+                && let Some(path) = &aggregate.path
+            {
+                aggregates.push((maximum_name(position), Aggregate::Max(parse_path(path)?)));
+            }
+        }
         Ok(GroupPlan { grouping: Grouping { group_by, aggregates }, members, embedded })
     }
 
@@ -436,6 +446,10 @@ impl GroupPlan {
                             &types.value_to_row(path, value(&value_name(place))),
                         ),
                     }
+                    let maximum = value(&maximum_name(place));
+                    if is_nan(&maximum) {
+                        tally.add_value(&maximum, 1);
+                    }
                     cells.push((aggregate.name.clone(), GroupCell::Figure(tally)));
                 }
                 PlannedMember::SummedIds(aggregate) => {
@@ -541,6 +555,10 @@ fn places(rows: &[DocumentRow], column: &str) -> HashMap<String, Vec<usize>> {
 
 fn count_name(member: usize) -> String {
     format!("_count{member}")
+}
+
+fn maximum_name(member: usize) -> String {
+    format!("_maximum{member}")
 }
 
 fn value_name(member: usize) -> String {

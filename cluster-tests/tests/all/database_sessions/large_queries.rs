@@ -109,3 +109,16 @@ async fn a_transaction_that_has_written_returns_a_large_result() -> Result<()> {
     }
     expect(&client, "commit; select count(*) from test", "0").await
 }
+
+/// A request beyond the limits of SQL is served from documents, as is one with a system field.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rest_sum_over_documents_includes_nan() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "create table samples (id int primary key, kind int, x float8)", OK).await?;
+    expect(&client, "insert into samples values (1, 1, 'NaN'), (2, 1, 5), (3, 2, 1.5)", OK).await?;
+    let path = "/rest/v1/samples?select=kind,x.sum()&_revision=gt.0&order=kind";
+    let groups = cluster.client(1).get(path).await?.ok()?.body;
+    ensure!(groups[0]["sum"] == "NaN" && groups[1]["sum"] == 1.5, "{groups}");
+    Ok(())
+}

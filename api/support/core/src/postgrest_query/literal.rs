@@ -170,6 +170,11 @@ impl TableSchema {
         }
     }
 
+    /// Whether the collection has SQL columns.
+    pub fn is_sql_table(&self) -> bool {
+        !self.sql_columns.is_empty()
+    }
+
     /// The type of `column`, if it is `json` or `jsonb`.
     pub fn find_json_type(&self, column: &str) -> Option<&SqlType> {
         self.json_columns.iter().find(|(name, _)| name == column).map(|(_, json_type)| json_type)

@@ -8,6 +8,7 @@ use cluster_tests::{Cluster, Exposition, Options};
 use tokio_postgres::NoTls;
 
 use super::{OK, SOON, expect, start_cluster, start_cluster_with};
+use crate::disk_full::TmpfsDisk;
 
 const LATE_ROW: &str = "select g from generate_series(1, 20000) g order by -g offset 19999";
 const ENDLESS_SORT: &str =
@@ -60,6 +61,32 @@ async fn queries_spill_within_their_budget() -> Result<()> {
 
     ensure!(read_metric(&cluster, "aerodb_query_temporary_written_bytes_total").await? > 0.0);
     check_files_freed(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_that_fills_the_disk_leaves_space_for_writes() -> Result<()> {
+    const DISK_BYTES: u64 = 320 << 20;
+    let args = vec!["--limit=query_bytes_max=1048576".to_owned()];
+    let (cluster, login) = start_cluster_with(3, Options { args, ..Options::unproxied() }).await?;
+    cluster.promote(2, SOON).await?;
+    let node = cluster.node(1);
+    node.kill()?;
+    node.wipe()?;
+    let Some(disk) = TmpfsDisk::mount(node.data_dir(), DISK_BYTES) else { return Ok(()) };
+    node.start()?;
+    cluster.wait_ready(SOON).await?;
+    cluster.promote(1, SOON).await?;
+
+    // Queries must leave a fifth of this disk free.
+    disk.fill_except(DISK_BYTES / 4);
+    let reader = login.connect(node).await?;
+    let writer = login.connect(node).await?;
+    let too_large = "select repeat('x', 2000) || g from generate_series(1, 90000) g order by -g";
+    let write = || expect(&writer, "update test set value = value + 1", OK);
+    tokio::try_join!(expect(&reader, too_large, "53100"), write())?;
+    write().await?;
+    cluster.wait_until(SOON, "cleanup", || check_files_freed(&cluster)).await?;
+    node.kill()
 }
 
 #[tokio::test(flavor = "multi_thread")]

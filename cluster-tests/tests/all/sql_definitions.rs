@@ -75,7 +75,7 @@ async fn restore_into_keeps_definitions_and_sequences_without_firing_triggers() 
 }
 
 #[tokio::test]
-async fn a_query_without_columns_returns_its_rows() -> Result<()> {
+async fn a_query_without_columns_returns_its_rows() -> anyhow::Result<()> {
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     cluster.define_sql("create table marks ()").await?;
     let script = json!({ "sql": "insert into marks default values; select * from marks" });

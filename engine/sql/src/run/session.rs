@@ -37,7 +37,7 @@ pub struct SqlSession<'a> {
     pub(crate) is_in_rpc: bool,
     /// Whether `set_config` may change the role and the JWT claims.
     pub(crate) can_change_identity: bool,
-    pub(crate) confinement: super::program::authors::Confinement,
+    pub(crate) confinement: super::program::authors::SessionConfinement,
     /// Whether `REFRESH MATERIALIZED VIEW` is running.
     pub(crate) is_refreshing: bool,
     /// Counts all writes, so that a statement notices those of its triggers.

@@ -19,7 +19,7 @@ const ROLE_SWITCH_STEPS: usize = 64;
 
 /// The login role of a session, and the authors of its running code.
 #[derive(Default)]
-pub(crate) struct Confinement {
+pub(crate) struct SessionConfinement {
     pub(crate) login: Option<Arc<str>>,
     pub(crate) authors: Vec<Arc<ConfinedRole>>,
 }

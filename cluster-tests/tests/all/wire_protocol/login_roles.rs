@@ -81,6 +81,14 @@ async fn a_login_role_owns_what_it_creates() -> Result<()> {
     wiki.batch_execute("alter table pages force row level security").await?;
     assert_eq!(read_text(&wiki, count).await?, "1");
     assert_eq!(read_text(&postgres, count).await?, "2");
+    wiki.batch_execute("revoke select on pages from current_user").await?;
+    assert_denied(&wiki, count).await;
+    wiki.batch_execute(
+        "grant select on pages to current_user;
+         create policy own on pages to session_user using (true)",
+    )
+    .await?;
+    assert_eq!(read_text(&wiki, count).await?, "2");
     wiki.batch_execute("truncate pages").await?;
     assert_eq!(read_text(&postgres, count).await?, "0");
 

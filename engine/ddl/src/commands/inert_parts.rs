@@ -132,7 +132,7 @@ impl DefinitionReader {
             .find(|it| it.name == name)
             .cloned();
         if verb == "create policy" {
-            let policy = read_new_policy(cursor, name)?;
+            let policy = read_new_policy(cursor, name, &self.author)?;
             self.add_inert_part(&partition, InertPart::from_policy(&policy));
         } else if verb == "drop policy" {
             cursor.read_cascade();
@@ -140,7 +140,7 @@ impl DefinitionReader {
         } else if cursor.eat("rename to") {
             self.rename_inert_part(partition, &part, &cursor.read_label()?);
         } else if let Some(mut policy) = known {
-            read_policy_clauses(cursor, &mut policy)?;
+            read_policy_clauses(cursor, &mut policy, &self.author)?;
             self.add_inert_part(&partition, InertPart::from_policy(&policy));
         } else {
             cursor.take_until(&[]);

@@ -4,6 +4,7 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ErrorKind, FullName, SqlError, SqlResult, SqlStatement};
 
 use super::grants::read_roles;
+use super::ownership::DefinitionAuthor;
 use super::reader::DefinitionReader;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::names::is_app_schema;
@@ -36,7 +37,7 @@ impl DefinitionReader {
 
     pub(super) fn create_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (name, key) = read_policy_name(cursor)?;
-        let mut policy = read_new_policy(cursor, name)?;
+        let mut policy = read_new_policy(cursor, name, &self.author)?;
         policy.place = format_origin(self.origin);
         let is_for_select = policy.operation == "select";
         let policies = self.edit_policies(&key)?;
@@ -66,12 +67,13 @@ impl DefinitionReader {
     pub(super) fn alter_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (name, key) = read_policy_name(cursor)?;
         let place = format_origin(self.origin);
+        let author = self.author.clone();
         let policies = self.edit_policies(&key)?;
         let at = policies.iter().position(|policy| policy.name == name);
         let at = at.ok_or_else(|| report_missing_policy(&name, &key))?;
         policies[at].place = place;
         if !cursor.eat("rename to") {
-            return read_policy_clauses(cursor, &mut policies[at]);
+            return read_policy_clauses(cursor, &mut policies[at], &author);
         }
         let name = cursor.read_label()?;
         require_free_name(policies, &name, &key)?;
@@ -112,6 +114,7 @@ pub(super) fn read_policy_name(cursor: &mut StatementCursor<'_>) -> SqlResult<(S
 pub(super) fn read_new_policy(
     cursor: &mut StatementCursor<'_>,
     name: String,
+    author: &DefinitionAuthor,
 ) -> SqlResult<PolicyStatement> {
     let kind = cursor.eat_any(&["as permissive", "as restrictive"]);
     let operation = if cursor.eat("for") {
@@ -126,16 +129,17 @@ pub(super) fn read_new_policy(
         restrictive: kind == Some("as restrictive"),
         ..PolicyStatement::default()
     };
-    read_policy_clauses(cursor, &mut policy)?;
+    read_policy_clauses(cursor, &mut policy, author)?;
     Ok(policy)
 }
 
 pub(super) fn read_policy_clauses(
     cursor: &mut StatementCursor<'_>,
     policy: &mut PolicyStatement,
+    author: &DefinitionAuthor,
 ) -> SqlResult<()> {
     if cursor.eat("to") {
-        policy.roles = read_roles(cursor)?;
+        policy.roles = read_roles(cursor, author)?;
     }
     if cursor.is_at("using") && policy.operation == "insert" {
         return Err(cursor.reject("WITH CHECK, the only condition of an INSERT policy"));

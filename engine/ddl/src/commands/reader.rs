@@ -444,7 +444,7 @@ impl DefinitionReader {
         // Without a name, the schema has that of its owner.
         let mut ahead = *cursor;
         let name = if ahead.eat("authorization") {
-            self.read_role_name(&mut ahead)?
+            self.author.read_role(&mut ahead)?
         } else {
             cursor.read_name()?
         };

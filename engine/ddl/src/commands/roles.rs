@@ -50,7 +50,7 @@ impl DefinitionReader {
     }
 
     pub(super) fn alter_role(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let name = self.read_role_name(cursor)?;
+        let name = self.author.read_role(cursor)?;
         if self.author.login().is_some_and(|login| login != name) {
             return Err(deny("to alter another role"));
         }
@@ -92,7 +92,7 @@ impl DefinitionReader {
                     self.model.roles.edit(name, |role| role.inherits = option == "inherit");
                 }
             } else if cursor.eat("in role") {
-                for role in read_roles(cursor)? {
+                for role in read_roles(cursor, &self.author)? {
                     self.change_membership(&role, name, true)?;
                 }
             } else if name == "postgres"
@@ -123,7 +123,7 @@ impl DefinitionReader {
     pub(super) fn drop_roles(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let is_optional = cursor.eat("if exists");
         self.collect_routines();
-        for name in read_roles(cursor)? {
+        for name in read_roles(cursor, &self.author)? {
             let mut tables = self.model.tables.values();
             let user = tables.find(|table| {
                 table.grants.list(GrantObject::Relation).any(|(role, _)| role == name)
@@ -173,9 +173,9 @@ impl DefinitionReader {
         is_granted: bool,
     ) -> SqlResult<()> {
         let start = *cursor;
-        let roles = read_roles(cursor)?;
+        let roles = read_roles(cursor, &self.author)?;
         cursor.expect(if is_granted { "to" } else { "from" })?;
-        for member in read_roles(cursor)? {
+        for member in read_roles(cursor, &self.author)? {
             for role in &roles {
                 self.change_membership(role, &member, is_granted).map_err(|it| start.locate(it))?;
             }

@@ -259,7 +259,7 @@ impl DefinitionReader {
         ahead.expect("owner to")?;
         // `None` stands for the database owner. `read_owner` refuses all names but its aliases.
         let owner =
-            Some(self.read_role_name(&mut ahead)?).filter(|name| self.model.roles.contains(name));
+            Some(self.author.read_role(&mut ahead)?).filter(|name| self.model.roles.contains(name));
         if owner.is_some() {
             *cursor = ahead;
         } else {

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
+use aerodb_sql::catalog::names::{SourceEdit, apply_edits, quote_name};
 use aerodb_sql::{FullName, SqlResult};
 
 use super::change::PrivilegeChange;
+use crate::commands::ownership::CURRENT_ROLE_KEYWORDS;
 use crate::commands::reader::DefinitionReader;
 use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
 use crate::model::names::is_app_schema;
@@ -35,7 +37,23 @@ impl DefinitionReader {
             self.notify("notice", message.to_owned());
             return Ok(());
         }
-        self.define_routine(cursor)
+        self.apply_routine_grant(cursor)
+    }
+
+    /// Passes the statement to the interpreter's catalog, which does not know the current role.
+    pub(super) fn apply_routine_grant(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        let mut edits: Vec<SourceEdit> = Vec::new();
+        for pair in cursor.tokens.0.windows(2) {
+            // After a schema, the keyword is the name of a function.
+            if !pair[0].is(".") && CURRENT_ROLE_KEYWORDS.iter().any(|it| pair[1].is(it)) {
+                edits.push((pair[1].offset..pair[1].end, quote_name(self.author.role())));
+            }
+        }
+        cursor.take_until(&[]);
+        self.define(&apply_edits(cursor.text, edits))
     }
 
     /// Applies a statement about tables and views.

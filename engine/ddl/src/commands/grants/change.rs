@@ -6,6 +6,7 @@ use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
 
+use crate::commands::ownership::DefinitionAuthor;
 use crate::commands::reader::DefinitionReader;
 use crate::model::ModelTable;
 use crate::model::grants::{GrantObject, SEQUENCE_PRIVILEGES};
@@ -79,7 +80,7 @@ impl PrivilegeChange {
         reader: &DefinitionReader,
     ) -> SqlResult<()> {
         cursor.expect(if self.is_granted { "to" } else { "from" })?;
-        for role in read_roles(cursor)? {
+        for role in read_roles(cursor, &reader.author)? {
             if role == DEFAULT_GRANTEES && !self.is_granted {
                 self.roles.extend(reader.list_default_grantees());
             } else if reader.stores_grants_of(&role) {
@@ -201,12 +202,10 @@ impl DefinitionReader {
     }
 }
 
-pub(in crate::commands) fn read_roles(cursor: &mut StatementCursor<'_>) -> SqlResult<Vec<String>> {
-    let roles = cursor.read_list(|cursor| {
-        match cursor.eat_any(&["current_user", "current_role", "session_user"]) {
-            Some(_) => Ok("postgres".to_owned()),
-            None => cursor.read_name(),
-        }
-    })?;
+pub(in crate::commands) fn read_roles(
+    cursor: &mut StatementCursor<'_>,
+    author: &DefinitionAuthor,
+) -> SqlResult<Vec<String>> {
+    let roles = cursor.read_list(|cursor| author.read_role(cursor))?;
     if roles.len() > ROLES_MAX { Err(exceed("roles_max", ROLES_MAX)) } else { Ok(roles) }
 }

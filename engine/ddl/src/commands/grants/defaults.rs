@@ -53,13 +53,13 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<()> {
         let mut schemas = vec![String::new()];
-        let mut creators = vec![self.author.login().unwrap_or("postgres").to_owned()];
+        let mut creators = vec![self.author.role().to_owned()];
         while let Some(option) = cursor.eat_any(&["for role", "for user", "in schema"]) {
             if option == "in schema" {
                 schemas = cursor.read_list(StatementCursor::read_name)?;
                 schemas.iter().try_for_each(|schema| self.require_known_schema(schema))?;
             } else {
-                creators = cursor.read_list(|cursor| self.read_role_name(cursor))?;
+                creators = cursor.read_list(|cursor| self.author.read_role(cursor))?;
             }
         }
         let is_granted = cursor.eat("grant");

@@ -39,7 +39,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let preposition = if is_granted { "to" } else { "from" };
         let mut ahead = *cursor;
-        if read_roles(&mut ahead).is_ok() && ahead.is_at(preposition) {
+        if read_roles(&mut ahead, &self.author).is_ok() && ahead.is_at(preposition) {
             return self.read_membership(cursor, is_granted);
         }
         let mut change = PrivilegeChange::read(cursor, is_granted)?;
@@ -52,10 +52,10 @@ impl DefinitionReader {
                 self.review_built_in_functions(*cursor, target, change)?;
                 return self.change_function_privileges(cursor, is_granted);
             }
-            GrantTarget::AllProcedures => return self.define_routine(cursor),
+            GrantTarget::AllProcedures => return self.apply_routine_grant(cursor),
             GrantTarget::AllFunctions => {
                 self.review_built_in_functions(*cursor, target, change)?;
-                return self.define_routine(cursor);
+                return self.apply_routine_grant(cursor);
             }
             _ => {}
         }

@@ -29,7 +29,7 @@ impl DefinitionReader {
             cursor.take_until(&["from"]);
         }
         cursor.expect("from")?;
-        let roles = read_roles(&mut cursor)?;
+        let roles = read_roles(&mut cursor, &self.author)?;
         let names = |role: &str| roles.iter().any(|it| it == role);
         if names("service_role") && !self.model.behavior().enforces_service_grants {
             self.warn_of_service_role();

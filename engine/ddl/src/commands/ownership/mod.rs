@@ -19,6 +19,9 @@ use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
 use changes::LoginChange;
 
+/// The keywords that stand for the author where a statement expects a role.
+pub(super) const CURRENT_ROLE_KEYWORDS: [&str; 3] =
+    ["current_role", "current_user", "session_user"];
 /// The objects that a login role can create, alter and drop.
 const OWNED_KINDS: [&str; 18] = [
     "constraint trigger",
@@ -73,6 +76,19 @@ impl DefinitionAuthor {
         if let Self::Login(name, _) = self { Some(name) } else { None }
     }
 
+    /// The role that `CURRENT_USER` stands for.
+    pub(super) fn role(&self) -> &str {
+        self.login().unwrap_or("postgres")
+    }
+
+    /// Reads the name of a role, or a keyword for the current one.
+    pub(super) fn read_role(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+        if cursor.eat_any(&CURRENT_ROLE_KEYWORDS).is_some() {
+            return Ok(self.role().to_owned());
+        }
+        cursor.read_name()
+    }
+
     /// Fails if this is a login role that does not own the relation `key`.
     pub(crate) fn require_owner(&self, model: &DefinitionModel, key: &FullName) -> SqlResult<()> {
         let Some(login) = self.login() else { return Ok(()) };
@@ -112,14 +128,6 @@ impl DefinitionReader {
         !self.is_below_level_10
             && !self.is_below_level_11
             && !matches!(self.author, DefinitionAuthor::Import)
-    }
-
-    /// Reads the name of a role, or a keyword for the current one.
-    pub(super) fn read_role_name(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
-        if cursor.eat_any(&["current_user", "current_role", "session_user"]).is_some() {
-            return Ok(self.author.login().unwrap_or("postgres").to_owned());
-        }
-        cursor.read_name()
     }
 
     /// Applies a statement that is not a block, if its author may run it.

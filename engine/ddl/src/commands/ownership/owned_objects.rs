@@ -23,7 +23,7 @@ fn remove_policy_roles(policies: &mut Vec<PolicyStatement>, roles: &[String]) {
 
 impl DefinitionReader {
     fn read_created_roles(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<Vec<String>> {
-        let roles = read_roles(cursor)?;
+        let roles = read_roles(cursor, &self.author)?;
         match roles.iter().find(|role| !self.model.roles.contains(role)) {
             None => Ok(roles),
             Some(role) if is_built_in(role) => {

@@ -18,7 +18,7 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<Option<String>> {
         let mut ahead = *cursor;
-        let name = self.read_role_name(&mut ahead)?;
+        let name = self.author.read_role(&mut ahead)?;
         if self.stores_owners() && self.model.roles.contains(&name) {
             *cursor = ahead;
             return Ok(Some(name));

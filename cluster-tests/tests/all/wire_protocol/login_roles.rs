@@ -303,3 +303,22 @@ async fn a_block_defines_objects_in_the_schema_of_its_role() -> Result<()> {
     assert_eq!(read_sqlstate(computed), "0A000");
     Ok(())
 }
+
+#[tokio::test]
+async fn functions_are_confined_once_their_owner_can_log_in() -> Result<()> {
+    let (cluster, key) = start_cluster(1).await?;
+    let postgres = key.connect(cluster.node(1)).await?;
+    postgres
+        .batch_execute(
+            "create role worker login;
+             create table notes (id int primary key);
+             create function count_notes() returns bigint language plpgsql
+               as $$ begin return (select count(id) from notes); end $$;
+             alter function count_notes() owner to worker",
+        )
+        .await?;
+    assert_eq!(read_text(&postgres, "select count_notes()::text").await?, "0");
+    postgres.batch_execute("alter role worker password 'secret'").await?;
+    assert_denied(&postgres, "select count_notes()").await;
+    Ok(())
+}

@@ -293,7 +293,7 @@ impl DefinitionReader {
             let message = format!("function {name} must return type event_trigger");
             return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
         };
-        let confined = function.owner().filter(|it| model.roles.get(it).is_confined());
+        let confined = function.owner().filter(|it| model.is_confined(it));
         if let Some(role) = function.acting_role().or(confined) {
             let what = format!("an event trigger that runs as the role {role}");
             return Err(refuse(&what, "Give its function to postgres."));

@@ -37,7 +37,7 @@ fn remove_dependent_grants(model: &mut DefinitionModel) {
     model.edit_all_grants(|grants| {
         grants.remove_if(|grant| match grant.object {
             GrantObject::Future { .. } => {
-                !API_ROLES.contains(&grant.role.as_str()) && !roles.get(&grant.role).is_confined()
+                !API_ROLES.contains(&grant.role.as_str()) && !roles.get(&grant.role).is_for_logins()
             }
             _ => is_internal_role(&grant.role),
         })
@@ -73,7 +73,7 @@ impl DefinitionReader {
             self.model.roles.list_memberships().into_iter().find(|(role, member)| {
                 *role != "authenticated"
                     && !is_internal_role(member)
-                    && !self.model.roles.get(member).is_confined()
+                    && !self.model.roles.get(member).is_for_logins()
             });
         if let Some((role, member)) = other_membership
             && !is_on

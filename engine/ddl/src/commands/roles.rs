@@ -217,7 +217,7 @@ impl DefinitionReader {
         }
         // Without `aerodb.postgres_rules`, every custom role is a member of `authenticated` only.
         let is_implied = is_granted && role == "authenticated";
-        if !resolves_membership && !is_implied && !self.model.roles.get(member).is_confined() {
+        if !resolves_membership && !is_implied && !self.model.roles.get(member).is_for_logins() {
             return Err(refuse("this role membership", "Turn aerodb.postgres_rules on."));
         }
         self.model.roles.change_membership(role, member, is_granted);

@@ -9,7 +9,7 @@ use crate::model::{DefinitionModel, ObjectName};
 impl DefinitionModel {
     pub(super) fn describe_login_access(&self) -> Option<Box<SqlLoginAccess>> {
         let mut access = SqlLoginAccess::default();
-        for name in self.roles.select(Role::is_confined) {
+        for name in self.roles.select(Role::is_for_logins).filter(|name| self.is_confined(name)) {
             let grantees = self.list_grantees(name);
             access.roles.push(ConfinedRole {
                 name: name.clone(),

@@ -86,7 +86,7 @@ impl DefinitionModel {
         let mut owners: BTreeSet<_> =
             self.functions.iter().filter_map(|it| it.owner.as_deref()).collect();
         // The rights of these roles are derived at their first use instead.
-        owners.retain(|role| !self.roles.get(role).is_confined());
+        owners.retain(|role| !self.is_confined(role));
         // A function can only read files.
         owners.into_iter().map(|role| self.describe_role_rights(role, &["select"])).collect()
     }
@@ -99,6 +99,8 @@ impl DefinitionModel {
     fn describe_role_rights(&self, role: &str, file_operations: &[&'static str]) -> SqlOwnerRole {
         let grantees = self.list_grantees(role);
         let is_subject_to_policies = !self.roles.get(role).bypasses_policies;
+        let needs_sequence_grants = self.behavior().enforces_sequence_grants
+            || (self.roles.get(role).can_log_in && self.is_confined(role));
         let usage = self.grants.list_usage().filter(|(_, holder)| grantees.contains(*holder));
         let schemas: BTreeSet<_> =
             usage.map(|(schema, _)| schema).chain([EXTENSIONS_SCHEMA]).collect();
@@ -117,7 +119,7 @@ impl DefinitionModel {
                 // An insert also needs the privilege on the sequence that generates the table's
                 // IDs.
                 if operation == "insert"
-                    && (self.behavior().enforces_sequence_grants || self.roles.get(role).can_log_in)
+                    && needs_sequence_grants
                     && !self.can_use_id_counter(key, &grantees)
                 {
                     continue;

@@ -30,6 +30,15 @@ impl DefinitionModel {
         existing.filter_map(|object| Some((object, self.find_owner(object)?))).collect()
     }
 
+    /// Whether the code of the role `name` must never run with more rights than its own. `LOGIN`
+    /// alone is not enough: migrations for 0.3.0 can give functions to such a role, but nothing
+    /// else. A role that owns more is confined without a password, because dumps omit that.
+    pub(crate) fn is_confined(&self, name: &str) -> bool {
+        let role = self.roles.get(name);
+        let is_owner = || self.list_owners().iter().any(|(_, owner)| *owner == name);
+        role.has_login_code || (role.can_log_in && (role.password.is_some() || is_owner()))
+    }
+
     /// Whether the table has `FORCE ROW LEVEL SECURITY`.
     pub(crate) fn is_row_security_forced(&self, key: &FullName) -> bool {
         let table = ObjectName::Relation(key.clone());

@@ -66,8 +66,8 @@ pub(crate) struct Role {
 }
 
 impl Role {
-    /// Whether its code must never run with more rights than its own.
-    pub(crate) fn is_confined(&self) -> bool {
+    /// Whether it is meant for connections, even if it has no password yet.
+    pub(crate) fn is_for_logins(&self) -> bool {
         self.can_log_in || self.has_login_code
     }
 }

@@ -582,7 +582,7 @@ pub(super) fn list_table_notices(
     let resolves_membership = model.behavior().resolves_role_membership;
     let is_client = |role: &str| {
         let is_backend =
-            model.roles.get(role).is_confined() || model.find_relation_owner(key) == Some(role);
+            model.roles.get(role).is_for_logins() || model.find_relation_owner(key) == Some(role);
         !is_server_role(role) && (!is_backend || model.list_client_roles().contains(role))
     };
     let list = |(table, is_exposed): (&ModelTable, bool)| {

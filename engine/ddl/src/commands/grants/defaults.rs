@@ -203,7 +203,7 @@ impl DefinitionReader {
             return;
         }
         let is_unstored = |role: &mut String| {
-            !API_ROLES.contains(&role.as_str()) && !self.model.roles.get(role).is_confined()
+            !API_ROLES.contains(&role.as_str()) && !self.model.roles.get(role).is_for_logins()
         };
         let unstored: Vec<_> = change.roles.extract_if(.., is_unstored).collect();
         for role in unstored {

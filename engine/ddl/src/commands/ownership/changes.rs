@@ -222,7 +222,7 @@ impl LoginChange<'_> {
             let is_known = self.before.behavior().resolves_role_membership
                 || is_built_in(role)
                 || self.grantees.contains(role.as_str())
-                || self.before.roles.get(role).is_confined()
+                || self.before.roles.get(role).is_for_logins()
                 || former.policies.iter().any(|policy| policy.roles.contains(role));
             if !is_known {
                 return Err(deny(&format!(

@@ -74,6 +74,48 @@ async fn postgresql_restores_each_format() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn grants_and_owners_survive_a_round_trip() -> Result<()> {
+    const ROLES: &str = "create role author; create role reader";
+    const OBJECTS: &str = "
+        create schema app authorization author;
+        grant all on schema app to public;
+        create table app.notes (id serial primary key, body text);
+        create view app.bodies as select body from app.notes;
+        create type app.stage as enum ('open');
+        create function app.shared() returns int language sql as 'select 1';
+        create function app.guarded() returns int language sql as 'select 2';
+        alter table app.notes owner to author;
+        alter type app.stage owner to author;
+        alter function app.guarded() owner to author;
+        grant select, update (body) on app.notes to reader;
+        grant usage on sequence app.notes_id_seq to reader;
+        grant select on app.bodies to public;
+        revoke execute on function app.guarded() from public;
+        grant execute on function app.guarded() to reader";
+    let binaries = PostgresServer::find_binaries().inspect_err(|it| skip_test(&it.to_string()));
+    let Ok(binaries) = binaries else { return Ok(()) };
+    let postgres = PostgresServer::start(binaries, &[]).await?;
+    for script in [ROLES, OBJECTS, "create role service_role", "create database returned"] {
+        postgres.run_sql(script)?;
+    }
+    let (cluster, login) = start_cluster(1).await?;
+    login.connect(cluster.node(1)).await?.batch_execute(ROLES).await?;
+
+    let aerodb = login.url(cluster.node(1));
+    let returned = format!("{}?dbname=returned", postgres.url());
+    let directory = tempfile::tempdir()?;
+    let path = directory.path().join("app.dump").display().to_string();
+    for route in [postgres.url(), aerodb.as_str(), returned.as_str()].windows(2) {
+        run_client("pg_dump", route[0], &["--schema=app", "-Fc", "-f", path.as_str()]).await?;
+        run_client("pg_restore", route[1], &[path.as_str()]).await?;
+    }
+    // The implied privileges of the service key have become grants.
+    run_client("psql", &returned, &["-Xc", "drop owned by service_role"]).await?;
+    assert_eq!(describe_app(&returned).await?, describe_app(postgres.url()).await?);
+    Ok(())
+}
+
 #[tokio::test]
 async fn an_imported_snapshot_hides_later_commits() -> Result<()> {
     const BEGIN: &str = "begin isolation level repeatable read, read only";

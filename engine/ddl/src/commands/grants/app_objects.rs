@@ -167,8 +167,11 @@ impl DefinitionReader {
         self.spend(schemas.len() * change.roles.len())?;
         if change.includes("create") && self.stores_owners() {
             for FullName { name: schema, .. } in schemas {
-                // Dumps grant it to `public` and the API's roles, which must not open it to logins.
-                let roles = change.roles.iter().filter(|role| self.model.roles.contains(role));
+                // The API's roles cannot run definitions.
+                let roles = change
+                    .roles
+                    .iter()
+                    .filter(|it| *it == "public" || self.model.roles.contains(it));
                 let entries: Vec<_> = roles.map(|role| (role, "create")).collect();
                 self.model.grants.change(GrantObject::schema(schema), entries, change.is_granted);
             }

@@ -58,8 +58,15 @@ pub(crate) fn print_acl(grants: &BTreeSet<Grant>) -> Vec<String> {
 pub(crate) fn print_owned_acl(owner: &str, grants: &BTreeSet<Grant>) -> Vec<String> {
     let mut letters: BTreeMap<&str, String> = BTreeMap::new();
     for (privilege, letter) in PRIVILEGE_LETTERS {
-        for (role, _) in grants.iter().filter(|(_, granted)| *granted == privilege) {
-            letters.entry(role.as_str()).or_default().push(letter);
+        let holders = grants.iter().filter(|(_, granted)| *granted == privilege);
+        let mut roles: BTreeSet<&str> = holders.map(|(role, _)| role.as_str()).collect();
+        // This grantee replaces PostgreSQL's initial privileges, which a dump must preserve:
+        // `PUBLIC` can execute a function, and has no privilege on a sequence.
+        if roles.remove(aerodb_sql::BACKEND_ROLE) && privilege == "execute" {
+            roles.insert("public");
+        }
+        for role in roles {
+            letters.entry(role).or_default().push(letter);
         }
     }
     let mut items: Vec<_> = letters.into_iter().collect();

@@ -102,6 +102,8 @@ async fn a_login_role_owns_what_it_creates() -> Result<()> {
 async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<()> {
     let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
     postgres.batch_execute("create table notes (id int primary key)").await?;
+    shop.batch_execute("create domain price as int; revoke usage on type price from public")
+        .await?;
     // The tables must be closed even if their schema is not.
     shop.batch_execute("grant usage on schema shop to wiki").await?;
     assert_denied(
@@ -127,6 +129,10 @@ async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<
          create table shop.extra (id int)
          create table public.extra (id int)
          create table links (id int references shop.orders)
+         create table offers (amount shop.price)
+         create domain discount as shop.price
+         create view free as select 0::shop.price
+         create function charge(shop.price) returns int language sql as 'select 1'
          create temp table copied (like shop.orders including defaults)
          create view cards as select card from shop.orders
          alter table pages owner to postgres

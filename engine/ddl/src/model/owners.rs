@@ -57,6 +57,15 @@ impl DefinitionModel {
         }
     }
 
+    /// Whether `grantee` itself has `USAGE` on the type `object`.
+    pub(crate) fn has_type_usage(&self, grantee: &str, object: &ObjectName) -> bool {
+        let kind = AnnotationKind::TypePrivileges;
+        match self.identities.find_annotation(object, &ObjectPart::WHOLE, kind) {
+            Some(entries) => entries.contains(&format!("usage {grantee}")),
+            None => grantee == "public",
+        }
+    }
+
     /// Copies from `stored` what project files do not say about roles. An owner that the files omit
     /// is kept without its login, so that its code never becomes that of `postgres`.
     pub(crate) fn inherit_logins(&mut self, stored: &Self) {

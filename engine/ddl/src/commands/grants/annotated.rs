@@ -1,5 +1,5 @@
-//! Privileges on types and on the database. Only `CONNECT` and `CREATE` are enforced, for login
-//! roles.
+//! Privileges on types and on the database. They are enforced only for login roles, and not for
+//! temporary objects.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::commands::reader::DefinitionReader;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::{AnnotationKind, ObjectName, ObjectPart};
 
-/// A kind of object whose privileges are recorded as an annotation, but not enforced.
+/// A kind of object whose privileges are recorded as an annotation.
 struct AnnotatedPrivileges {
     kind: AnnotationKind,
     /// All privileges, which the owner starts with.
@@ -32,7 +32,7 @@ const TYPE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
     kind: AnnotationKind::TypePrivileges,
     all: &["usage"],
     public: &["usage"],
-    warning: "REVOKE on types is not enforced; functions can still use them in temporary tables",
+    warning: "REVOKE on types is not enforced for temporary tables",
 };
 
 impl AnnotatedPrivileges {

@@ -5,7 +5,7 @@
 //! - `service_role` needs no grant in `public`, on views or on sequences, so its revocations are
 //!   recorded.
 //! - Privileges on functions are passed to the interpreter's catalog.
-//! - Privileges on types and on the database are only recorded, for the system catalog.
+//! - Privileges on types and on the database limit only login roles.
 //! - Of Supabase's built-in tables, only `storage.objects` and `realtime.messages` have grants.
 //!
 //! A change of access that would not be enforced causes a warning or an error.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::SqlFunctionSource;
-use aerodb_sql::{FullName, MATERIALIZED_SCHEMA, SqlCatalog, SqlResult};
+use aerodb_sql::{CodeFacts, FullName, MATERIALIZED_SCHEMA, SqlCatalog, SqlResult};
 
 use super::{deny, require_ownership};
 use crate::derivation::list_different_keys;
@@ -100,6 +100,12 @@ impl LoginChange<'_> {
                     is_independent = false;
                 }
             }
+            if let ObjectName::Type(key) = &object {
+                let base = after.domains.get(key).map(|domain| &domain.base);
+                let fields = after.composite_types.get(key).into_iter().flatten();
+                let used = fields.map(|(_, field_type)| field_type).chain(base);
+                used.filter_map(|it| it.named()).try_for_each(|it| self.require_type(it))?;
+            }
             if !before.has_object(&object, None)
                 && self.authorize_creation(&object)?
                 && is_independent
@@ -161,6 +167,28 @@ impl LoginChange<'_> {
         Err(deny(&format!("for schema {schema}")))
     }
 
+    /// Requires `USAGE` on a type, because a dependent object keeps its owner from changing it.
+    fn require_type(&self, key: &FullName) -> SqlResult<()> {
+        let model = self.before;
+        let Some(object) = model.find_type_object(key) else { return Ok(()) };
+        if self.is_held(model.find_owner(&object))
+            || self.grantees.iter().any(|it| model.has_type_usage(it, &object))
+        {
+            return Ok(());
+        }
+        Err(deny(&format!("for type {}", describe_key(key))))
+    }
+
+    /// Requires `USAGE` on the types that code names.
+    pub(super) fn require_types(&self, facts: &CodeFacts) -> SqlResult<()> {
+        facts.types.iter().try_for_each(|used| {
+            self.require_type(&FullName::new(
+                used.schema.as_deref().unwrap_or("public"),
+                &used.name,
+            ))
+        })
+    }
+
     /// Returns whether the new `object` is the role's own, rather than a part of the storage of a
     /// materialized view.
     fn authorize_creation(&self, object: &ObjectName) -> SqlResult<bool> {
@@ -212,6 +240,7 @@ impl LoginChange<'_> {
             }
             if let Some(named) = column.column_type.named() {
                 self.require_schema(&named.schema, "usage")?;
+                self.require_type(named)?;
             }
         }
         for partition in table.list_partitions().filter(|it| !former.has_partition(it)) {
@@ -253,6 +282,7 @@ impl LoginChange<'_> {
             if !replaced.contains(&key) {
                 self.require_schema(&key.schema, "create")?;
             }
+            self.require_types(&CodeFacts::of_script(&function.source))?;
         }
         Ok(())
     }

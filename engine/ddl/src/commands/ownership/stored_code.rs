@@ -84,6 +84,7 @@ impl LoginChange<'_> {
             let key = FullName::new(schema.as_deref().unwrap_or(implied), name);
             require_select(self.after, self.grantees, &key)?;
         }
+        self.require_types(&facts)?;
         // The interpreter checks the sequence of a default.
         let is_default = definition.kind == DefinitionKind::Default;
         facts.calls.iter().try_for_each(|call| self.authorize_call(call, is_default))

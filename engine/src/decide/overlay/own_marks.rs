@@ -125,7 +125,7 @@ impl Overlay {
     }
 
     /// Whether steps can store the rows of `collection` with correct index entries.
-    fn can_mark_for_commit(&self, collection: u32) -> bool {
+    pub(super) fn can_mark_for_commit(&self, collection: u32) -> bool {
         self.can_hide_rows(collection)
             && (!needs_reindexing_at_commit(self.catalog(), collection)
                 || self.can_reindex_steps(collection))

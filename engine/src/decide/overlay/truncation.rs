@@ -11,9 +11,9 @@ use aerodb_sql::LockMode;
 use bytes::Bytes;
 use prost::Message;
 
-use super::transfer::needs_reindexing_at_commit;
 use super::{Overlay, StepSummary};
 use crate::base::hash_maps::DocKey;
+use crate::catalog::is_system;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
 use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX, StepAction};
@@ -111,9 +111,15 @@ impl Overlay {
         let can_use_steps = if self.spill.can_plan_clears {
             record.restore().is_none() && self.can_move_to_steps(table)
         } else {
-            self.can_hide_rows(table) && !needs_reindexing_at_commit(self.catalog(), table)
+            self.can_mark_for_commit(table)
         };
-        record.sql_table.is_some() && can_use_steps
+        !is_system(&record.name) && can_use_steps
+    }
+
+    /// Whether later statements could notice a mark on `table`: they would read the revisions of
+    /// steps, or could not redefine it. It is then cleared only if it does not fit into memory.
+    fn is_mark_observable(&self, table: u32) -> bool {
+        self.prefers_memory(table) || !(self.spill.can_plan_clears || self.can_mark(table))
     }
 
     /// Whether `table` can be cleared, and is large enough to be worth a mark. Rows that DDL has
@@ -125,10 +131,15 @@ impl Overlay {
         }
         let (_, _, stored) = run.view.share_state();
         let counts = state::collection_counts(&|key| stored.get(META, key), table)?;
-        let rows_max = self.limits().transaction_memory_rows_max / CLEARED_ROWS_DIVISOR;
+        let limits = self.limits();
+        let (rows_max, bytes_max) = if self.is_mark_observable(table) {
+            (limits.transaction_memory_rows_max, limits.large_bytes_max)
+        } else {
+            (limits.transaction_memory_rows_max / CLEARED_ROWS_DIVISOR, STEP_BYTES)
+        };
         Ok(self.hidden.has_marked(table)
             || counts.documents > rows_max as u64
-            || counts.bytes > STEP_BYTES as u64)
+            || counts.bytes > bytes_max as u64)
     }
 
     /// Requests the locks of any deletion from a marked table.

@@ -322,3 +322,22 @@ fn a_table_that_documents_reference_is_cleared_without_logging_its_rows() {
     }
     clients.finish();
 }
+
+#[test]
+fn collections_that_index_a_system_field_are_cleared_and_reloaded() {
+    for table in ["c", "loose"] {
+        let limits = Limits { transaction_memory_rows_max: 10, ..Limits::default() };
+        let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
+        let index = r#"{"name":"by_time","fields":["_updated_at"]}"#;
+        assert!(clients.leader.submit(&crate::testing::create_index(table, index)).changed);
+        clients.leader.build(usize::MAX);
+        let load = format!(
+            "insert into {table} (id, code) select g::text, g from generate_series(3, 22) g"
+        );
+        clients.play(&format!("http {load}"));
+        assert_eq!(clients.truncate(b'a', table), "ok");
+        assert!(clients.leader.node.engine().has_hidden_writes(), "{table}");
+        clients.play(&format!("a {load} \n a commit \n b select count(*) from {table} => [[20]]"));
+        clients.finish();
+    }
+}

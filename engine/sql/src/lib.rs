@@ -19,6 +19,7 @@
 pub mod base;
 
 mod bind;
+mod builtins;
 pub mod catalog;
 pub mod fuzzing;
 mod optimize;
@@ -39,6 +40,7 @@ pub use base::{
     set_memory_contended, with_memory_pool,
 };
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
+pub use builtins::{BuiltInSignature, HIDDEN_PASSWORD_HASH, list_built_in_signatures};
 pub use catalog::temporary_functions::TemporaryFunctions;
 pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
@@ -59,10 +61,6 @@ pub use plan::host::{
     WriteRevision,
 };
 pub use run::SqlSession;
-pub use run::builtins::{
-    BuiltInSignature, HIDDEN_PASSWORD_HASH, STORAGE_OPERATION_SETTING, is_identity_setting,
-    list_built_in_signatures,
-};
 pub use run::connection::{ConnectionContext, ConnectionSettings, ConnectionState, LateRead};
 pub use run::eval::condition::RowCondition;
 pub use run::eval::scalar::ScalarExpression;
@@ -70,6 +68,7 @@ pub use run::portal::{PortalFetch, SuspendedPortals};
 pub use run::prepared::PreparedStatement;
 pub use run::program::dynamic::BlockQuery;
 pub use run::program::postponed::{PostponedStatement, UNPLANNED_DEFINITION};
+pub use run::session_functions::{STORAGE_OPERATION_SETTING, is_identity_setting};
 pub use run::session_state::SessionState;
 pub use run::stream::ResultSink;
 pub use run::temporary_tables::keys::SegmentKeys;

@@ -10,6 +10,7 @@ pub(crate) mod memory_pool;
 mod panics;
 pub(crate) mod prefix_block;
 pub(crate) mod profile;
+mod qualified_name;
 pub(crate) mod quoting;
 pub mod redaction;
 mod shared_map;
@@ -24,6 +25,7 @@ pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, set_memory_contended, with_
 pub use panics::{contain_panics, is_panic_contained};
 pub use prefix_block::{PrefixDecoder, PrefixEncoder};
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
+pub use qualified_name::QualifiedName;
 pub use shared_map::{SharedEntries, SharedMap};
 pub use sorter::{ExternalSorter, SortSpace, SortedRecords};
 pub use sqlstate::SqlState;

@@ -289,7 +289,7 @@ impl BoundRelation {
         let scanned = BoundExpr::slot(slot, result.clone());
         if let Some(table) = &self.table
             && table.printed_columns.contains(&(slot - self.base))
-            && let Some(print) = crate::catalog::system::find_print_function()
+            && let Some(print) = crate::builtins::system::find_print_function()
         {
             return BoundExpr::new(ExprKind::BuiltIn(print), vec![scanned], result.clone());
         }

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlFunction};
-use crate::run::builtins::{self, BuiltInFunction, FunctionBody};
+use crate::builtins::{self, BuiltInFunction, FunctionBody};
+use crate::catalog::lookup::is_built_in_call;
 use crate::syntax::commands::definitions::{FunctionSyntax, SqlStatement, TopLevelSyntax};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::value::SqlType;
@@ -146,7 +147,7 @@ impl SqlCatalog {
         let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
         let missing = calls.filter(|name| {
             // Only a PostgreSQL connection can sleep.
-            (!builtins::is_function(name) || name.name == "pg_sleep")
+            (!is_built_in_call(name) || name.name == "pg_sleep")
                 && self.find_functions(name, path).is_empty()
                 && self.find_relocated_functions(name).is_empty()
                 && !self.is_field(name)

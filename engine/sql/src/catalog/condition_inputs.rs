@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use super::SqlCatalog;
 use super::own_writes::can_mean;
 use crate::base::SqlResult;
+use crate::catalog::lookup::is_built_in_call;
 use crate::catalog::view::find_program;
-use crate::run::builtins;
 use crate::syntax::commands::definitions::SqlStatement;
 
 /// The built-in functions that read the clock, and that a policy can call.
@@ -55,7 +55,7 @@ impl SqlCatalog {
         let mut inputs = ConditionInputs::default();
         for name in reach.calls {
             inputs.reads_time |=
-                CLOCK_FUNCTIONS.contains(&name.name.as_str()) && builtins::is_function(name);
+                CLOCK_FUNCTIONS.contains(&name.name.as_str()) && is_built_in_call(name);
         }
         for name in reach.relations {
             let tables = self.tables.iter().filter(|(key, _)| can_mean(name, key));

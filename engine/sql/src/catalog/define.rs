@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::{BACKEND_ROLE, DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
 use crate::base::{FullName, SqlResult, sqlstate};
+use crate::builtins;
 use crate::catalog::TriggerState;
-use crate::run::builtins;
+use crate::catalog::lookup::is_built_in_call;
 use crate::syntax::commands::definitions::{
     FunctionSelector, FunctionSyntax, SqlStatement, TopLevelSyntax, TriggerSyntax,
 };
@@ -221,7 +222,7 @@ impl SqlCatalog {
         // reuse a built-in name. Those of `hstore` are free, because apps can already use them.
         if schema == "pg_catalog"
             || syntax.name.schema.is_some()
-                && builtins::is_function(&syntax.name)
+                && is_built_in_call(&syntax.name)
                 && !matches!(schema, "public" | "jobs")
                 && !builtins::is_hstore_function(name)
         {

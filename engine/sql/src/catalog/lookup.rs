@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use super::{SearchPath, SqlCatalog, SqlFunction, expand_search_path};
 use crate::base::{FullName, SqlResult, sqlstate};
+use crate::builtins;
 use crate::catalog::absent::{
     can_be_built_in, explain_missing_type, is_absent_type, report_absent,
 };
 use crate::catalog::{SqlTable, SqlView, TableDefinition, TableField, system};
-use crate::run::builtins;
 use crate::syntax::keywords::{ColumnSource, IndexKind};
+use crate::syntax::sql_json::SQL_JSON_FUNCTIONS;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::value::{DeclaredType, SqlType};
 
@@ -250,7 +251,7 @@ impl SqlCatalog {
             }
             TypeSyntax::Named(name, _) => {
                 let named = expand_search_path(name, path).find_map(|key| self.types.get(&key));
-                let named = named.or(builtins::services::http::find_type(name));
+                let named = named.or(builtins::http::find_type(name));
                 if named.is_none()
                     && let Some(table) = system::find_relation(name, path)?
                 {
@@ -293,4 +294,14 @@ impl SqlCatalog {
             }
         }
     }
+}
+
+/// Whether `name` is a built-in function, or syntax that is written like one.
+pub(super) fn is_built_in_call(name: &QualifiedName) -> bool {
+    !builtins::find_function(name).is_empty()
+        || SQL_JSON_FUNCTIONS.contains(&name.name.as_str())
+        || matches!(
+            name.name.as_str(),
+            "coalesce" | "nullif" | "row" | "pg_typeof" | "grouping" | "merge_action"
+        )
 }

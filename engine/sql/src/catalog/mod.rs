@@ -45,8 +45,8 @@ pub use function::SqlFunction;
 pub(crate) use self::type_variant::TypeVariant;
 pub(crate) use self::vector_trigger::VectorTrigger;
 use crate::base::{FullName, SharedMap, SqlResult, sqlstate};
+use crate::builtins::RegexCache;
 use crate::plan::BoundQuery;
-use crate::run::builtins::RegexCache;
 use crate::syntax::commands::definitions::TriggerSyntax;
 use crate::syntax::keywords::ColumnSource;
 use crate::syntax::program::ProgramSyntax;
@@ -424,7 +424,7 @@ impl SqlCatalog {
 
     /// Whether a built-in function, or a function in any schema, has this name.
     pub fn is_function_name(&self, name: &str) -> bool {
-        !crate::run::builtins::find_overloads(name).is_empty()
+        !crate::builtins::find_overloads(name).is_empty()
             || self.functions().any(|function| function.name().1 == name)
     }
 

@@ -8,10 +8,11 @@
 use std::sync::{Arc, OnceLock};
 
 use crate::base::{SqlError, SqlMeter, SqlResult};
+use crate::builtins::system::install_functions;
+pub use crate::builtins::system::{PRINT_FUNCTION, SystemFunction};
 use crate::catalog::{SearchPath, SqlTable, expand_search_path};
 use crate::plan::host::{ScanPage, ScanRequest};
 use crate::run::SqlSession;
-use crate::run::builtins::{BuiltInFunction, FunctionRegistry};
 pub use crate::run::connection::listed_settings::ListedSetting;
 pub use crate::run::temporary_tables::listing::{
     CatalogVersion, LISTED_TEMPORARY_SCHEMA, TemporaryRelation,
@@ -27,22 +28,6 @@ pub const SYSTEM_SCHEMAS: [&str; 2] = ["pg_catalog", "information_schema"];
 
 /// The function that computes `TG_RELID` from the schema and the name of a table.
 pub const RELATION_OID_FUNCTION: &str = "pg_catalog.tg_relid";
-
-/// The function that computes a printed column of a system relation from the scanned value. It
-/// trusts that value, so SQL cannot call it by name.
-pub const PRINT_FUNCTION: &str = "print_column";
-
-/// A function that [`SystemCatalog::call`] implements. An app's own function with the same
-/// signature takes precedence.
-#[derive(Clone, Copy, Debug)]
-pub struct SystemFunction {
-    /// The name, with its schema unless that is `pg_catalog`.
-    pub name: &'static str,
-    /// The overloads, such as `oid -> text; oid, bool -> text`.
-    pub signatures: &'static str,
-    /// Whether a null argument gives null.
-    pub is_strict: bool,
-}
 
 /// Declares the system relations and functions.
 pub trait SystemLibrary: Sync {
@@ -236,41 +221,18 @@ impl SystemContext<'_, '_> {
     }
 }
 
-struct InstalledLibrary {
-    library: &'static dyn SystemLibrary,
-    functions: FunctionRegistry,
-    internal_functions: FunctionRegistry,
-}
-
-static INSTALLED: OnceLock<InstalledLibrary> = OnceLock::new();
+static INSTALLED: OnceLock<&'static dyn SystemLibrary> = OnceLock::new();
 
 /// Makes the names of `library` known to all catalogs. Later calls have no effect.
 pub fn install_library(library: &'static dyn SystemLibrary) {
     INSTALLED.get_or_init(|| {
-        let (internal, callable): (Vec<_>, Vec<_>) =
-            library.list_functions().into_iter().partition(|it| it.name == PRINT_FUNCTION);
-        InstalledLibrary {
-            library,
-            functions: FunctionRegistry::from_system_functions(&callable),
-            internal_functions: FunctionRegistry::from_system_functions(&internal),
-        }
+        install_functions(library.list_functions());
+        library
     });
 }
 
-pub(crate) fn find_print_function() -> Option<&'static BuiltInFunction> {
-    INSTALLED.get()?.internal_functions.find(PRINT_FUNCTION)?.first()
-}
-
-pub(crate) fn find_overloads(name: &str) -> Option<&'static [BuiltInFunction]> {
-    INSTALLED.get()?.functions.find(name)
-}
-
-pub(crate) fn list_overloads() -> impl Iterator<Item = (&'static str, &'static BuiltInFunction)> {
-    INSTALLED.get().into_iter().flat_map(|installed| installed.functions.list())
-}
-
 pub(crate) fn read_setting(name: &str) -> Option<String> {
-    INSTALLED.get()?.library.read_setting(name).map(str::to_owned)
+    INSTALLED.get()?.read_setting(name).map(str::to_owned)
 }
 
 /// The system relation `name`. Every search path includes `pg_catalog`.
@@ -282,7 +244,7 @@ pub(crate) fn find_relation(
     let implied = name.schema.is_none().then(|| "pg_catalog".to_owned());
     for schema in implied.into_iter().chain(expand_search_path(name, path).map(|key| key.schema)) {
         if SYSTEM_SCHEMAS.contains(&schema.as_str())
-            && let Some(table) = installed.library.find_relation(&schema, &name.name)?
+            && let Some(table) = installed.find_relation(&schema, &name.name)?
         {
             return Ok(Some(table));
         }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::PlanNode;
 use crate::base::limits::with_stack;
+use crate::builtins::BuiltInFunction;
 use crate::catalog::SqlFunction;
-use crate::run::builtins::BuiltInFunction;
 use crate::syntax::tree::SubqueryKind;
 use crate::value::{JsonOrder, RowType, SqlType, SqlValue, StringType, TextOrder};
 

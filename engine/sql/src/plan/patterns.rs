@@ -1,9 +1,9 @@
 //! Recognizes the calls and constants that the binder and the optimizer treat specially.
 
+use crate::builtins::find_overloads;
+use crate::builtins::session::locks::{LOCK_ROW, PROBE_ROW};
+use crate::builtins::session::relations::{CTID_FUNCTION, XMIN_FUNCTION};
 use crate::plan::{BoundExpr, ExprKind};
-use crate::run::builtins::find_overloads;
-use crate::run::builtins::session::locks::{LOCK_ROW, PROBE_ROW};
-use crate::run::builtins::session::relations::{CTID_FUNCTION, XMIN_FUNCTION};
 use crate::value::SqlValue;
 
 /// Whether `expr` calls the built-in function or operator `name`.

@@ -6,7 +6,6 @@
 //! operators pass that result on. Scans, filters, projections, hash joins and aggregates can also
 //! pass many rows at once: see `row_batch`.
 
-pub(crate) mod builtins;
 pub(crate) mod connection;
 mod cursor;
 pub(crate) mod eval;
@@ -17,6 +16,7 @@ pub(crate) mod portal;
 pub(crate) mod prepared;
 pub(crate) mod program;
 pub(crate) mod session;
+pub(crate) mod session_functions;
 pub(crate) mod session_state;
 pub(crate) mod stream;
 mod table_commands;

@@ -46,15 +46,15 @@ pub struct SqlSession<'a> {
     pub(crate) effect_count: u64,
     /// Counts the requests for row locks and advisory locks.
     pub(crate) lock_count: usize,
-    pub(crate) request_locks: crate::run::builtins::session::locks::RequestLocks,
+    pub(crate) request_locks: crate::run::session_functions::locks::RequestLocks,
     /// The last value of each sequence that this session advanced.
-    pub(crate) sequence_values: crate::run::builtins::SequenceValues,
+    pub(crate) sequence_values: crate::run::session_functions::SequenceValues,
     /// The source of random numbers after `setseed`.
-    pub(crate) seeded_generator: Option<crate::run::builtins::SeededGenerator>,
+    pub(crate) seeded_generator: Option<crate::builtins::SeededGenerator>,
     /// The JSON Schemas that this session has been charged for compiling, by their source.
     pub(crate) json_schemas: BTreeMap<String, Arc<dyn crate::plan::host::CompiledJsonSchema>>,
     /// The settings assigned by `set_config`.
-    pub(crate) settings: crate::run::builtins::SessionSettings,
+    pub(crate) settings: crate::run::session_functions::SessionSettings,
     /// The regular expressions that this session has been charged for compiling.
     pub(crate) regexes: BTreeMap<String, crate::value::regex::ActiveRegex>,
     /// Counts the vector searches that stopped at their candidate limit, so that a sort can tell
@@ -121,7 +121,7 @@ impl<'a> SqlSession<'a> {
             lock_count: 0,
             request_locks: BTreeMap::new(),
             seeded_generator: None,
-            sequence_values: crate::run::builtins::SequenceValues::default(),
+            sequence_values: crate::run::session_functions::SequenceValues::default(),
             json_schemas: BTreeMap::new(),
             settings: Arc::default(),
             regexes: BTreeMap::new(),

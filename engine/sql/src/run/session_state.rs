@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::base::{SqlResult, sqlstate};
+use crate::builtins::SeededGenerator;
 use crate::catalog::{SqlCatalog, SqlTable};
 use crate::run::SqlSession;
-use crate::run::builtins::{SeededGenerator, SequenceValues, SessionSettings, is_identity_setting};
+use crate::run::session_functions::{SequenceValues, SessionSettings, is_identity_setting};
 use crate::run::write::{PendingTrigger, RowChange};
 use crate::value::{SessionZone, SpoolTarget, SpooledList, SqlType, SqlValue};
 
@@ -20,7 +21,7 @@ pub struct SessionState {
     zone: SessionZone,
     seeded_generator: Option<SeededGenerator>,
     sequence_values: SequenceValues,
-    request_locks: crate::run::builtins::session::locks::RequestLocks,
+    request_locks: crate::run::session_functions::locks::RequestLocks,
     /// The triggers that earlier statements have deferred until the commit.
     /// They are kept in lists that clones share.
     deferred_triggers: Vec<Arc<SpooledList<PendingTrigger>>>,

@@ -7,6 +7,7 @@ use super::tokens::{TokenCursor, tokenize_at};
 use super::tree::QualifiedName;
 use crate::base::SqlResult;
 use crate::base::quoting::quote_string;
+use crate::builtins::session::locks::LOCK_TABLE;
 use crate::syntax::keywords::{LockMode, LockPolicy};
 
 /// `sqlparser` lacks `FOR NO KEY UPDATE` and `FOR KEY SHARE`. They become `FOR UPDATE` and
@@ -121,5 +122,3 @@ pub(super) fn rewrite_lock(mut cursor: TokenCursor<'_>) -> SqlResult<Vec<TokenWi
     let calls: Vec<String> = tables.iter().map(write_call).collect();
     tokenize_at(&format!("select {}", calls.join(", ")), origin)
 }
-
-pub(crate) const LOCK_TABLE: &str = "aerodb_guards.lock_table";

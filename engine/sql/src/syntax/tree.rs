@@ -1,32 +1,17 @@
 //! The syntax tree of queries. Names are case-folded but not resolved.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use super::window_frame::WindowFrame;
+pub use crate::base::QualifiedName;
 use crate::base::{SourcePosition, SqlError};
 use crate::syntax::keywords::RowOperation;
-use crate::value::{JsonOrder, SqlType, SqlValue, TextOrder};
+pub use crate::value::SortDirection;
+use crate::value::{SqlType, SqlValue};
 
 /// The operator for a linguistic `COLLATE` clause. Like all operators in brackets, it keeps the
 /// column name of its operand.
 pub(crate) const COLLATE_OPERATOR: &str = "[collate]";
-
-/// The name of a table, function, type or sequence.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct QualifiedName {
-    /// The schema, if one is written.
-    pub schema: Option<String>,
-    /// The name.
-    pub name: String,
-}
-
-impl fmt::Display for QualifiedName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.schema.iter().try_for_each(|schema| write!(f, "{schema}."))?;
-        f.write_str(&self.name)
-    }
-}
 
 #[derive(Clone, Debug)]
 pub(crate) enum TypeSyntax {
@@ -159,19 +144,6 @@ pub(crate) struct WindowSyntax {
     pub(crate) offsets: Vec<SyntaxExpr>,
     /// Whether it copies a named window in a way that PostgreSQL forbids.
     pub(crate) overrides_base: bool,
-}
-
-/// The direction of one sort key.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SortDirection {
-    /// Whether larger values come first.
-    pub is_descending: bool,
-    /// Whether nulls come first.
-    pub nulls_first: bool,
-    /// How strings in JSON values sort. The binder chooses it from the key's type.
-    pub json_order: JsonOrder,
-    /// How a key that is a string, or an array of strings, sorts.
-    pub text_order: TextOrder,
 }
 
 pub(crate) type OrderSyntax = (SyntaxExpr, SortDirection);

@@ -1,8 +1,8 @@
 //! Direct calls of the registry's functions and of casts, for tests that must cover all of them.
 
 use crate::base::SqlResult;
+use crate::builtins::{BuiltInFunction, FunctionBody, TypePattern, list_overloads};
 use crate::run::SqlSession;
-use crate::run::builtins::{BuiltInFunction, FunctionBody, TypePattern, list_overloads};
 use crate::syntax::commands::definitions::SqlStatement;
 use crate::value::{SqlType, SqlValue};
 
@@ -66,7 +66,9 @@ impl BuiltInOverload {
 
 fn write_query(name: &str, function: &BuiltInFunction, arity: usize) -> Option<String> {
     let window = match function.body {
-        FunctionBody::Scalar(_) | FunctionBody::System(_) => return None,
+        FunctionBody::Scalar(_) | FunctionBody::Session(_) | FunctionBody::System(_) => {
+            return None;
+        }
         FunctionBody::Aggregate(_) => "",
         FunctionBody::Window(_) => "over (order by n)",
     };

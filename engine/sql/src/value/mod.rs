@@ -30,7 +30,9 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
-pub use self::collation::{JsonOrder, build_prefix_sort_key, build_sort_key, collate_text};
+pub use self::collation::{
+    JsonOrder, SortDirection, build_prefix_sort_key, build_sort_key, collate_text,
+};
 pub use self::datetime::interval::TimeInterval;
 pub use self::datetime::zone::SessionZone;
 pub use self::declared::{BaseType, DeclaredDomain, DeclaredType, StringType, TextOrder};

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::base::limits::with_stack;
+use crate::builtins::list_overloads;
 use crate::catalog::SqlTable;
 use crate::plan::logical::{
     LogicalComparison, LogicalExpr, LogicalQuery, LogicalTable, OpaqueQuery, SubqueryUse, TypeCast,
 };
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, PlanNode, ValueComparison};
-use crate::run::builtins::list_overloads;
 use crate::syntax::tree::{JoinKind, SubqueryKind};
 use crate::value::SqlValue;
 

@@ -8,8 +8,8 @@ use crate::base::sqlstate::{
     WRONG_OBJECT_TYPE,
 };
 use crate::bind::QueryBinder;
+use crate::builtins::{BuiltInFunction, FunctionBody, TypePattern, find_function};
 use crate::plan::{AggregateCall, BoundExpr, ExprKind};
-use crate::run::builtins::{BuiltInFunction, FunctionBody, TypePattern, find_function};
 use crate::syntax::tree::{CallSyntax, SortDirection, WindowSyntax};
 use crate::syntax::window_frame::{FrameUnit, WindowFrame};
 use crate::value::types::CastContext;

@@ -16,10 +16,10 @@ use super::{build_row, evaluate_once, read_field};
 use crate::base::{SqlResult, sqlstate};
 use crate::bind::QueryBinder;
 use crate::bind::definitions::recorder::RecordedSource;
+use crate::builtins::{self, FunctionBody, TypePattern};
 use crate::catalog::absent;
 use crate::catalog::names::{NameForm, NamePin, NameTarget};
 use crate::plan::*;
-use crate::run::builtins::{self, FunctionBody, TypePattern};
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
 use crate::syntax::tree::{CallSyntax, QualifiedName};
 use crate::value::types::CastContext;
@@ -94,10 +94,10 @@ impl QueryBinder<'_> {
         if let Some(bound) = self.bind_sql_json(call)? {
             return Ok((bound, false));
         }
-        if builtins::services::http::is_function(&call.name)
+        if builtins::http::is_function(&call.name)
             && self.catalog.find_functions(&call.name, self.path).is_empty()
         {
-            return Err(builtins::services::http::report_call(&call.name));
+            return Err(builtins::http::report_call(&call.name));
         }
         let mut arguments = if call.is_row_constructor() {
             self.bind_row_fields(&call.arguments)?

@@ -7,9 +7,9 @@ use super::polymorphic::declare_placeholder;
 use crate::base::quoting::quote_name;
 use crate::base::{FullName, SqlResult};
 use crate::bind::QueryBinder;
+use crate::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
 use crate::catalog::names::quote_key;
 use crate::plan::{BoundExpr, ExprKind};
-use crate::run::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
 use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
 use crate::value::{BaseType, DeclaredType, SqlType, SqlValue, StringType, TextOrder};
 
@@ -97,7 +97,7 @@ pub(in crate::bind) fn check_populated_domain(name: &str, call: BoundExpr) -> Bo
         "json_populate_recordset" | "jsonb_populate_recordset" => "aerodb_guards.check_elements",
         _ => return call,
     };
-    let kind = ExprKind::BuiltIn(&crate::run::builtins::find_overloads(check)[0]);
+    let kind = ExprKind::BuiltIn(&crate::builtins::find_overloads(check)[0]);
     let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
     let result = call.result.clone();
     let declared = call.declared.clone();

@@ -11,8 +11,8 @@
 
 use crate::base::SqlResult;
 use crate::bind::{NameScope, QueryBinder};
+use crate::builtins::session::locks::{LOCK_ROW, PROBE_ROW};
 use crate::plan::{BoundExpr, PlanNode};
-use crate::run::builtins::session::locks::{LOCK_ROW, PROBE_ROW};
 use crate::syntax::keywords::LockPolicy;
 use crate::syntax::locking::LockingClause;
 use crate::syntax::tree::{QueryBody, QuerySyntax};

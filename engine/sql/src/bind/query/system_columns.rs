@@ -7,14 +7,14 @@
 use crate::base::SqlResult;
 use crate::bind::QueryBinder;
 use crate::bind::expr::casts::convert;
+use crate::builtins::find_overloads;
+use crate::builtins::session::relations::{
+    CTID_FUNCTION, RESOLVE_CTID_FUNCTION, WRITTEN_XMIN_FUNCTION, XMIN_FUNCTION,
+};
 use crate::catalog::system::RELATION_OID_FUNCTION;
 use crate::catalog::{DOCUMENT_ID_COLUMN, TableField};
 use crate::plan::patterns::is_call;
 use crate::plan::{BoundExpr, ExprKind, ValueComparison};
-use crate::run::builtins::find_overloads;
-use crate::run::builtins::session::relations::{
-    CTID_FUNCTION, RESOLVE_CTID_FUNCTION, WRITTEN_XMIN_FUNCTION, XMIN_FUNCTION,
-};
 use crate::syntax::keywords::IndexKind;
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::SyntaxExpr;

@@ -8,8 +8,8 @@
 use std::cmp::Ordering;
 
 use crate::base::limits::with_stack;
+use crate::builtins::find_overloads;
 use crate::plan::*;
-use crate::run::builtins::find_overloads;
 use crate::value::SqlValue;
 
 /// The maximum number of pairs of conditions that one proof compares.

@@ -24,7 +24,7 @@ pub use qualifiers::remove_column_schemas;
 pub use row_expressions::{RowReference, list_row_references};
 
 use crate::base::{FullName, SourcePosition};
-use crate::run::builtins::BuiltInFunction;
+use crate::builtins::BuiltInFunction;
 use crate::value::SqlValue;
 
 /// The resolved names of one definition.

@@ -18,7 +18,7 @@ use crate::value::{SqlType, SqlValue};
 /// as indexes sort strings.
 pub(crate) fn strip_utf8_encoding(expr: &BoundExpr) -> Option<&BoundExpr> {
     let ExprKind::BuiltIn(function) = &expr.kind else { return None };
-    let is_encoding = crate::run::builtins::find_overloads("convert_to").first() == Some(*function);
+    let is_encoding = crate::builtins::find_overloads("convert_to").first() == Some(*function);
     expr.operands.first().filter(|_| is_encoding)
 }
 

@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
+use crate::builtins::{AggregateKind, FunctionBody};
 use crate::plan::{AggregateCall, BoundExpr, PlanNode, SortPlan};
-use crate::run::builtins::{AggregateKind, FunctionBody};
 use crate::syntax::tree::SortDirection;
 use crate::value::{JsonOrder, SqlType, SqlValue, TextOrder};
 

@@ -10,8 +10,9 @@ mod settings;
 use std::collections::BTreeMap;
 
 use crate::base::{SqlResult, contain_panics};
+use crate::builtins::SeededGenerator;
 use crate::catalog::temporary_functions::TemporaryFunctions;
-use crate::run::builtins::{SeededGenerator, SequenceValues};
+use crate::run::session_functions::SequenceValues;
 use crate::run::temporary_tables::saved::SavedTables;
 use crate::run::temporary_tables::serials::SerialCounters;
 use crate::run::{PathOwner, SqlSession};

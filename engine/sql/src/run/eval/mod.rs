@@ -14,11 +14,12 @@ use std::sync::Arc;
 use super::QueryFrame;
 use crate::base::limits::{BYTES_PER_STEP, with_stack};
 use crate::base::{SqlResult, sqlstate};
+use crate::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
 use crate::catalog::SearchPath;
 use crate::plan::*;
 use crate::run::SqlSession;
-use crate::run::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
 use crate::run::operators::spill::RowStore;
+use crate::run::session_functions::SessionCall;
 use crate::syntax::tree::SubqueryKind;
 use crate::value::{JsonValue, SqlType, SqlValue};
 
@@ -431,9 +432,15 @@ impl SqlSession<'_> {
             FunctionBody::Scalar(body) => {
                 let has_ascii_rules = function.has_ascii_rules;
                 let held_bytes = self.meter.statement_bytes;
-                let mut context = CallContext { session: self, result, path, has_ascii_rules };
+                let mut context = CallContext { session: self, result, has_ascii_rules };
                 let value = body(&mut context, arguments)?;
                 // The function's buffers are freed, and its result is charged below.
+                self.meter.statement_bytes = held_bytes;
+                value
+            }
+            FunctionBody::Session(body) => {
+                let held_bytes = self.meter.statement_bytes;
+                let value = SessionCall { session: self, result, path }.run(body, arguments)?;
                 self.meter.statement_bytes = held_bytes;
                 value
             }

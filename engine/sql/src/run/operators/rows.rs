@@ -11,9 +11,9 @@ use super::row_batch::{FilterConsumer, ProjectionConsumer, RowConsumer, SinkCons
 use super::set_operations::SetOperationRun;
 use crate::base::limits::{BYTES_PER_STEP, with_stack};
 use crate::base::{SqlResult, SqlState, sqlstate};
+use crate::builtins::{CallContext, SeriesValues, open_series};
 use crate::plan::patterns::is_call_of;
 use crate::plan::*;
-use crate::run::builtins::{CallContext, SeriesValues, open_series};
 use crate::run::{QueryFrame, RowList, RowSink, SqlSession};
 use crate::syntax::tree::SortDirection;
 use crate::value::{SqlType, SqlValue};
@@ -286,12 +286,8 @@ impl<'a> SqlSession<'a> {
         if (limits.is_streaming() || limits.spill.is_some()) && is_call_of(call, "generate_series")
         {
             let arguments = self.eval_all(frame, &call.operands)?;
-            let context = CallContext {
-                session: self,
-                result: &call.result,
-                path: frame.path,
-                has_ascii_rules: false,
-            };
+            let context =
+                CallContext { session: self, result: &call.result, has_ascii_rules: false };
             return Ok(CallRows::Series(open_series(&context, &arguments)?.peekable()));
         }
         Ok(match self.eval(frame, call)? {

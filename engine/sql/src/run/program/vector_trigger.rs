@@ -5,10 +5,10 @@
 
 use crate::base::SqlResult;
 use crate::base::sqlstate::NULL_VALUE_NOT_ALLOWED;
+use crate::builtins::CallContext;
+use crate::builtins::text_search::convert_columns;
 use crate::catalog::{SqlTable, SqlTrigger, VectorTrigger};
 use crate::run::SqlSession;
-use crate::run::builtins::CallContext;
-use crate::run::builtins::text_search::convert_columns;
 use crate::value::{SqlType, SqlValue};
 
 impl SqlSession<'_> {
@@ -38,7 +38,7 @@ impl SqlSession<'_> {
         let strings: Vec<String> = values.map(ToString::to_string).collect();
         let strings: Vec<&str> = strings.iter().map(String::as_str).collect();
         let result = &table.field_types[columns.target];
-        let mut context = CallContext { session: self, result, path: None, has_ascii_rules: false };
+        let mut context = CallContext { session: self, result, has_ascii_rules: false };
         let vector = convert_columns(&mut context, &configuration, &strings)?;
         row[columns.target] =
             if *result == SqlType::Text { SqlValue::text(vector.to_string()) } else { vector };

@@ -21,8 +21,8 @@ impl TreeLowering<'_> {
         let name = self.lower_name(name)?;
         // Refuse functions that are known to be unsupported. A PL/pgSQL body may still name those
         // of the pgsodium extension, and fails only if it reaches the call.
-        if !(self.summary.is_resolved_late && crate::run::builtins::is_pgsodium_object(&name)) {
-            crate::run::builtins::reject_unsupported_function(&name)?;
+        if !(self.summary.is_resolved_late && crate::builtins::is_pgsodium_object(&name)) {
+            crate::builtins::reject_unsupported_function(&name)?;
         }
         // Earlier releases refuse this name while they parse a definition.
         if name.name == "ts_headline" {
@@ -71,7 +71,7 @@ impl TreeLowering<'_> {
         // Expand `VARIADIC ARRAY[a, b]` to plain arguments. Dumps call variadic built-in functions
         // in this form.
         if call.argument_names == [VARIADIC_ARGUMENT]
-            && !crate::run::builtins::find_function(&call.name).is_empty()
+            && !crate::builtins::find_function(&call.name).is_empty()
             && let Some(SyntaxExpr::Array(items)) =
                 call.arguments.pop_if(|last| {
 matches!(last, SyntaxExpr::Array(items) if !matches!(items[..], [SyntaxExpr::Array(_), ..]))

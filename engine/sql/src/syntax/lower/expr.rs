@@ -330,7 +330,7 @@ impl<'a> TreeLowering<'a> {
             }
             other => other.to_string(),
         };
-        if !crate::run::builtins::is_operator(&symbol) {
+        if !crate::builtins::is_operator(&symbol) {
             refuse!(format!("the operator {symbol}"), "Use a function or another operator.");
         }
         Ok(symbol)

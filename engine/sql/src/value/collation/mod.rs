@@ -218,6 +218,19 @@ impl SqlValue {
     }
 }
 
+/// The direction of one sort key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SortDirection {
+    /// Whether larger values come first.
+    pub is_descending: bool,
+    /// Whether nulls come first.
+    pub nulls_first: bool,
+    /// How strings in JSON values sort. The binder chooses it from the key's type.
+    pub json_order: JsonOrder,
+    /// How a key that is a string, or an array of strings, sorts.
+    pub text_order: TextOrder,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,8 +18,8 @@ pub(in crate::run) use self::summaries::SpillingAggregate;
 use super::row_table::{KeyTable, PackedRows};
 use crate::base::limits::BYTES_PER_STEP;
 use crate::base::{SqlMeter, SqlResult};
+use crate::builtins::{AggregateKind, CallContext, CollectedValues, FunctionBody, add_values};
 use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
-use crate::run::builtins::{AggregateKind, CallContext, CollectedValues, FunctionBody, add_values};
 use crate::run::eval::collation::count_collation_steps;
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
 use crate::syntax::tree::SortDirection;
@@ -205,7 +205,7 @@ fn list_argument_keys(call: &AggregateCall) -> Vec<(usize, SortDirection)> {
 
 impl<'a> SqlSession<'a> {
     fn build_aggregate_context<'c>(&'c mut self, call: &'c AggregateCall) -> CallContext<'c, 'a> {
-        CallContext { session: self, result: &call.result, path: None, has_ascii_rules: false }
+        CallContext { session: self, result: &call.result, has_ascii_rules: false }
     }
 
     /// Evaluates the input of `call` for the current row. If `FILTER` rejects the row, `input` is

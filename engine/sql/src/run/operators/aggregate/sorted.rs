@@ -12,8 +12,8 @@ use super::{
     keeps_inputs, list_argument_keys,
 };
 use crate::base::SqlResult;
+use crate::builtins::FunctionBody;
 use crate::plan::AggregateCall;
-use crate::run::builtins::FunctionBody;
 use crate::run::operators::spill::{RowSorter, SortedRows, SpillOwner, write_row_key};
 use crate::run::{QueryFrame, RowSink, SqlSession};
 use crate::value::SqlValue;

@@ -5,9 +5,9 @@ use std::iter::once;
 
 use super::AggregateState;
 use crate::base::SqlResult;
+use crate::builtins::{AggregateKind, CollectedValues, FunctionBody, WindowKind};
 use crate::plan::AggregateCall;
 use crate::run::SqlSession;
-use crate::run::builtins::{AggregateKind, CollectedValues, FunctionBody, WindowKind};
 use crate::run::operators::rows::compare_rows;
 use crate::run::operators::spill::{RowStore, SpillOwner};
 use crate::value::SqlValue;

@@ -20,8 +20,8 @@ use crate::base::sqlstate::{
     INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION, INVALID_ARGUMENT_FOR_NTILE_FUNCTION,
 };
 use crate::base::{SqlMeter, SqlResult};
+use crate::builtins::{FunctionBody, WindowKind};
 use crate::plan::{AggregateCall, PlanNode};
-use crate::run::builtins::{FunctionBody, WindowKind};
 use crate::run::{QueryFrame, RowList, RowSink, SqlSession, count_row_bytes};
 use crate::value::SqlValue;
 

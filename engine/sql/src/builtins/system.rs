@@ -1,0 +1,50 @@
+//! The signatures of the system catalog's functions, which the embedding crate installs.
+
+use std::sync::OnceLock;
+
+use super::{BuiltInFunction, FunctionRegistry};
+
+/// The function that computes a printed column of a system relation from the scanned value. It
+/// trusts that value, so SQL cannot call it by name.
+pub const PRINT_FUNCTION: &str = "print_column";
+
+/// A function that the system catalog implements. An app's own function with the same
+/// signature takes precedence.
+#[derive(Clone, Copy, Debug)]
+pub struct SystemFunction {
+    /// The name, with its schema unless that is `pg_catalog`.
+    pub name: &'static str,
+    /// The overloads, such as `oid -> text; oid, bool -> text`.
+    pub signatures: &'static str,
+    /// Whether a null argument gives null.
+    pub is_strict: bool,
+}
+
+struct InstalledFunctions {
+    functions: FunctionRegistry,
+    internal_functions: FunctionRegistry,
+}
+
+static INSTALLED: OnceLock<InstalledFunctions> = OnceLock::new();
+
+/// Later calls have no effect.
+pub(crate) fn install_functions(functions: Vec<SystemFunction>) {
+    let (internal, callable): (Vec<_>, Vec<_>) =
+        functions.into_iter().partition(|it| it.name == PRINT_FUNCTION);
+    INSTALLED.get_or_init(|| InstalledFunctions {
+        functions: FunctionRegistry::from_system_functions(&callable),
+        internal_functions: FunctionRegistry::from_system_functions(&internal),
+    });
+}
+
+pub(crate) fn find_print_function() -> Option<&'static BuiltInFunction> {
+    INSTALLED.get()?.internal_functions.find(PRINT_FUNCTION)?.first()
+}
+
+pub(crate) fn find_overloads(name: &str) -> Option<&'static [BuiltInFunction]> {
+    INSTALLED.get()?.functions.find(name)
+}
+
+pub(crate) fn list_overloads() -> impl Iterator<Item = (&'static str, &'static BuiltInFunction)> {
+    INSTALLED.get().into_iter().flat_map(|installed| installed.functions.list())
+}

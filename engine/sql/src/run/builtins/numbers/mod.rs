@@ -1,7 +1,0 @@
-//! Built-in functions on numbers.
-
-pub(super) mod discrete_math;
-pub(super) mod math;
-pub(super) mod random;
-pub(super) mod series;
-pub(super) mod transcendental;

@@ -35,9 +35,9 @@ pub use base::spool::{SpoolDisk, SpoolFile};
 pub use base::{
     ConversionCharge, ErrorCause, ErrorKind, ErrorReport, ExternalSorter, FREE_QUERY_BYTES,
     FullName, MemoryLease, OperatorWork, PrefixDecoder, PrefixEncoder, ProfileEntry, QueryProfile,
-    SortSpace, SortedRecords, SourcePosition, SpillThreshold, SqlError, SqlLimits, SqlMeter,
-    SqlResult, SqlState, contain_panics, is_panic_contained, limit_conversion,
-    set_memory_contended, with_memory_pool,
+    SortSpace, SortedRecords, SourcePosition, SpillThreshold, SqlError, SqlLimits, SqlResult,
+    SqlState, contain_panics, is_panic_contained, limit_conversion, set_memory_contended,
+    with_memory_pool,
 };
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::{BuiltInSignature, HIDDEN_PASSWORD_HASH, list_built_in_signatures};
@@ -49,16 +49,16 @@ pub use catalog::{
     TableField, TablePartition, TriggerMode, TriggerState, ViewDefinition,
 };
 pub use plan::host::{
-    AccessCounts, AccessedObject, AdvisoryKey, CascadeAction, CatalogHost, ChannelMessage,
-    CompiledJsonSchema, CronChange, CronJobKey, CursorHost, DefinitionHost, FieldUse, HttpRequest,
-    KeyFilter, LockCall, LockHost, LockScope, NewJob, QueryResult, RetainedSnapshot, RoleHost,
-    RowVersion, RowVisibility, ScanCondition, ScanCursor, ScanHost, ScanOperator, ScanOrder,
-    ScanPage, ScanRequest, ScanSearch, ScanTest, SearchKind, SecretChange, SequenceHost,
-    SequenceRow, ServiceHost, SessionHost, SqlCaller, SqlHost, StatementHost, StatisticsHost,
-    StoredRow, TableSample, TransactionHost, WithoutCatalog, WithoutCursors, WithoutDefinitions,
-    WithoutLocks, WithoutRoles, WithoutSequences, WithoutServices, WithoutSession,
-    WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites, WriteHost,
-    WriteRevision,
+    AccessCounts, AccessedObject, AdvisoryKey, BlockQuery, CascadeAction, CatalogHost,
+    ChannelMessage, CompiledJsonSchema, CronChange, CronJobKey, CursorHost, DefinitionHost,
+    FieldUse, HttpRequest, KeyFilter, LockCall, LockHost, LockScope, NewJob, QueryResult,
+    RetainedSnapshot, RoleHost, RowVersion, RowVisibility, ScanCondition, ScanCursor, ScanHost,
+    ScanOperator, ScanOrder, ScanPage, ScanRequest, ScanSearch, ScanTest, SearchKind, SecretChange,
+    SequenceHost, SequenceRow, ServiceHost, SessionHost, SqlCaller, SqlHost, StatementHost,
+    StatisticsHost, StoredRow, SystemCatalog, SystemContext, TableSample, TransactionHost,
+    WithoutCatalog, WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutRoles,
+    WithoutSequences, WithoutServices, WithoutSession, WithoutStatements, WithoutStatistics,
+    WithoutTransactions, WithoutWrites, WriteHost, WriteRevision,
 };
 pub use run::SqlSession;
 pub use run::connection::{ConnectionContext, ConnectionSettings, ConnectionState, LateRead};
@@ -66,7 +66,6 @@ pub use run::eval::condition::RowCondition;
 pub use run::eval::scalar::ScalarExpression;
 pub use run::portal::{PortalFetch, SuspendedPortals};
 pub use run::prepared::PreparedStatement;
-pub use run::program::dynamic::BlockQuery;
 pub use run::program::postponed::{PostponedStatement, UNPLANNED_DEFINITION};
 pub use run::session_functions::{STORAGE_OPERATION_SETTING, is_identity_setting};
 pub use run::session_state::SessionState;
@@ -96,7 +95,7 @@ pub use syntax::tree::{QualifiedName, SortDirection};
 pub use value::{
     BaseType, DeclaredDomain, DeclaredType, EnumType, ExactDecimal, ItemDecoder, ItemEncoder,
     JsonOrder, JsonText, JsonValue, ObjectClass, ParameterSpool, RowType, SessionZone, SharedList,
-    SpoolTarget, SpooledItem, SpooledList, SqlType, SqlValue, StringType, StructuredType,
+    SpoolTarget, SpooledItem, SpooledList, SqlMeter, SqlType, SqlValue, StringType, StructuredType,
     StructuredValue, TextOrder, TimeInterval, TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder,
     build_prefix_sort_key, build_sort_key, collate_text, translate_regex,
 };

@@ -49,20 +49,11 @@ const DDL: LayeredModule = LayeredModule {
 const SQL: LayeredModule = LayeredModule {
     source: "sql/src",
     prefix: "",
-    layers: &["base", "value", "syntax", "catalog", "plan", "optimize", "bind", "run", "print"],
-    exceptions: &[
-        // One registry has both the signatures and the bodies of the built-in functions.
-        ("syntax::lower catalog plan optimize bind", "run::builtins"),
-        // The meter measures values, and carries the session's time zone and profile.
-        ("base::limits", "value"),
-        ("base::profile", "catalog::SqlTable"),
-        // A catalog caches the plans that are bound to it, and a view has the type of its query.
-        ("catalog", "plan::BoundQuery run::prepared::StatementCache"),
-        ("catalog::view", "bind::describe_view"),
-        // The system catalog and the host of a `DO` block call back into the session.
-        ("catalog::system", "plan::host run"),
-        ("plan::host::definitions", "run::program::dynamic::BlockQuery"),
+    layers: &[
+        "base", "value", "builtins", "syntax", "catalog", "plan", "optimize", "bind", "run",
+        "print",
     ],
+    exceptions: &[],
 };
 
 const DECIDE: LayeredModule = LayeredModule {

@@ -12,13 +12,11 @@ use aerodb_api_core::state::ApiState;
 use aerodb_engine::StateView;
 use aerodb_proto as proto;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::{
-    RELATION_OID_FUNCTION, SourceAccess, SystemCatalog, SystemContext,
-};
+use aerodb_sql::catalog::system::{RELATION_OID_FUNCTION, SourceAccess};
 use aerodb_sql::value::wire::{WireColumn, WireType};
 use aerodb_sql::{
     DeclaredType, ScanPage, ScanRequest, SqlError, SqlResult, SqlTable, SqlType, SqlValue,
-    StoredRow, StructuredType,
+    StoredRow, StructuredType, SystemCatalog, SystemContext,
 };
 use tokio::runtime::Handle;
 
@@ -131,12 +129,12 @@ impl ActivityCatalog {
     }
 
     /// Whether both the caller and its current role have an owner's rights.
-    fn has_owner_rights(&self, context: &SystemContext<'_, '_>) -> bool {
+    fn has_owner_rights(&self, context: &dyn SystemContext) -> bool {
         self.viewer.caller.is_owner() && context.source_access() == SourceAccess::Full
     }
 
     /// Returns the rows of `pg_stat_activity`. Only owners see literals and row counts.
-    fn describe_connections(&self, context: &SystemContext<'_, '_>) -> SqlResult<Vec<NamedValues>> {
+    fn describe_connections(&self, context: &dyn SystemContext) -> SqlResult<Vec<NamedValues>> {
         let mut connections = self.connections.get_or_init(|| self.fetch_connections()).clone();
         if let Some(role) = self.viewer.caller.login_role() {
             connections.retain(|connection| connection.user == role);
@@ -182,7 +180,7 @@ impl ActivityCatalog {
     }
 
     /// Returns the rows of `pg_locks`.
-    fn describe_locks(&self, context: &mut SystemContext<'_, '_>) -> SqlResult<Vec<NamedValues>> {
+    fn describe_locks(&self, context: &mut dyn SystemContext) -> SqlResult<Vec<NamedValues>> {
         let catalog = self.viewer.state.catalog();
         let definitions = catalog.sql().tables().map(|mapped| &mapped.table.definition);
         let tables: BTreeMap<_, _> = definitions.map(|table| (table.id, table)).collect();
@@ -262,7 +260,7 @@ impl SystemCatalog for ActivityCatalog {
     fn scan(
         &self,
         request: &ScanRequest<'_>,
-        context: &mut SystemContext<'_, '_>,
+        context: &mut dyn SystemContext,
     ) -> SqlResult<ScanPage> {
         let relation = request.table.definition.name.as_str();
         let rows = match relation {
@@ -317,7 +315,7 @@ impl SystemCatalog for ActivityCatalog {
         name: &str,
         arguments: &[SqlValue],
         result: &SqlType,
-        context: &mut SystemContext<'_, '_>,
+        context: &mut dyn SystemContext,
     ) -> SqlResult<SqlValue> {
         if let ("pg_export_snapshot", Some(snapshot)) = (name, &self.snapshot) {
             let exported = self.viewer.state.service::<ExportedSnapshots>();

@@ -42,8 +42,9 @@ use aerodb_engine::StateView;
 use aerodb_proto::SqlNotice;
 use aerodb_raft::LeaderConnection;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::SystemCatalog;
-use aerodb_sql::{ConnectionSettings, ConnectionState, PreparedStatement, SqlError, SqlResult};
+use aerodb_sql::{
+    ConnectionSettings, ConnectionState, PreparedStatement, SqlError, SqlResult, SystemCatalog,
+};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::quota::{ByteQuota, QuotaLease};

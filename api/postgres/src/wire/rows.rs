@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::value::wire::{ValueEncoder, WireColumn, WireFormat, WireType};
-use aerodb_sql::{DeclaredType, RowType, SessionZone, SqlError, SqlResult, SqlType, SqlValue};
+use aerodb_sql::{
+    DeclaredType, RowType, SessionZone, SqlError, SqlResult, SqlType, SqlValue, SystemCatalog,
+};
 use pgwire::messages::data::{FieldDescription, RowDescription};
 
 use super::errors::report_violation;

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use aerodb_engine::credential::Principal;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::SqlState;
 use aerodb_engine::sql::interpreter::base::sqlstate;
-use aerodb_engine::sql::interpreter::catalog::system::SystemCatalog;
+use aerodb_engine::sql::interpreter::{SqlState, SystemCatalog};
 use aerodb_engine::sql::{
     AdvisoryLockUse, ConnectionRead, HeldAdvisoryLocks, SqlInspection, SqlReadContext,
     SqlReadOutcome, SqlSchema,

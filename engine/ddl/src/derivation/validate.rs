@@ -11,13 +11,13 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
-use aerodb_sql::catalog::system::{SystemCatalog, SystemContext};
 use aerodb_sql::{
     CatalogHost, CodeFacts, CodeFeature, CompiledJsonSchema, FullName, QueryResult, RoleHost,
     ScanHost, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits,
-    SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, TriggerState, WithoutCursors,
-    WithoutDefinitions, WithoutLocks, WithoutSequences, WithoutServices, WithoutSession,
-    WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
+    SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, SystemCatalog, SystemContext,
+    TriggerState, WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutSequences,
+    WithoutServices, WithoutSession, WithoutStatements, WithoutStatistics, WithoutTransactions,
+    WithoutWrites,
 };
 
 use super::foreign_keys::is_service_key;
@@ -563,7 +563,7 @@ impl WithoutServices for EmptyHost {}
 pub(crate) struct EmptyCatalog;
 
 impl SystemCatalog for EmptyCatalog {
-    fn scan(&self, _: &ScanRequest<'_>, _: &mut SystemContext<'_, '_>) -> SqlResult<ScanPage> {
+    fn scan(&self, _: &ScanRequest<'_>, _: &mut dyn SystemContext) -> SqlResult<ScanPage> {
         Ok(ScanPage::default())
     }
 
@@ -576,7 +576,7 @@ impl SystemCatalog for EmptyCatalog {
         _: &str,
         _: &[SqlValue],
         _: &SqlType,
-        _: &mut SystemContext<'_, '_>,
+        _: &mut dyn SystemContext,
     ) -> SqlResult<SqlValue> {
         Ok(SqlValue::Null)
     }

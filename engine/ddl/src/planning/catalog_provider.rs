@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use aerodb_engine::sql::{CatalogProvider, CatalogSources, install_catalog_provider};
 use aerodb_proto::SqlOwnerRole;
-use aerodb_sql::catalog::system::{SystemCatalog, SystemFunction, SystemLibrary};
-use aerodb_sql::{SqlResult, SqlTable};
+use aerodb_sql::catalog::system::{SystemFunction, SystemLibrary};
+use aerodb_sql::{SqlResult, SqlTable, SystemCatalog};
 
 use super::load::load_stored;
 use super::{StoredCatalog, StoredCollection, run_guarded};

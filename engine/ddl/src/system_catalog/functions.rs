@@ -14,9 +14,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use aerodb_sql::catalog::system::{SystemContext, SystemFunction};
+use aerodb_sql::catalog::system::SystemFunction;
 use aerodb_sql::print::{DefinitionPrinter, TextStyle};
-use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue};
+use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue, SystemContext};
 
 use super::declarations::Oid;
 use super::objects::SearchPath;
@@ -172,7 +172,7 @@ pub(super) fn call_function(
     name: &str,
     arguments: &[SqlValue],
     result: &SqlType,
-    context: &mut SystemContext<'_, '_>,
+    context: &mut dyn SystemContext,
 ) -> SqlResult<SqlValue> {
     let function = &FUNCTIONS.0[name];
     let access = context.source_access();
@@ -183,7 +183,7 @@ pub(super) fn call_function(
     let argument_bytes = SqlValue::count_bytes(arguments);
     context.meter().spend(CALL_STEPS + argument_bytes)?;
     context.meter().check_memory(argument_bytes.saturating_mul(TOKEN_BYTES))?;
-    let session: &SystemContext<'_, '_> = context;
+    let session: &dyn SystemContext = context;
     let printer_steps = Cell::new(0);
     let deviation = Cell::new(None);
     let CatalogCell { value } = (function.body)(&FunctionCall {

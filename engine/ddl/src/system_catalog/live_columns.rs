@@ -1,7 +1,7 @@
 //! The columns of system relations that depend on stored data, and are read anew by each scan.
 
-use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess, SystemContext};
-use aerodb_sql::{FullName, SqlResult, SqlValue};
+use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess};
+use aerodb_sql::{FullName, SqlResult, SqlValue, SystemContext};
 
 use super::objects::RelationKind;
 use super::row_set::{CatalogRow, RowSubject};
@@ -34,7 +34,7 @@ impl LiveColumn {
         self,
         catalog: &CatalogSnapshot,
         row: &CatalogRow,
-        context: &mut SystemContext<'_, '_>,
+        context: &mut dyn SystemContext,
     ) -> SqlResult<Option<SqlValue>> {
         Ok(match self {
             Self::LastValue => Some(read_last_value(catalog, row, context)?),
@@ -51,7 +51,7 @@ impl LiveColumn {
 fn is_populated(
     catalog: &CatalogSnapshot,
     row: &CatalogRow,
-    context: &mut SystemContext<'_, '_>,
+    context: &mut dyn SystemContext,
 ) -> SqlResult<bool> {
     if let RowSubject::Relation(oid) = row.subject
         && let Some(view) = catalog.relations().get(oid)
@@ -69,7 +69,7 @@ fn is_populated(
 fn count_rows(
     catalog: &CatalogSnapshot,
     row: &CatalogRow,
-    context: &mut SystemContext<'_, '_>,
+    context: &mut dyn SystemContext,
 ) -> SqlResult<Option<u64>> {
     let described = row.values[0].as_oid().and_then(|oid| catalog.relations().get(oid));
     let Some(mut relation) = described else { return Ok(None) };
@@ -95,7 +95,7 @@ fn count_rows(
 fn read_last_value(
     catalog: &CatalogSnapshot,
     row: &CatalogRow,
-    context: &mut SystemContext<'_, '_>,
+    context: &mut dyn SystemContext,
 ) -> SqlResult<SqlValue> {
     let key = FullName::new(row.values[0].to_string(), row.values[1].to_string());
     if key.schema == LISTED_TEMPORARY_SCHEMA

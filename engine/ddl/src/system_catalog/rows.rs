@@ -34,8 +34,7 @@ mod triggers;
 mod types;
 mod usage;
 
-use aerodb_sql::SqlResult;
-use aerodb_sql::catalog::system::SystemContext;
+use aerodb_sql::{SqlResult, SystemContext};
 
 use super::declarations::{SETTINGS, SystemRelation, is_always_empty};
 use super::functions::connections::CONNECTION_RELATIONS;
@@ -156,7 +155,7 @@ fn find_builder(name: &str) -> RowBuilder {
 /// The rows of `pg_settings`. They depend on the session, so they must not be cached.
 pub(super) fn build_settings(
     relation: &'static SystemRelation,
-    context: &mut SystemContext<'_, '_>,
+    context: &mut dyn SystemContext,
 ) -> SqlResult<RowSet> {
     let mut rows = RowSet::new(relation);
     for setting in context.list_settings(&SETTINGS.map(|(name, _)| name))? {

@@ -10,10 +10,10 @@ use std::rc::Rc;
 use std::sync::{Arc, PoisonError};
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::{SourceAccess, SystemContext};
+use aerodb_sql::catalog::system::SourceAccess;
 use aerodb_sql::{
     ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest, SqlError, SqlResult,
-    SqlValue, StoredRow, TableField,
+    SqlValue, StoredRow, SystemContext, TableField,
 };
 
 use super::declarations::{INFORMATION_SCHEMA, SystemRelation, find_declaration};
@@ -216,7 +216,7 @@ fn authorize_scan(
 pub(super) fn read_page(
     catalog: &CatalogSnapshot,
     request: &ScanRequest<'_>,
-    context: &mut SystemContext<'_, '_>,
+    context: &mut dyn SystemContext,
 ) -> SqlResult<ScanPage> {
     let relation = find_scanned_relation(request);
     let access = context.source_access();
@@ -272,7 +272,7 @@ fn copy_row(
     catalog: &CatalogSnapshot,
     request: &ScanRequest<'_>,
     row: &CatalogRow,
-    context: &mut SystemContext<'_, '_>,
+    context: &mut dyn SystemContext,
 ) -> SqlResult<StoredRow> {
     let columns = &find_scanned_relation(request).columns;
     // Values are shared, so their size does not matter.

@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, TableKind};
-use aerodb_sql::catalog::system::{
-    CatalogVersion, RELATION_OID_FUNCTION, SystemCatalog, SystemContext,
-};
+use aerodb_sql::catalog::system::{CatalogVersion, RELATION_OID_FUNCTION};
 use aerodb_sql::value::wire::{WireColumn, WireType};
 use aerodb_sql::{
     DeclaredType, FullName, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlTable, SqlType,
-    SqlValue,
+    SqlValue, SystemCatalog, SystemContext,
 };
 
 use super::declarations::Oid;
@@ -81,7 +79,7 @@ impl CatalogSnapshot {
     }
 
     /// Charges for decoding the definitions and listing their objects.
-    pub(super) fn charge_loading(&self, context: &mut SystemContext<'_, '_>) -> SqlResult<()> {
+    pub(super) fn charge_loading(&self, context: &mut dyn SystemContext) -> SqlResult<()> {
         // No system relation has the OID 0, so this key differs from those of all row sets.
         context.charge_build((0, 0), self.identities.len() * LOADED_OBJECT_STEPS)
     }
@@ -91,7 +89,7 @@ impl SystemCatalog for CatalogSnapshot {
     fn scan(
         &self,
         request: &ScanRequest<'_>,
-        context: &mut SystemContext<'_, '_>,
+        context: &mut dyn SystemContext,
     ) -> SqlResult<ScanPage> {
         if let Some(catalog) = self.find_session_catalog(context)? {
             return catalog.scan(request, context);
@@ -126,7 +124,7 @@ impl SystemCatalog for CatalogSnapshot {
         name: &str,
         arguments: &[SqlValue],
         result: &SqlType,
-        context: &mut SystemContext<'_, '_>,
+        context: &mut dyn SystemContext,
     ) -> SqlResult<SqlValue> {
         // Temporary tables have no triggers, so `TG_RELID` need not pay for listing them.
         if name != RELATION_OID_FUNCTION

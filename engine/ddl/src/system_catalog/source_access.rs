@@ -2,8 +2,8 @@
 
 use aerodb_sql::base::redaction::{RedactedValues, redact_literals};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::{SourceAccess, SystemContext};
-use aerodb_sql::{SqlError, SqlResult, SqlValue};
+use aerodb_sql::catalog::system::SourceAccess;
+use aerodb_sql::{SqlError, SqlResult, SqlValue, SystemContext};
 
 use super::printing::TextReference;
 use super::snapshot::CatalogSnapshot;
@@ -26,7 +26,7 @@ pub(super) fn authorize_source(access: SourceAccess, subject: &str) -> SqlResult
 /// as an OID or a [`TextReference`].
 pub(super) fn can_read_literals(
     catalog: &CatalogSnapshot,
-    context: &SystemContext<'_, '_>,
+    context: &dyn SystemContext,
     subject: &SqlValue,
 ) -> bool {
     match context.source_access() {

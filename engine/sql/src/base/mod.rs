@@ -20,11 +20,11 @@ pub mod sqlstate;
 
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
 pub use full_name::FullName;
-pub use limits::{ConversionCharge, SpillThreshold, SqlLimits, SqlMeter, limit_conversion};
+pub use limits::{ConversionCharge, SpillThreshold, SqlLimits, limit_conversion};
 pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, set_memory_contended, with_memory_pool};
 pub use panics::{contain_panics, is_panic_contained};
 pub use prefix_block::{PrefixDecoder, PrefixEncoder};
-pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
+pub use profile::{OperatorWork, ProfileEntry, ProfiledTable, QueryProfile};
 pub use qualified_name::QualifiedName;
 pub use shared_map::{SharedEntries, SharedMap};
 pub use sorter::{ExternalSorter, SortSpace, SortedRecords};

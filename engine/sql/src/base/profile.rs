@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crate::base::{ErrorCause, SqlError};
-use crate::catalog::SqlTable;
 
 /// A scan that read fewer rows is not reported as the cause of an exceeded limit.
 const BLAMED_ROWS_MIN: u64 = 100;
@@ -30,11 +29,17 @@ impl std::ops::AddAssign for OperatorWork {
     }
 }
 
+/// A table in a profile. Its name is only formatted for a report.
+pub trait ProfiledTable: std::fmt::Debug + Send + Sync {
+    /// The name in reports.
+    fn qualified_name(&self) -> String;
+}
+
 /// The total work of one scan, join or sort method on one table.
 #[derive(Debug)]
 pub struct ProfileEntry {
     /// The table that is scanned, or that a join adds.
-    pub table: Option<Arc<SqlTable>>,
+    pub table: Option<Arc<dyn ProfiledTable>>,
     /// The method.
     pub path: ScanPath,
     /// The work.
@@ -54,16 +59,17 @@ pub struct QueryProfile {
 
 fn add_work<'e>(
     entries: &'e mut Vec<ProfileEntry>,
-    table: Option<&Arc<SqlTable>>,
+    table: Option<Arc<dyn ProfiledTable>>,
     path: ScanPath,
     work: OperatorWork,
 ) -> &'e mut ProfileEntry {
+    let locate = |table: &Arc<dyn ProfiledTable>| Arc::as_ptr(table).addr();
     let is_same = |it: &ProfileEntry| {
-        it.table.as_ref().map(Arc::as_ptr) == table.map(Arc::as_ptr) && it.path == path
+        it.table.as_ref().map(locate) == table.as_ref().map(locate) && it.path == path
     };
     let at = entries.iter().position(is_same).unwrap_or(entries.len());
     if at == entries.len() {
-        entries.push(ProfileEntry { table: table.cloned(), path, work, missing_index: None });
+        entries.push(ProfileEntry { table, path, work, missing_index: None });
     } else {
         entries[at].work += work;
     }
@@ -73,7 +79,7 @@ fn add_work<'e>(
 impl QueryProfile {
     pub(crate) fn record_page(
         &mut self,
-        table: &Arc<SqlTable>,
+        table: Arc<dyn ProfiledTable>,
         missing_index: Option<String>,
         path: ScanPath,
         work: OperatorWork,
@@ -86,7 +92,7 @@ impl QueryProfile {
 
     pub(crate) fn record_operator(
         &mut self,
-        table: Option<&Arc<SqlTable>>,
+        table: Option<Arc<dyn ProfiledTable>>,
         access: &'static str,
         work: OperatorWork,
     ) {

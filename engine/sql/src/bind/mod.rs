@@ -26,8 +26,9 @@ pub(crate) use query::view::{describe_view, trace_origins};
 
 use crate::base::limits::{PLAN_NODES_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
-use crate::catalog::{ProgramCache, SearchPath, SqlCatalog, SqlTable};
+use crate::catalog::{SearchPath, SqlCatalog, SqlTable};
 use crate::optimize::{SlotAllocator, optimize, optimize_subquery};
+use crate::plan::ProgramCache;
 use crate::plan::*;
 use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
 use crate::syntax::tree::{QualifiedName, QueryBody, QuerySyntax};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{RegexCache, SeededGenerator};
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::value::regex::ActiveRegex;
-use crate::value::{DeclaredDomain, SessionZone, SortDirection, SqlValue};
+use crate::value::{DeclaredDomain, SessionZone, SortDirection, SqlMeter, SqlValue};
 
 pub(crate) trait CallEnvironment {
     /// The meter of the call.

@@ -55,8 +55,8 @@ pub(crate) use text::regex_calls::RegexCache;
 pub(crate) use time::datetime::shift;
 
 use self::system::SystemFunction;
-use crate::base::{QualifiedName, SqlMeter, SqlResult};
-use crate::value::{RowType, SessionZone, SqlType, SqlValue};
+use crate::base::{QualifiedName, SqlResult};
+use crate::value::{RowType, SessionZone, SqlMeter, SqlType, SqlValue};
 
 /// What a built-in function can access besides its arguments.
 pub(crate) struct CallContext<'c, 'a> {

@@ -14,8 +14,8 @@ use sha1::{Digest, Sha1};
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::base::limits::BYTES_PER_STEP;
-use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
-use crate::value::SqlValue;
+use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::value::{SqlMeter, SqlValue};
 
 const KEY_TAG: u8 = 3;
 const COMPRESSED_TAG: u8 = 8;

@@ -28,8 +28,9 @@ mod vector_trigger;
 mod versions;
 pub(crate) mod view;
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, RwLock};
 
 pub use self::behavior::SqlBehavior;
 pub use self::expression_keys::ExpressionKey;
@@ -46,16 +47,12 @@ pub(crate) use self::type_variant::TypeVariant;
 pub(crate) use self::vector_trigger::VectorTrigger;
 use crate::base::{FullName, SharedMap, SqlResult, sqlstate};
 use crate::builtins::RegexCache;
-use crate::plan::BoundQuery;
 use crate::syntax::commands::definitions::TriggerSyntax;
 use crate::syntax::keywords::ColumnSource;
-use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::value::{DeclaredType, EnumType, RowType, SqlType, TextOrder};
+use crate::value::{DeclaredType, EnumType, RowType, SqlType};
 
-/// The maximum number of cached plans for one query, whose `record` variables can change type.
-const PLAN_VARIANTS_MAX: usize = 4;
 /// Starts the name of a generated trigger that enforces an exclusion or unique constraint.
 const CONSTRAINT_TRIGGER_PREFIX: char = '!';
 /// The schema of the functions of those triggers. No statement can create an object in it.
@@ -86,11 +83,10 @@ pub struct SqlCatalog {
     functions: SharedMap<FullName, Vec<Arc<SqlFunction>>>,
     /// By table ID. Each list is sorted by name, which is the firing order.
     triggers: SharedMap<u32, Vec<SqlTrigger>>,
-    /// The plan cache.
-    programs: Arc<RwLock<BTreeMap<ProgramKey, Arc<ProgramCache>>>>,
-    /// The search paths of connections. `programs` identifies a path by its address.
+    /// The executor's `CatalogPlans`. They are opaque here: the catalog only discards them.
+    pub(crate) plan_cache: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
+    /// The search paths of connections. The plan cache identifies a path by its address.
     pub(crate) connection_paths: Arc<RwLock<BTreeSet<Arc<[String]>>>>,
-    pub(crate) statements: Arc<crate::run::prepared::StatementCache>,
     pub(crate) regexes: Arc<RegexCache>,
     /// Replaces [`DEFAULT_GRANTEES`].
     default_grantees: Option<Vec<String>>,
@@ -119,19 +115,6 @@ pub struct SqlCatalog {
     pub(crate) service_sequence_denials: BTreeSet<(String, String)>,
 }
 
-/// What makes a function body need separate plans.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ProgramUse {
-    /// A trigger on the table with this ID.
-    Trigger(u32),
-    /// A call whose arguments have this collation.
-    Collated(TextOrder),
-}
-
-/// The memory address of a program, its use, and the memory address of the search path. The catalog
-/// keeps both objects alive, so their addresses are unique.
-type ProgramKey = (usize, Option<ProgramUse>, usize);
-
 /// A trigger.
 #[derive(Clone, Debug)]
 pub struct SqlTrigger {
@@ -157,28 +140,6 @@ pub(crate) enum TriggerAction {
     RefuseWrite,
     /// `aerodb_guards.materialized_view`, which lets only `REFRESH` write.
     Materialized,
-}
-
-/// The resolved types and plans of one program: a function body, `DO` block or single statement.
-#[derive(Debug, Default)]
-pub(crate) struct ProgramCache {
-    pub(crate) variable_types: Vec<SqlType>,
-    /// What `anyelement` stands for, in one call of a polymorphic function.
-    pub(crate) declared_element: DeclaredType,
-    /// The collation that the string variables of a function take from its arguments.
-    pub(crate) collation: Option<TextOrder>,
-    /// For each query, its plan variants. Each is bound on first use.
-    pub(crate) plans: Vec<[OnceLock<Box<BoundQuery>>; PLAN_VARIANTS_MAX]>,
-}
-
-impl ProgramCache {
-    /// Adapts a cache that has no plans yet to `usage`.
-    pub(crate) fn with_use(mut self, usage: Option<ProgramUse>) -> Self {
-        if let Some(ProgramUse::Collated(collation)) = usage {
-            self.collation = Some(collation);
-        }
-        self
-    }
 }
 
 impl SqlTrigger {
@@ -243,8 +204,7 @@ fn parse_type_syntax(source: &str) -> SqlResult<TypeSyntax> {
 
 impl SqlCatalog {
     fn clear_plans(&mut self) {
-        self.programs = Arc::default();
-        self.statements = Arc::default();
+        self.plan_cache = Arc::default();
     }
 
     /// Adds a table. To change one, build a new catalog: functions keep the row types they saw.
@@ -463,68 +423,6 @@ impl SqlCatalog {
 
     pub(crate) fn find_trigger_function(&self, key: &FullName) -> Option<&Arc<SqlFunction>> {
         self.functions.get(key)?.iter().find(|function| function.inputs.is_empty())
-    }
-
-    /// Creates an empty plan cache for `program` and resolves the types of its variables.
-    /// `parameters` are the types of the leading variables.
-    pub(crate) fn prepare_program(
-        &self,
-        program: &ProgramSyntax,
-        parameters: &[SqlType],
-        path: SearchPath<'_>,
-    ) -> SqlResult<ProgramCache> {
-        let mut types: Vec<SqlType> = Vec::with_capacity(program.variables.len());
-        for (slot, variable) in program.variables.iter().enumerate() {
-            types.push(match &variable.declared {
-                None => parameters.get(slot).cloned().unwrap_or(SqlType::Unknown),
-                Some(TypeSyntax::TypeOf(name, _))
-                    if let Some((other, [])) = program.resolve_path(variable.previous, name) =>
-                {
-                    types[other].clone()
-                }
-                Some(declared) if let Some(domain) = self.find_domain(declared, path) => {
-                    match declared {
-                        TypeSyntax::Array(_) => domain.field_types[0].to_array(),
-                        _ => domain.field_types[0].clone(),
-                    }
-                }
-                Some(declared) => self.resolve_type(declared, path)?,
-            });
-        }
-        Ok(ProgramCache {
-            variable_types: types,
-            declared_element: DeclaredType::default(),
-            collation: None,
-            plans: program.queries.iter().map(|_| Default::default()).collect(),
-        })
-    }
-
-    /// Returns the plan cache of `program`, and creates it on first use. This catalog must own
-    /// `program`, because the cache is keyed by its memory address.
-    pub(crate) fn load_program(
-        &self,
-        program: &ProgramSyntax,
-        usage: Option<ProgramUse>,
-        parameters: &[SqlType],
-        path: SearchPath<'_>,
-    ) -> SqlResult<Arc<ProgramCache>> {
-        if program.is_transient {
-            return Ok(Arc::default());
-        }
-        let key =
-            (std::ptr::from_ref(program).addr(), usage, path.map_or(0, |it| it.as_ptr().addr()));
-        if let Some(cache) = self.programs.read().unwrap_or_else(PoisonError::into_inner).get(&key)
-        {
-            return Ok(cache.clone());
-        }
-        let cache = Arc::new(self.prepare_program(program, parameters, path)?.with_use(usage));
-        Ok(self
-            .programs
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(key)
-            .or_insert(cache)
-            .clone())
     }
 
     /// Whether `function` is this catalog's own, and not one of another version.

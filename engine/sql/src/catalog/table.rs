@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::base::{FullName, SqlResult, sqlstate};
+use crate::base::{FullName, ProfiledTable, SqlResult, sqlstate};
 use crate::catalog::expression_keys::{ExpressionKey, KeySearch};
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::keywords::{ColumnSource, IndexKind};
@@ -343,5 +343,11 @@ impl ScanFunction {
             Self::Upper => "upper",
             Self::Trim => "trim",
         }
+    }
+}
+
+impl ProfiledTable for SqlTable {
+    fn qualified_name(&self) -> String {
+        SqlTable::qualified_name(self)
     }
 }

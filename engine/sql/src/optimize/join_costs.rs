@@ -12,11 +12,12 @@ use std::collections::BTreeMap;
 use super::join_graph::{InputSet, JoinGraph, contains_input};
 use super::joins::estimate_input_access;
 use super::reads_any;
-use crate::base::{SqlLimits, SqlMeter, SqlResult};
+use crate::base::{SqlLimits, SqlResult};
 use crate::catalog::TableField;
 use crate::plan::host::ScanOperator;
 use crate::plan::*;
 use crate::syntax::keywords::IndexKind;
+use crate::value::SqlMeter;
 
 /// The maximum number of partial orders of each length that the search extends. With up to nine
 /// inputs, none is dropped.

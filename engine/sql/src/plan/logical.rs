@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::base::{FullName, SqlLimits, SqlMeter, contain_panics};
+use crate::base::{FullName, SqlLimits, contain_panics};
 use crate::catalog::SqlFunction;
-use crate::value::{SqlType, SqlValue, StructuredType};
+use crate::value::{SqlMeter, SqlType, SqlValue, StructuredType};
 
 /// The [`LogicalTable::id`] of the table whose rows a condition tests.
 pub const OWN_TABLE: usize = 0;

@@ -10,6 +10,7 @@ pub(crate) mod host;
 mod joins;
 pub mod logical;
 pub(crate) mod patterns;
+mod program_cache;
 mod scans;
 pub(crate) mod walk;
 mod writes;
@@ -20,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 pub(crate) use self::expressions::*;
 pub(crate) use self::joins::*;
+pub(crate) use self::program_cache::{ProgramCache, ProgramUse};
 pub(crate) use self::scans::*;
 pub(crate) use self::writes::*;
 use crate::builtins::BuiltInFunction;

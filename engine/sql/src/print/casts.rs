@@ -12,9 +12,9 @@ use super::printer::{DefinitionPrinter, report_unprintable, strip_parentheses};
 use super::signatures::find_cast;
 use super::types::{CastCategory, ResolvedType, TypeKind};
 use crate::base::quoting::quote_string;
-use crate::base::{FullName, SqlLimits, SqlMeter, SqlResult};
+use crate::base::{FullName, SqlLimits, SqlResult};
 use crate::syntax::tree::QualifiedName;
-use crate::value::{ObjectClass, SqlType, SqlValue};
+use crate::value::{ObjectClass, SqlMeter, SqlType, SqlValue};
 
 /// An untyped string, or `NULL` for `None`.
 pub(super) fn make_literal(value: Option<String>) -> PrintedExpr {

@@ -7,14 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::base::limits::INTERRUPT_INTERVAL_STEPS;
-use crate::base::{SqlLimits, SqlMeter, SqlResult, contain_panics, sqlstate};
+use crate::base::{SqlLimits, SqlResult, contain_panics, sqlstate};
 use crate::catalog::{SqlCatalog, SqlFunction};
 use crate::plan::host::{QueryResult, SqlHost};
 use crate::run::QueryContext;
 use crate::run::program::postponed::{DefinitionRunner, PostponedStatement};
 use crate::run::write::{PendingTrigger, TransitionTable};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
-use crate::value::{JsonText, JsonValue, RowType, SessionZone, SpooledList, SqlType, SqlValue};
+use crate::value::{
+    JsonText, JsonValue, RowType, SessionZone, SpooledList, SqlMeter, SqlType, SqlValue,
+};
 
 /// Runs SQL for one request. All its calls share one set of limits, and a call that fails leaves
 /// no writes behind.

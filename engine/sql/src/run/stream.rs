@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use super::{QueryContext, QueryFrame};
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::plan::BoundQuery;
 use crate::plan::host::QueryResult;
 use crate::run::SqlSession;
-use crate::value::{RowType, SqlValue};
+use crate::value::{RowType, SqlMeter, SqlValue};
 
 /// Receives the result of a statement. Its methods may block, and their errors fail the statement.
 /// A statement can still fail after it has sent rows.

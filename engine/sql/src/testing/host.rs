@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::{QueryProfile, SqlError, SqlMeter, SqlResult, sqlstate};
+use crate::base::{QueryProfile, SqlError, SqlResult, sqlstate};
 use crate::catalog::{SqlTable, TableField};
 use crate::plan::host::{
     CascadeAction, ChannelMessage, CronChange, HttpRequest, NewJob, ScanCondition, ScanHost,
@@ -14,7 +14,7 @@ use crate::plan::host::{
     WithoutTransactions, WriteHost,
 };
 use crate::syntax::keywords::{IndexKind, RowOperation};
-use crate::value::{JsonValue, SqlValue};
+use crate::value::{JsonValue, SqlMeter, SqlValue};
 
 /// Decides whether the caller can read (no operation) or write a row.
 pub type RowPolicy = fn(&SqlCaller, Option<RowOperation>, &[SqlValue]) -> bool;

@@ -5,8 +5,10 @@ use super::datetime::time::{DAY, join_timestamp, out_of_range, round_timestamp};
 use super::structured::{NetworkAddress, read_bits};
 use super::text::build_vector;
 use crate::base::limits::BYTES_PER_STEP;
-use crate::base::{SqlMeter, SqlResult, sqlstate};
-use crate::value::{ExactDecimal, JsonValue, SqlType, SqlValue, StructuredType, TimeInterval};
+use crate::base::{SqlResult, sqlstate};
+use crate::value::{
+    ExactDecimal, JsonValue, SqlMeter, SqlType, SqlValue, StructuredType, TimeInterval,
+};
 
 /// Returns `number` if it fits the integer type `target`. `None` means that its computation
 /// overflowed, which is the same error.

@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use super::dimensions::{check_dimension_count, count_elements};
 use crate::base::limits::check_value_depth;
-use crate::base::{SqlMeter, SqlResult, sqlstate};
-use crate::value::{JsonValue, SqlType, SqlValue};
+use crate::base::{SqlResult, sqlstate};
+use crate::value::{JsonValue, SqlMeter, SqlType, SqlValue};
 
 /// One step on the path from a value to its part: `items[2].price` has an index and a field. `T`
 /// represents a subscript, as an expression before evaluation and as a value afterwards.

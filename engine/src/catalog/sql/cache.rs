@@ -5,8 +5,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, Index, IndexState, Schema, SqlDefinitions};
-use aerodb_sql::catalog::system::SystemCatalog;
-use aerodb_sql::{SqlResult, contain_panics};
+use aerodb_sql::{SqlResult, SystemCatalog, contain_panics};
 use parking_lot::Mutex;
 
 use super::system::{CatalogSources, find_provider};

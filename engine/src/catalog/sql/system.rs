@@ -4,8 +4,8 @@
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, SqlDefinitions, SqlOwnerRole};
-use aerodb_sql::SqlResult;
-use aerodb_sql::catalog::system::{SystemCatalog, SystemLibrary, install_library};
+use aerodb_sql::catalog::system::{SystemLibrary, install_library};
+use aerodb_sql::{SqlResult, SystemCatalog};
 
 use super::SqlSchema;
 use super::errors::unsupported;

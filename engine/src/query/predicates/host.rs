@@ -8,12 +8,12 @@ use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
     CatalogHost, ErrorKind, FieldUse, QueryProfile, RoleHost, ScanHost, ScanPage, ScanRequest,
     ScanSearch, SessionHost, SessionZone, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
-    SqlTable, StatisticsHost, TableSample, WithoutCursors, WithoutDefinitions, WithoutLocks,
-    WithoutSequences, WithoutServices, WithoutStatements, WithoutTransactions, WithoutWrites,
+    SqlTable, StatisticsHost, SystemCatalog, TableSample, WithoutCursors, WithoutDefinitions,
+    WithoutLocks, WithoutSequences, WithoutServices, WithoutStatements, WithoutTransactions,
+    WithoutWrites,
 };
 
 use super::session::PolicyNotification;

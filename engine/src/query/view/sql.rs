@@ -8,13 +8,12 @@ use std::sync::Arc;
 
 use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
     CatalogHost, ErrorKind, LockHost, RoleHost, RowOperation, ScanCursor, ScanHost, ScanPage,
     ScanPath, ScanRequest, ScanSearch, SearchKind, SequenceHost, SessionHost, SessionZone,
     SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable, StatisticsHost,
-    WithoutCursors, WithoutDefinitions, WithoutServices, WithoutStatements, WithoutTransactions,
-    WithoutWrites,
+    SystemCatalog, WithoutCursors, WithoutDefinitions, WithoutServices, WithoutStatements,
+    WithoutTransactions, WithoutWrites,
 };
 use parking_lot::Mutex;
 

@@ -14,14 +14,13 @@ use std::sync::Arc;
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_string;
-use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
     BlockQuery, CatalogHost, CodeFacts, CodeFeature, DefinitionHost, ErrorKind, FieldUse, FullName,
     LockCall, LockHost, QualifiedName, QueryResult, RowOperation, RowType, RowVersion, ScanHost,
     ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow, WithoutCursors,
-    WithoutRoles, WithoutSequences, WithoutServices, WithoutSession, WithoutStatements,
-    WithoutStatistics, WithoutTransactions, WriteHost,
+    SqlResult, SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow, SystemCatalog,
+    WithoutCursors, WithoutRoles, WithoutSequences, WithoutServices, WithoutSession,
+    WithoutStatements, WithoutStatistics, WithoutTransactions, WriteHost,
 };
 use sha2::{Digest, Sha256};
 

@@ -6,10 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aerodb_sql::catalog::system::{
-    LISTED_TEMPORARY_SCHEMA, SerialKind, SystemCatalog, SystemContext, TemporaryRelation,
-};
-use aerodb_sql::{ColumnSource, FullName, IndexKind, SqlResult};
+use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SerialKind, TemporaryRelation};
+use aerodb_sql::{ColumnSource, FullName, IndexKind, SqlResult, SystemCatalog, SystemContext};
 
 use super::indexes::describe_compiled_index;
 use super::namespaces::{SearchPath, list_search_schemas};
@@ -81,12 +79,12 @@ impl CatalogSnapshot {
     /// Returns the catalog to use instead of this one, if this lacks the session's tables.
     pub(crate) fn find_session_catalog(
         &self,
-        context: &mut SystemContext<'_, '_>,
+        context: &mut dyn SystemContext,
     ) -> SqlResult<Option<Arc<dyn SystemCatalog>>> {
         if self.has_temporary_tables() {
             return Ok(None);
         }
-        context.load_extended_catalog(&self.version, |relations| self.copy_with_tables(relations))
+        context.load_extended_catalog(&self.version, &|relations| self.copy_with_tables(relations))
     }
 
     fn copy_with_tables(&self, relations: &[TemporaryRelation]) -> Arc<dyn SystemCatalog> {

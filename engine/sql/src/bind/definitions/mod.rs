@@ -5,6 +5,7 @@
 
 pub(super) mod pinning;
 pub(super) mod recorder;
+mod views;
 
 use super::expr::casts::convert;
 use super::query::from::BoundFrom;

@@ -3,8 +3,8 @@
 use super::number_patterns::NumberPattern::*;
 use super::number_patterns::NumberTemplate;
 use super::words::{ROMAN_NUMBER_MAX, ROMAN_NUMERALS, eat_character, eat_word, format_roman};
-use crate::base::{SqlMeter, SqlResult, sqlstate};
-use crate::value::ExactDecimal;
+use crate::base::{SqlResult, sqlstate};
+use crate::value::{ExactDecimal, SqlMeter};
 
 /// The length of the longest Roman numeral.
 const ROMAN_LETTERS_MAX: usize = 15;

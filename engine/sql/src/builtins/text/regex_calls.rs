@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::base::limits::{CACHED_REGEX_BYTES_MAX, CACHED_REGEXES_MAX, PATTERN_BYTES_MAX};
 use crate::base::sqlstate::{INVALID_PARAMETER_VALUE, PROGRAM_LIMIT_EXCEEDED};
-use crate::base::{SqlError, SqlMeter, SqlResult};
+use crate::base::{SqlError, SqlResult};
 use crate::builtins::CallContext;
-use crate::value::SqlValue;
 use crate::value::regex::{ActiveRegex, CompiledRegex, MatchGroups, RegexBudget, RegexOptions};
+use crate::value::{SqlMeter, SqlValue};
 
 // The work that is charged for each stage of a call, in steps.
 const CALL_STEPS: usize = 16;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::base::{SqlError, SqlMeter, SqlResult};
-use crate::catalog::system::SystemCatalog;
+use crate::base::{SqlError, SqlResult};
+use crate::plan::host::SystemCatalog;
+use crate::value::SqlMeter;
 
 /// Provides the system catalog, and compiles JSON Schemas.
 pub trait CatalogHost {

@@ -4,9 +4,10 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
+use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::SqlTable;
 use crate::plan::host::RowVersion;
+use crate::value::SqlMeter;
 
 /// The data that a statement could see, in a form that only its host knows.
 #[derive(Clone, Default)]

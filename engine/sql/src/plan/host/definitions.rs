@@ -2,7 +2,8 @@
 
 use crate::base::SqlResult;
 use crate::plan::host::QueryResult;
-use crate::run::program::dynamic::BlockQuery;
+use crate::syntax::program::ProgramSyntax;
+use crate::value::{DeclaredType, SqlType, SqlValue};
 
 /// Runs the `DO` blocks that change definitions.
 pub trait DefinitionHost {
@@ -34,5 +35,36 @@ impl<Host: WithoutDefinitions> DefinitionHost for Host {
 
     fn ignores_last_values(&self) -> bool {
         false
+    }
+}
+
+/// The source of a query or write, with the variables that it can read. It comes from a delegated
+/// block or from `EXECUTE`.
+#[derive(Clone, Copy, Debug)]
+pub struct BlockQuery<'q> {
+    pub(crate) source: &'q str,
+    /// The block, and the index of its innermost visible variable. `None` for `EXECUTE`, where
+    /// `values` are the parameters `$1`, `$2`, etc.
+    pub(crate) scope: Option<(&'q ProgramSyntax, Option<usize>)>,
+    pub(crate) values: &'q [SqlValue],
+    pub(crate) types: &'q [SqlType],
+    /// The declared types of the parameters of `EXECUTE`.
+    pub(crate) declared: &'q [DeclaredType],
+}
+
+impl BlockQuery<'_> {
+    /// The statement without `INTO` and comments. An expression is preceded by `SELECT`.
+    pub fn source(&self) -> &str {
+        self.source
+    }
+
+    /// The visible variables, innermost first, or the unnamed parameters of `EXECUTE` in order.
+    pub fn variables(&self) -> Vec<(&str, &SqlValue, &SqlType)> {
+        let Some((program, scope)) = self.scope else {
+            return self.values.iter().zip(self.types).map(|(value, it)| ("", value, it)).collect();
+        };
+        std::iter::successors(scope, |&slot| program.variables[slot].previous)
+            .map(|slot| (&*program.variables[slot].name, &self.values[slot], &self.types[slot]))
+            .collect()
     }
 }

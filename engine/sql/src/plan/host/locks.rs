@@ -1,8 +1,9 @@
 //! The locks that SQL requests from its host. The host decides how long they last and how to wait.
 
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::catalog::SqlTable;
 use crate::syntax::keywords::{LockMode, LockPolicy};
+use crate::value::SqlMeter;
 
 /// How long a lock lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,6 +16,7 @@ mod services;
 mod session;
 mod statements;
 mod statistics;
+mod system;
 mod transactions;
 mod writes;
 
@@ -26,7 +27,7 @@ pub(crate) use self::cursors::EarlyAccesses;
 pub use self::cursors::{
     AccessCounts, AccessedObject, CursorHost, RetainedSnapshot, RowVisibility, WithoutCursors,
 };
-pub use self::definitions::{DefinitionHost, WithoutDefinitions};
+pub use self::definitions::{BlockQuery, DefinitionHost, WithoutDefinitions};
 pub use self::key_filter::KeyFilter;
 pub use self::locks::{AdvisoryKey, LockCall, LockHost, LockScope, RowVersion, WithoutLocks};
 pub use self::roles::{RoleHost, WithoutRoles};
@@ -42,6 +43,7 @@ pub use self::services::{
 pub use self::session::{SessionHost, WithoutSession};
 pub use self::statements::{CascadeAction, StatementHost, WithoutStatements};
 pub use self::statistics::{StatisticsHost, WithoutStatistics};
+pub use self::system::{SystemCatalog, SystemContext};
 pub use self::transactions::{TransactionHost, WithoutTransactions, WriteRevision};
 pub use self::writes::{WithoutWrites, WriteHost};
 use crate::base::SqlResult;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use aerodb_search::text::TextSearch;
 
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::catalog::{ScanFunction, SqlTable, TableField};
 use crate::plan::host::{KeyFilter, StoredRow};
 use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::SortDirection;
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// The operator of a [`ScanTest`], with its SQL meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! The arguments that SQL functions pass to the host's services: outgoing HTTP requests, realtime
 //! broadcasts, delayed jobs, cron jobs and Vault secrets.
 
-use crate::base::{SqlError, SqlMeter, SqlResult};
-use crate::value::{JsonValue, SqlValue};
+use crate::base::{SqlError, SqlResult};
+use crate::value::{JsonValue, SqlMeter, SqlValue};
 
 /// A request of `net.http_post` or a database webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]

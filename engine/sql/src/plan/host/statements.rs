@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::catalog::{SqlTable, TableField};
 use crate::plan::host::StoredRow;
-use crate::value::{SpoolTarget, SqlValue};
+use crate::value::{SpoolTarget, SqlMeter, SqlValue};
 
 /// Tracks nested statements, and enforces keys for the writes of each.
 pub trait StatementHost {

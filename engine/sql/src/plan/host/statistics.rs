@@ -1,8 +1,9 @@
 //! [`StatisticsHost`], and the behavior of a host that lacks it.
 
-use crate::base::{QueryProfile, SqlMeter, SqlResult};
+use crate::base::{QueryProfile, SqlResult};
 use crate::catalog::SqlTable;
 use crate::plan::host::{ScanRequest, ScanSearch, TableSample};
+use crate::value::SqlMeter;
 
 /// Describes tables and indexes to the planner, and collects profiles for `EXPLAIN`.
 pub trait StatisticsHost {

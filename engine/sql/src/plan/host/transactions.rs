@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::base::{SqlError, SqlMeter, SqlResult};
+use crate::base::{SqlError, SqlResult};
 use crate::catalog::{SqlTable, TriggerMode};
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// Keeps a transaction that commits: its revision, deferred constraints and trigger mode.
 pub trait TransactionHost {

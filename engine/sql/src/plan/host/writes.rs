@@ -1,10 +1,10 @@
 //! [`WriteHost`], and the behavior of a host that lacks it.
 
-use crate::base::{SqlError, SqlMeter, SqlResult};
+use crate::base::{SqlError, SqlResult};
 use crate::catalog::SqlTable;
 use crate::plan::host::StoredRow;
 use crate::syntax::keywords::RowOperation;
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// Authorizes and writes rows.
 pub trait WriteHost {

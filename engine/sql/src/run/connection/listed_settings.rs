@@ -3,6 +3,7 @@
 use super::ConnectionSettings;
 use super::parameters::{ParameterKind, find_parameter};
 use crate::base::SqlResult;
+use crate::catalog::system::ListedSetting;
 use crate::run::SqlSession;
 use crate::value::SqlValue;
 
@@ -11,27 +12,6 @@ const UNLISTED_SETTINGS: [&str; 4] =
     ["default_with_oids", "is_superuser", "role", "session_authorization"];
 /// The steps for looking up one parameter.
 const SETTING_STEPS: usize = 16;
-
-/// A row of `pg_settings`.
-#[derive(Default)]
-pub struct ListedSetting {
-    /// The name as PostgreSQL spells it.
-    pub name: String,
-    /// The current value, as a number of `unit`s if there is a unit.
-    pub value: String,
-    /// The base unit of a duration or an amount of memory.
-    pub unit: Option<&'static str>,
-    /// The built-in default, in the form of `value`.
-    pub default: String,
-    /// `bool`, `enum`, `integer`, `real` or `string`.
-    pub type_name: &'static str,
-    /// Whether `SET` accepts the parameter.
-    pub is_settable: bool,
-    /// The least and the greatest value of a number.
-    pub bounds: Option<(String, String)>,
-    /// The values of an `enum`.
-    pub choices: Option<Vec<String>>,
-}
 
 impl ListedSetting {
     /// `shown` is the result of `current_setting`.

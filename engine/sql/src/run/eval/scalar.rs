@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use crate::base::{FullName, SqlLimits, SqlMeter, SqlResult, contain_panics, sqlstate};
+use crate::base::{FullName, SqlLimits, SqlResult, contain_panics, sqlstate};
 use crate::bind::bind_query;
 use crate::catalog::{SqlCatalog, SqlTable};
 use crate::plan::host::{
@@ -15,7 +15,7 @@ use crate::plan::{BoundExpr, PlanNode};
 use crate::run::{QueryFrame, SqlSession};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
 use crate::syntax::program::ProgramSyntax;
-use crate::value::{SqlType, SqlValue};
+use crate::value::{SqlMeter, SqlType, SqlValue};
 
 static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(SqlCatalog::default);
 

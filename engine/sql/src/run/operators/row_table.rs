@@ -9,9 +9,9 @@ use std::ops::Range;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::run::{SqlSession, count_row_bytes};
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// The maximum size of a segment, unless one row is larger.
 const SEGMENT_BYTES_MAX: usize = 32 << 10;

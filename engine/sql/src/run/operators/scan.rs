@@ -225,12 +225,12 @@ impl<'a> SqlSession<'a> {
         let missing_index = self.meter.missing_index.take();
         let path = self.meter.path.take().unwrap_or(ScanPath { access: "not read", index: None });
         if let Some(profile) = self.host.profile() {
-            profile.record_page(&scan.table, None, path.clone(), work);
+            profile.record_page(scan.table.clone(), None, path.clone(), work);
         }
         // The meter's profile appears in limit errors. Omit scans made with a definer's rights, so
         // that an error names nothing that the caller cannot read.
         if !(self.is_in_definer() || scan.as_owner) || self.host.caller().is_owner {
-            self.meter.profile.record_page(&scan.table, missing_index, path, work);
+            self.meter.profile.record_page(scan.table.clone(), missing_index, path, work);
         }
         page
     }

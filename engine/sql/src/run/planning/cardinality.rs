@@ -326,7 +326,7 @@ impl SqlSession<'_> {
                 rows_read: sample.drawn_rows as u64,
                 ..OperatorWork::default()
             };
-            profile.record_operator(Some(&scan.table), "sample", work);
+            profile.record_operator(Some(scan.table.clone()), "sample", work);
         }
         Ok(sample)
     }

@@ -7,21 +7,20 @@
 //! Statements of connections that differ only in their literals can share the plan of a `template`.
 
 mod cache;
+mod catalog_plans;
 mod point_lookup;
 mod template;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) use self::cache::StatementCache;
 use self::cache::{SourceForm, StatementKey};
 use self::template::StatementTemplate;
 use crate::base::{MemoryLease, SqlResult, contain_panics, sqlstate};
 use crate::bind::{bind_query, infer_literal_types, infer_parameter_types, trace_origins};
-use crate::catalog::system::SystemCatalog;
-use crate::catalog::{ProgramCache, SqlCatalog, SqlTable};
-use crate::plan::BoundQuery;
-use crate::plan::host::QueryResult;
+use crate::catalog::{SqlCatalog, SqlTable};
+use crate::plan::host::{QueryResult, SystemCatalog};
+use crate::plan::{BoundQuery, ProgramCache};
 use crate::run::temporary_tables::saved::SavedTables;
 use crate::run::{QueryContext, SqlSession};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
@@ -248,7 +247,7 @@ impl SqlCatalog {
         search_path: Option<&[String]>,
     ) -> SqlResult<Arc<PreparedStatement>> {
         let key = StatementKey::new(source, declared_types, search_path);
-        if let Some(prepared) = self.statements.find(key) {
+        if let Some(prepared) = self.plans().statements.find(key) {
             return Ok(prepared);
         }
         self.prepare_generated(&self.truncate_identifiers(source), declared_types, search_path)
@@ -276,13 +275,13 @@ impl SqlCatalog {
     ) -> SqlResult<Arc<PreparedStatement>> {
         let key =
             StatementKey { details, ..StatementKey::new(source, declared_types, search_path) };
-        if let Some(prepared) = self.statements.find(key) {
+        if let Some(prepared) = self.plans().statements.find(key) {
             return Ok(prepared);
         }
         let prepared = self.prepare_uncached(source, declared_types, details, search_path, &[])?;
         // Only queries that have bound successfully are cached.
         if !prepared.plan.program_cache.plans.is_empty() {
-            self.statements.insert(key, &prepared);
+            self.plans().statements.insert(key, &prepared);
         }
         Ok(prepared)
     }
@@ -380,7 +379,7 @@ impl SqlCatalog {
             form: SourceForm::Template,
             ..StatementKey::new(&template.source, &template.types, search_path)
         };
-        let shared = self.statements.find(key).or_else(|| self.prepare_template(key))?;
+        let shared = self.plans().statements.find(key).or_else(|| self.prepare_template(key))?;
         shared.find_bound_query()?;
         let literals = template.convert_literals(shared.parameter_types())?;
         Some(PreparedStatement { plan: shared.plan.clone(), literals: Some(literals) })
@@ -398,13 +397,13 @@ impl SqlCatalog {
             plan.bind(self, &[]);
         }
         let prepared = plan.into_prepared();
-        self.statements.insert(key, &prepared);
+        self.plans().statements.insert(key, &prepared);
         Some(prepared)
     }
 
     /// Whether the statement `source` can write. It is parsed only if it is not cached.
     pub fn can_source_write(&self, source: &str) -> SqlResult<bool> {
-        match self.statements.find_any(source) {
+        match self.plans().statements.find_any(source) {
             Some(prepared) => Ok(prepared.plan.can_write),
             None => {
                 let _memory = reserve_parsing(source)?;
@@ -416,7 +415,7 @@ impl SqlCatalog {
 
     /// The estimated size of the cached statements.
     pub fn count_prepared_bytes(&self) -> usize {
-        self.statements.bytes()
+        self.plans().statements.bytes()
     }
 }
 

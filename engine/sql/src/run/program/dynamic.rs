@@ -8,8 +8,9 @@ use std::borrow::Cow;
 use super::postponed::DefinitionRunner;
 use crate::base::limits::{DYNAMIC_SOURCE_BYTES_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
-use crate::catalog::{ProgramCache, SearchPath};
-use crate::plan::host::QueryResult;
+use crate::catalog::SearchPath;
+use crate::plan::ProgramCache;
+use crate::plan::host::{BlockQuery, QueryResult};
 use crate::run::{QueryContext, SqlSession};
 use crate::syntax::commands::table_commands::TableCommand;
 use crate::syntax::memory::reserve_parsing;
@@ -31,36 +32,7 @@ type CommandOutput = (QueryResult, bool, bool);
 type QueryRunner<'r, S> =
     &'r mut dyn FnMut(&mut S, &QueryContext<'_>, QueryId) -> SqlResult<CommandOutput>;
 
-/// The source of a query or write, with the variables that it can read. It comes from a delegated
-/// block or from `EXECUTE`.
-#[derive(Clone, Copy, Debug)]
-pub struct BlockQuery<'q> {
-    source: &'q str,
-    /// The block, and the index of its innermost visible variable. `None` for `EXECUTE`, where
-    /// `values` are the parameters `$1`, `$2`, etc.
-    scope: Option<(&'q ProgramSyntax, Option<usize>)>,
-    values: &'q [SqlValue],
-    types: &'q [SqlType],
-    /// The declared types of the parameters of `EXECUTE`.
-    declared: &'q [DeclaredType],
-}
-
 impl BlockQuery<'_> {
-    /// The statement without `INTO` and comments. An expression is preceded by `SELECT`.
-    pub fn source(&self) -> &str {
-        self.source
-    }
-
-    /// The visible variables, innermost first, or the unnamed parameters of `EXECUTE` in order.
-    pub fn variables(&self) -> Vec<(&str, &SqlValue, &SqlType)> {
-        let Some((program, scope)) = self.scope else {
-            return self.values.iter().zip(self.types).map(|(value, it)| ("", value, it)).collect();
-        };
-        std::iter::successors(scope, |&slot| program.variables[slot].previous)
-            .map(|slot| (&*program.variables[slot].name, &self.values[slot], &self.types[slot]))
-            .collect()
-    }
-
     /// Runs `source` in place of this query's own source, with the same variables. The catalog of
     /// `session` need not be the one with which the block started.
     pub fn run(&self, session: &mut SqlSession<'_>, source: &str) -> SqlResult<QueryResult> {

@@ -7,7 +7,8 @@
 use std::sync::{Arc, PoisonError};
 
 use crate::base::SqlResult;
-use crate::catalog::{ProgramCache, ProgramUse, SqlCatalog};
+use crate::catalog::SqlCatalog;
+use crate::plan::{ProgramCache, ProgramUse};
 use crate::syntax::commands::definitions::FunctionSyntax;
 use crate::syntax::program::ProgramSyntax;
 use crate::value::SqlType;

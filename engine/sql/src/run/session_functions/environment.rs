@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::builtins::{CallEnvironment, RegexCache, SeededGenerator};
 use crate::run::SqlSession;
 use crate::value::regex::ActiveRegex;
-use crate::value::{DeclaredDomain, SessionZone, SortDirection, SqlValue};
+use crate::value::{DeclaredDomain, SessionZone, SortDirection, SqlMeter, SqlValue};
 
 impl CallEnvironment for SqlSession<'_> {
     fn meter(&mut self) -> &mut SqlMeter {

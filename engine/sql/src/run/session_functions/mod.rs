@@ -23,12 +23,12 @@ pub(crate) use sequences::SequenceValues;
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::builtins::CallContext;
 use crate::builtins::session::SessionFunction;
 use crate::catalog::SearchPath;
 use crate::run::SqlSession;
-use crate::value::{SqlType, SqlValue};
+use crate::value::{SqlMeter, SqlType, SqlValue};
 
 /// What a session function can access besides its arguments.
 pub(crate) struct SessionCall<'c, 'a> {

@@ -1,42 +1,21 @@
 //! Describes the temporary tables of a session to the system catalog, and caches the catalog that
 //! lists them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{TableRows, TemporaryTables};
 use crate::base::SqlResult;
 use crate::catalog::SqlTable;
-use crate::catalog::system::SystemCatalog;
+use crate::catalog::system::{CatalogVersion, TemporaryRelation};
+use crate::plan::host::SystemCatalog;
 use crate::run::SqlSession;
-use crate::syntax::keywords::{IndexOptions, SerialKind};
 use crate::value::SqlValue;
 use crate::value::wire::unpack_rows;
 
-/// The name of `pg_temp` in the system catalog. No session sees the tables of another one.
-pub const LISTED_TEMPORARY_SCHEMA: &str = "pg_temp_1";
 /// The size of the range of OIDs for temporary tables.
 const TEMPORARY_OID_COUNT: u32 = 1 << 28;
 /// A table's row type and array type have the OIDs that follow its own.
 const OIDS_PER_TABLE: u32 = 4;
-
-/// A temporary table as the system catalog sees it.
-pub struct TemporaryRelation {
-    /// Its OID, which no permanent relation has.
-    pub oid: u32,
-    /// Its columns, indexes and checks.
-    pub table: Arc<SqlTable>,
-    /// The role that has created it.
-    pub owner: String,
-    /// The columns that a counter fills, by position.
-    pub serials: BTreeMap<usize, SerialKind>,
-    /// The indexes that belong to no constraint, by name.
-    pub standalone_indexes: BTreeMap<String, IndexOptions>,
-}
-
-/// Identifies a system catalog. Only its clones are the same version.
-#[derive(Clone, Default)]
-pub struct CatalogVersion(Arc<()>);
 
 /// The catalog `base`, with `relations` added.
 pub(super) struct ExtendedCatalog {
@@ -50,15 +29,6 @@ pub(crate) fn derive_temporary_oid(table: &SqlTable) -> u32 {
     let hash = crc32c::crc32c(table.definition.name.as_bytes());
     let oid = table.definition.id - hash % TEMPORARY_OID_COUNT;
     oid - oid % OIDS_PER_TABLE
-}
-
-impl PartialEq for TemporaryRelation {
-    fn eq(&self, other: &Self) -> bool {
-        self.table.definition == other.table.definition
-            && self.owner == other.owner
-            && self.serials == other.serials
-            && self.standalone_indexes == other.standalone_indexes
-    }
 }
 
 fn describe_relation(rows: &TableRows) -> TemporaryRelation {
@@ -97,7 +67,7 @@ impl TemporaryTables {
 }
 
 impl SqlSession<'_> {
-    /// Implements [`crate::catalog::system::SystemContext::load_extended_catalog`].
+    /// Implements [`crate::plan::host::SystemContext::load_extended_catalog`].
     pub(crate) fn load_extended_catalog(
         &mut self,
         base: &CatalogVersion,

@@ -20,14 +20,14 @@ use self::saved::SavedTable;
 use self::segments::RowSegment;
 use self::serials::{SerialColumn, SerialCounters};
 use crate::base::profile::ScanPath;
-use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
+use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::{IndexDefinition, SqlTable, TableField};
 use crate::plan::host::{ScanCondition, ScanOperator, ScanPage, ScanRequest, StoredRow};
 use crate::plan::{BoundQuery, ScanPlan};
 use crate::run::SqlSession;
 use crate::syntax::keywords::{CommitAction, IndexKind, IndexOptions, RowOperation};
 use crate::syntax::program::QueryId;
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// The temporary tables that can exist at one time.
 const TEMPORARY_TABLES_MAX: usize = 64;

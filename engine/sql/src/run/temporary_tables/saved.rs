@@ -11,7 +11,7 @@ use super::packing::{pack_definition, unpack_definition};
 use super::segments::RowSegment;
 use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_STEP};
 use crate::base::quoting::quote_string;
-use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
+use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::temporary_definitions::is_temporary_schema;
 use crate::catalog::{SqlCatalog, SqlTable, TableDefinition};
 use crate::run::SqlSession;
@@ -24,8 +24,8 @@ use crate::syntax::keywords::CommitAction;
 use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::QualifiedName;
-use crate::value::SqlValue;
 use crate::value::wire::{pack_rows, unpack_rows};
+use crate::value::{SqlMeter, SqlValue};
 
 /// The total size of the tables that a connection keeps.
 const TEMPORARY_BYTES_MAX: usize = 64 << 20;

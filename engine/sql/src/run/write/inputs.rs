@@ -10,12 +10,12 @@
 use super::row_set::RowSet;
 use super::{FieldValues, PendingWrite, WriteCause, count_field_bytes};
 use crate::base::limits::{SLICE_BYTES_MAX, SLICE_ROWS_MAX};
-use crate::base::{SqlMeter, SqlResult, sqlstate};
+use crate::base::{SqlResult, sqlstate};
 use crate::plan::host::StoredRow;
 use crate::plan::{ModifyPlan, PlanNode};
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
 use crate::syntax::keywords::RowOperation;
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated, and of any other live row. Clients
 /// test it to tell whether an upsert has inserted.

@@ -5,8 +5,8 @@ use std::hash::{Hash, Hasher};
 
 use sha2::{Digest, Sha256};
 
-use crate::base::{SqlMeter, SqlResult};
-use crate::value::SqlValue;
+use crate::base::SqlResult;
+use crate::value::{SqlMeter, SqlValue};
 
 /// The size of the rows that a streaming statement copies before it switches to digests.
 const COPIED_BYTES_MAX: usize = 64 << 10;

@@ -19,10 +19,10 @@ use super::time::{
     DAY, SECOND, add_interval, add_micros, check_timestamp, format_time, format_timestamp,
     join_timestamp, map_finite,
 };
-use crate::base::{SqlMeter, SqlResult, sqlstate};
+use crate::base::{SqlResult, sqlstate};
 use crate::value::range::{ValueRange, find_element_type};
 use crate::value::structured::build_zoned_time;
-use crate::value::{JsonValue, SqlType, SqlValue, StructuredType, TimeInterval};
+use crate::value::{JsonValue, SqlMeter, SqlType, SqlValue, StructuredType, TimeInterval};
 
 /// The cost of converting one instant to or from a local string.
 const CONVERSION_STEPS: usize = 16;

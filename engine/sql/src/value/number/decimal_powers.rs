@@ -17,8 +17,8 @@ use super::decimal::{
     division_by_zero, overflow, power_of_ten,
 };
 use crate::base::limits::NUMERIC_DIGITS_MAX;
-use crate::base::{SqlError, SqlMeter, SqlResult, sqlstate};
-use crate::value::ExactDecimal;
+use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::value::{ExactDecimal, SqlMeter};
 
 /// Extra precision that absorbs the rounding errors of a series.
 const GUARD_BITS: u64 = 80;

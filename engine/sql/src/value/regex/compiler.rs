@@ -14,7 +14,8 @@ use super::tree::{
 };
 use crate::base::limits::{REGEX_BYTES_MAX, with_stack};
 use crate::base::sqlstate::PROGRAM_LIMIT_EXCEEDED;
-use crate::base::{SqlError, SqlMeter, SqlResult};
+use crate::base::{SqlError, SqlResult};
+use crate::value::SqlMeter;
 
 /// The memory that is counted for each compiled node.
 const NODE_BYTES: usize = 96;

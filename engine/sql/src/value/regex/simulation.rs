@@ -9,7 +9,8 @@ use std::sync::Arc;
 use super::classes::{CharacterSet, NamedClass};
 use super::compiler::{CompiledRegex, EdgeLabel, StateSpan};
 use super::tree::{LengthPreference, RegexAnchor, ScanDirection};
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
+use crate::value::SqlMeter;
 
 /// How many visited edges count as one step.
 const VISITS_PER_STEP: usize = 8;

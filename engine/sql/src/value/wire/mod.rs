@@ -21,14 +21,12 @@ pub use packed::{
 };
 pub use reader::{ByteReader, decode_utf8};
 
-use crate::base::{
-    ConversionCharge, SqlLimits, SqlMeter, SqlResult, contain_panics, limit_conversion,
-};
+use crate::base::{ConversionCharge, SqlLimits, SqlResult, contain_panics, limit_conversion};
 use crate::value::canonical::parse_canonical;
 use crate::value::cast::charge_formatting;
 use crate::value::datetime::relative_times::replace_relative_words;
 use crate::value::types::CastContext;
-use crate::value::{BaseType, DeclaredType, SessionZone, SqlType, SqlValue};
+use crate::value::{BaseType, DeclaredType, SessionZone, SqlMeter, SqlType, SqlValue};
 
 /// The days from 1970 to 2000, where the binary formats of dates and timestamps start.
 const EPOCH_DAYS: i64 = 10_957;

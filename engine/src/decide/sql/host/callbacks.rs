@@ -6,14 +6,13 @@
 use std::sync::LazyLock;
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::system::SystemCatalog;
 use aerodb_sql::{
     AccessCounts, AccessedObject, CascadeAction, CatalogHost, CursorHost, ErrorKind, HttpRequest,
     LockCall, LockHost, LockMode, LockPolicy, QueryProfile, RetainedSnapshot, RoleHost,
     RowOperation, RowVisibility, ScanHost, ScanPage, ScanRequest, ScanSearch, SequenceHost,
     ServiceHost, SessionHost, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult, SqlTable,
-    SqlValue, StatementHost, StatisticsHost, StoredRow, TransactionHost, TriggerMode,
-    WithoutDefinitions, WriteHost, WriteRevision,
+    SqlValue, StatementHost, StatisticsHost, StoredRow, SystemCatalog, TransactionHost,
+    TriggerMode, WithoutDefinitions, WriteHost, WriteRevision,
 };
 
 use super::{OverlayHost, RunningStatement, stage_system_document};

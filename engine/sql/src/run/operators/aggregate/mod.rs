@@ -16,14 +16,14 @@ use self::consumer::GroupConsumer;
 use self::summaries::HypotheticalRank;
 pub(in crate::run) use self::summaries::SpillingAggregate;
 use super::row_table::{KeyTable, PackedRows};
+use crate::base::SqlResult;
 use crate::base::limits::BYTES_PER_STEP;
-use crate::base::{SqlMeter, SqlResult};
 use crate::builtins::{AggregateKind, CallContext, CollectedValues, FunctionBody, add_values};
 use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
 use crate::run::eval::collation::count_collation_steps;
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
 use crate::syntax::tree::SortDirection;
-use crate::value::{JsonOrder, SqlValue};
+use crate::value::{JsonOrder, SqlMeter, SqlValue};
 
 /// The fields of [`PlanNode::Aggregate`] that form its groups.
 #[derive(Clone, Copy)]

@@ -11,13 +11,13 @@ use std::slice::from_ref;
 
 use super::consumers::ProbeConsumer;
 use super::{JoinBuffer, JoinRun};
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::optimize::join_costs::{ROWS_PER_KEY_MAX, can_batch_lookups};
 use crate::plan::host::ScanOperator;
 use crate::plan::{BoundExpr, ConditionPlan, JoinPlan, PlanNode, ScanPlan, TestPlan};
 use crate::run::operators::row_batch::{RowBatch, RowConsumer};
 use crate::run::{QueryFrame, SqlSession};
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// The maximum number of left rows in one batch.
 const BATCH_ROWS_MAX: usize = 512;

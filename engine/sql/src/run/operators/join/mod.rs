@@ -25,12 +25,12 @@ use self::stored::StoredSide;
 use super::row_batch::RowConsumer;
 use super::row_table::{KeyTable, PackedRows};
 use crate::base::limits::BYTES_PER_STEP;
-use crate::base::{OperatorWork, SqlMeter, SqlResult};
+use crate::base::{OperatorWork, SqlResult};
 use crate::plan::{JoinPlan, PlanNode};
 use crate::run::planning::estimate::LookupCost;
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
 use crate::syntax::tree::JoinKind;
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// Marks the end of a [`RowChain`].
 const NO_ROW: usize = usize::MAX;
@@ -365,7 +365,7 @@ impl<'a> SqlSession<'a> {
         self.meter.release(run.buffer.bytes);
         if let Some(profile) = self.host.profile() {
             let is_lookup = join.is_lateral || join.lookup.is_some() && !run.buffer.is_complete;
-            let table = join.sides[1].find_first_scan().map(|scan| &scan.table);
+            let table = join.sides[1].find_first_scan().map(|scan| scan.table.clone() as _);
             profile.record_operator(
                 table,
                 if is_lookup { "lookup join" } else { "hash join" },

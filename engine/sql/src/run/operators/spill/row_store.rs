@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use super::SpillOwner;
 use super::record_file::RecordFile;
-use crate::base::{SqlMeter, SqlResult};
+use crate::base::SqlResult;
 use crate::run::operators::row_table::PackedRows;
 use crate::run::{SqlSession, count_row_bytes};
-use crate::value::SqlValue;
 use crate::value::wire::LocalPacker;
+use crate::value::{SqlMeter, SqlValue};
 
 struct RowFile {
     records: RecordFile,

@@ -10,14 +10,14 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::partition::PartitionRows;
+use crate::base::SqlResult;
 use crate::base::sqlstate::{INVALID_PRECEDING_OR_FOLLOWING_SIZE, NULL_VALUE_NOT_ALLOWED};
-use crate::base::{SqlMeter, SqlResult};
 use crate::builtins::shift;
 use crate::plan::AggregateCall;
 use crate::run::operators::spill::search_numbers;
 use crate::syntax::tree::SortDirection;
 use crate::syntax::window_frame::{FrameBound, FrameExclusion, FrameUnit, WindowFrame};
-use crate::value::{SessionZone, SqlValue, TimeInterval};
+use crate::value::{SessionZone, SqlMeter, SqlValue, TimeInterval};
 
 const NO_TIME: TimeInterval = TimeInterval { months: 0, days: 0, micros: 0 };
 /// The cost of adding an offset to a key, and of the binary search for the sum.

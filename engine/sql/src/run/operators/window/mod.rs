@@ -16,14 +16,14 @@ use self::frame::{FrameRows, RowPosition, WindowPartition};
 use self::partition::{PartitionRows, count_input_values};
 use super::aggregate::SpillingAggregate;
 use super::spill::{RowSorter, SpillOwner};
+use crate::base::SqlResult;
 use crate::base::sqlstate::{
     INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION, INVALID_ARGUMENT_FOR_NTILE_FUNCTION,
 };
-use crate::base::{SqlMeter, SqlResult};
 use crate::builtins::{FunctionBody, WindowKind};
 use crate::plan::{AggregateCall, PlanNode};
 use crate::run::{QueryFrame, RowList, RowSink, SqlSession, count_row_bytes};
-use crate::value::SqlValue;
+use crate::value::{SqlMeter, SqlValue};
 
 /// The memory that is expected for a result, besides a copy of its input.
 const RESULT_BYTES: usize = 64;

@@ -1,0 +1,332 @@
+//! The meter that enforces the [`SqlLimits`] of a call.
+
+use crate::base::limits::{BYTES_PER_STEP, check_value_depth};
+use crate::base::memory_pool::{TableAllowance, is_memory_contended};
+use crate::base::profile::ScanPath;
+use crate::base::{
+    ConversionCharge, MemoryLease, QueryProfile, SpillThreshold, SqlError, SqlLimits, SqlResult,
+    sqlstate,
+};
+use crate::value::{SessionZone, SqlValue};
+
+/// Values above this size count as memory until their statement ends.
+const TRANSIENT_BYTES_MAX: usize = 4_096;
+
+/// Counts the work of one call against its limits.
+#[derive(Debug)]
+pub struct SqlMeter {
+    pub(crate) limits: SqlLimits,
+    /// The session's time zone. It is here because every conversion receives the meter.
+    pub(crate) zone: SessionZone,
+    steps: u64,
+    /// The step count beyond which the call fails.
+    last_step: u64,
+    read_rows: u64,
+    written_rows: u64,
+    /// Memory that is released when the running statement ends.
+    pub(crate) statement_bytes: usize,
+    /// The large values that a timed or streaming statement has computed. They are recounted
+    /// between rows.
+    pub(crate) computed_bytes: usize,
+    /// Memory that is released when the running function returns.
+    pub(crate) function_bytes: usize,
+    session_bytes: usize,
+    lease: MemoryLease,
+    /// Set if the statement may have large temporary tables.
+    pub(crate) table_allowance: Option<TableAllowance>,
+    /// The parts of the system catalog whose building has been charged.
+    pub(crate) catalog_builds: std::collections::BTreeSet<(u32, u32)>,
+    /// The path of the running scan.
+    pub(crate) path: Option<ScanPath>,
+    /// The `CREATE INDEX` that would narrow the running scan.
+    pub(crate) missing_index: Option<String>,
+    /// The scans so far.
+    pub(crate) profile: QueryProfile,
+}
+
+impl SqlMeter {
+    /// A meter on which nothing has been spent.
+    pub fn new(limits: SqlLimits) -> Self {
+        Self {
+            limits,
+            zone: SessionZone::default(),
+            steps: 0,
+            last_step: limits.steps_max,
+            read_rows: 0,
+            written_rows: 0,
+            statement_bytes: 0,
+            computed_bytes: 0,
+            function_bytes: 0,
+            session_bytes: 0,
+            lease: MemoryLease::default(),
+            table_allowance: None,
+            path: None,
+            missing_index: None,
+            catalog_builds: Default::default(),
+            profile: QueryProfile::default(),
+        }
+    }
+
+    /// The steps counted so far, including those of failed statements.
+    pub fn steps(&self) -> u64 {
+        self.steps
+    }
+
+    /// The most memory that was counted at one time.
+    pub fn peak_bytes(&self) -> usize {
+        self.lease.bytes()
+    }
+
+    /// The rows that the host has examined so far.
+    pub fn read_rows(&self) -> u64 {
+        self.read_rows
+    }
+
+    /// The rows written so far, counting each write of a row.
+    pub fn written_rows(&self) -> u64 {
+        self.written_rows
+    }
+
+    /// Whether the call is a read that is limited by time instead of steps.
+    pub fn is_timed(&self) -> bool {
+        self.limits.is_timed
+    }
+
+    /// The steps that are left.
+    pub fn remaining_steps(&self) -> u64 {
+        self.last_step.saturating_sub(self.steps)
+    }
+
+    /// Gives a timed call its whole step limit again, when its deadline is checked.
+    pub(crate) fn renew_steps(&mut self) {
+        if self.limits.is_timed {
+            self.last_step = self.steps.saturating_add(self.limits.steps_max);
+        }
+    }
+
+    /// Raises the step limit by up to `steps`, but not above `ceiling`. Returns the increase.
+    pub fn raise_step_limit(&mut self, steps: u64, ceiling: u64) -> u64 {
+        let increase = steps.min(ceiling.saturating_sub(self.limits.steps_max));
+        self.limits.steps_max += increase;
+        self.last_step += increase;
+        increase
+    }
+
+    /// Raises the limits on the rows that are read and written.
+    pub fn raise_row_limits(&mut self, read_rows: u64, written_rows: u64) {
+        self.limits.read_rows_max = self.limits.read_rows_max.saturating_add(read_rows);
+        self.limits.written_rows_max += written_rows;
+    }
+
+    /// Counts steps, and fails beyond the limit.
+    #[inline]
+    pub fn spend(&mut self, steps: usize) -> SqlResult<()> {
+        self.steps = self.steps.saturating_add(steps as u64);
+        if self.steps > self.last_step {
+            return Err(self.build_step_error());
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn build_step_error(&self) -> SqlError {
+        SqlError::limit(sqlstate::PROGRAM_LIMIT_EXCEEDED, "steps_max", self.limits.steps_max)
+    }
+
+    /// Records the `CREATE INDEX` that would narrow the running scan.
+    pub fn report_missing_index(&mut self, statement: String) {
+        self.missing_index = Some(statement);
+    }
+
+    /// Records how the running scan finds its rows.
+    pub fn report_path(&mut self, path: ScanPath) {
+        self.path = Some(path);
+    }
+
+    /// How the running scan finds its rows.
+    pub fn path(&self) -> Option<&ScanPath> {
+        self.path.as_ref()
+    }
+
+    /// Counts a row of `bytes` that the host examined, whether or not it matched.
+    #[inline]
+    pub fn count_read(&mut self, bytes: usize) -> SqlResult<()> {
+        self.read_rows += 1;
+        if self.read_rows > self.limits.read_rows_max {
+            return Err(SqlError::limit(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                "read_rows_max",
+                self.limits.read_rows_max,
+            ));
+        }
+        self.charge_read(bytes)
+    }
+
+    /// Charges for reading a row of this size, without counting it as another row.
+    pub fn charge_read(&mut self, bytes: usize) -> SqlResult<()> {
+        self.spend(4 + bytes / BYTES_PER_STEP)
+    }
+
+    /// Counts a written row, for which the session holds `bytes`.
+    pub fn count_write(&mut self, bytes: usize) -> SqlResult<()> {
+        self.written_rows += 1;
+        self.check_written_rows(self.written_rows)?;
+        self.hold_for_session(bytes)?;
+        self.spend(64)
+    }
+
+    /// Fails if a call may not write `count` rows in total.
+    #[inline]
+    pub fn check_written_rows(&self, count: u64) -> SqlResult<()> {
+        if count > self.limits.written_rows_max {
+            return Err(SqlError::limit(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                "written_rows_max",
+                self.limits.written_rows_max,
+            ));
+        }
+        Ok(())
+    }
+
+    /// Counts a write to a table, whose old and new rows have `bytes`.
+    pub(crate) fn count_row_write(&mut self, bytes: usize) -> SqlResult<()> {
+        if !self.limits.is_streaming() {
+            return self.count_write(bytes);
+        }
+        self.count_write(0)?;
+        self.spend(bytes / BYTES_PER_STEP)
+    }
+
+    /// Counts an HTTP request, which the host has to serialize.
+    pub(crate) fn count_request(&mut self, bytes: usize) -> SqlResult<()> {
+        self.count_write(bytes)?;
+        self.spend(bytes / BYTES_PER_STEP)
+    }
+
+    /// Counts the memory of a temporary table, which raises the limit while the allowance can grow.
+    pub(crate) fn hold_for_table(&mut self, bytes: usize) -> SqlResult<()> {
+        if self.table_allowance.as_mut().is_some_and(|it| it.try_grow(bytes)) {
+            self.limits.memory_bytes_max = self.limits.memory_bytes_max.saturating_add(bytes);
+        }
+        self.hold_for_session(bytes)
+    }
+
+    /// Counts memory that is never released.
+    pub(crate) fn hold_for_session(&mut self, bytes: usize) -> SqlResult<()> {
+        self.reserve(bytes)?;
+        self.session_bytes += bytes;
+        Ok(())
+    }
+
+    #[inline]
+    fn count_held_bytes(&self) -> usize {
+        self.statement_bytes + self.computed_bytes + self.function_bytes + self.session_bytes
+    }
+
+    /// The memory that is left.
+    pub(crate) fn count_free_bytes(&self) -> usize {
+        self.limits.memory_bytes_max.saturating_sub(self.count_held_bytes())
+    }
+
+    /// Whether an operator that has retained `bytes` for its rows must move them to a file.
+    #[inline]
+    pub(crate) fn must_spill(&self, row_count: usize, bytes: usize) -> bool {
+        self.must_spill_before(row_count, bytes, 0)
+    }
+
+    /// Like [`Self::must_spill`], for an operator that will retain `further_bytes` for these rows.
+    #[inline]
+    pub(crate) fn must_spill_before(
+        &self,
+        row_count: usize,
+        bytes: usize,
+        further_bytes: usize,
+    ) -> bool {
+        let Some(SpillThreshold { memory_bytes, rows_max }) = self.limits.spill else {
+            return false;
+        };
+        let shared_bytes = memory_bytes - memory_bytes / SpillThreshold::RESERVE_DIVISOR;
+        row_count > rows_max
+            || (bytes + further_bytes > memory_bytes / SpillThreshold::MINIMUM_DIVISOR
+                && (self.count_held_bytes() + further_bytes > shared_bytes
+                    || is_memory_contended()))
+    }
+
+    /// Fails unless `bytes` more can be allocated.
+    pub fn check_memory(&self, bytes: usize) -> SqlResult<()> {
+        let held = self.count_held_bytes();
+        if held.saturating_add(bytes) > self.limits.memory_bytes_max {
+            return Err(self.build_memory_error());
+        }
+        self.lease.cover(held + bytes)
+    }
+
+    #[cold]
+    pub(crate) fn build_memory_error(&self) -> SqlError {
+        let bytes_max = self.limits.memory_bytes_max;
+        let mut error = SqlError::limit(sqlstate::OUT_OF_MEMORY, "memory_bytes_max", bytes_max);
+        if self.limits.is_timed {
+            error.hint = Some("Select fewer rows, or raise the limit query_bytes_max.".to_owned());
+        }
+        error
+    }
+
+    /// Runs a conversion, and charges `max(steps_min, bytes built / BYTES_PER_STEP)` steps.
+    pub fn convert<T, E: From<SqlError>>(
+        &mut self,
+        steps_min: usize,
+        run: impl FnOnce(ConversionCharge<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.spend(steps_min)?;
+        let (mut total, mut paid_steps) = (0_usize, steps_min);
+        run(&mut |bytes| {
+            total += bytes;
+            let steps = (total / BYTES_PER_STEP).saturating_sub(paid_steps);
+            paid_steps += steps;
+            self.spend(steps)?;
+            self.check_memory(total)
+        })
+    }
+
+    /// Fails unless `bytes` more can be allocated, and charges for filling them.
+    pub(crate) fn reserve(&mut self, bytes: usize) -> SqlResult<()> {
+        self.check_memory(bytes)?;
+        self.spend(bytes / BYTES_PER_STEP)
+    }
+
+    /// Counts memory that is held until the statement ends.
+    pub(crate) fn retain(&mut self, bytes: usize) -> SqlResult<()> {
+        self.reserve(bytes)?;
+        self.statement_bytes += bytes;
+        Ok(())
+    }
+
+    /// Stops counting memory that was retained.
+    pub(crate) fn release(&mut self, bytes: usize) {
+        self.statement_bytes = self.statement_bytes.saturating_sub(bytes);
+    }
+
+    /// Like [`Self::release`], if the call can spill. Other calls keep counting the memory, which
+    /// covers their large results and ends an infinite recursion.
+    pub(crate) fn release_spillable(&mut self, bytes: usize) {
+        if self.limits.spill.is_some() {
+            self.release(bytes);
+        }
+    }
+
+    /// Checks the depth of a newly computed value, charges for its size, and returns it.
+    #[inline]
+    pub(crate) fn charge_value(&mut self, value: SqlValue) -> SqlResult<SqlValue> {
+        let (bytes, depth) = value.measure();
+        check_value_depth(depth)?;
+        if bytes <= TRANSIENT_BYTES_MAX {
+            self.spend(bytes / BYTES_PER_STEP)?;
+        } else if self.limits.recounts_values() {
+            self.reserve(bytes)?;
+            self.computed_bytes += bytes;
+        } else {
+            self.retain(bytes)?;
+        }
+        Ok(value)
+    }
+}

@@ -24,7 +24,6 @@ pub mod catalog;
 pub mod fuzzing;
 mod optimize;
 pub mod plan;
-pub mod print;
 mod run;
 pub mod syntax;
 pub mod testing;
@@ -90,6 +89,7 @@ pub use syntax::keywords::{
 };
 pub use syntax::memory::estimate_parsing_bytes;
 pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
+pub use syntax::print;
 pub use syntax::tokens::{SQL_THREAD_STACK_BYTES, parse_string_literal, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use value::{

@@ -49,10 +49,7 @@ const DDL: LayeredModule = LayeredModule {
 const SQL: LayeredModule = LayeredModule {
     source: "sql/src",
     prefix: "",
-    layers: &[
-        "base", "value", "builtins", "syntax", "catalog", "plan", "optimize", "bind", "run",
-        "print",
-    ],
+    layers: &["base", "value", "builtins", "syntax", "catalog", "plan", "optimize", "bind", "run"],
     exceptions: &[],
 };
 
@@ -218,11 +215,10 @@ fn layers_import_only_lower_layers() {
     assert!(violations.is_empty(), "imports that do not name a lower layer: {violations:#?}");
 }
 
-/// The printer is exempt, because it prints syntax that the interpreter's own tree does not keep.
 #[test]
 fn only_the_syntax_layer_names_sqlparser() {
     for (module, code) in list_modules(&resolve_directory(SQL.source), "") {
         let names_parser = list_paths(&code).iter().any(|path| is_within(path, "sqlparser"));
-        assert!(!names_parser || is_within(&module, "syntax print"), "{module} names sqlparser");
+        assert!(!names_parser || is_within(&module, "syntax"), "{module} names sqlparser");
     }
 }

@@ -20,6 +20,7 @@ pub(crate) mod lower;
 pub(crate) mod memory;
 pub(crate) mod mentions;
 pub(crate) mod plpgsql;
+pub mod print;
 pub(crate) mod program;
 pub(crate) mod rewrite;
 mod script_pieces;

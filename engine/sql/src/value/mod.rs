@@ -1,12 +1,10 @@
 //! SQL values, their order and their size.
 
 pub(crate) mod bytes;
-pub(crate) mod canonical;
 pub(crate) mod cast;
 pub(crate) mod collation;
 pub(crate) mod datetime;
 pub(crate) mod declared;
-pub(crate) mod decoder;
 pub(crate) mod dimensions;
 mod dynamic_parameters;
 mod hashing;
@@ -37,7 +35,6 @@ pub use self::collation::{
 pub use self::datetime::interval::TimeInterval;
 pub use self::datetime::zone::SessionZone;
 pub use self::declared::{BaseType, DeclaredDomain, DeclaredType, StringType, TextOrder};
-pub use self::decoder::ValueDecoder;
 use self::dimensions::ArrayForm;
 pub use self::json::JsonValue;
 pub use self::json::text::JsonText;
@@ -47,6 +44,7 @@ pub use self::object_ids::ObjectClass;
 pub use self::parameter_spool::ParameterSpool;
 pub use self::regex::{TranslatedRegex, translate_regex};
 pub use self::spooled_list::{ItemDecoder, ItemEncoder, SpoolTarget, SpooledItem, SpooledList};
+pub use self::stored::decoder::ValueDecoder;
 pub use self::structured::{StructuredType, StructuredValue};
 pub use self::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
 

@@ -22,9 +22,9 @@ pub use packed::{
 pub use reader::{ByteReader, decode_utf8};
 
 use crate::base::{ConversionCharge, SqlLimits, SqlResult, contain_panics, limit_conversion};
-use crate::value::canonical::parse_canonical;
 use crate::value::cast::charge_formatting;
 use crate::value::datetime::relative_times::replace_relative_words;
+use crate::value::stored::canonical::parse_canonical;
 use crate::value::types::CastContext;
 use crate::value::{BaseType, DeclaredType, SessionZone, SqlMeter, SqlType, SqlValue};
 

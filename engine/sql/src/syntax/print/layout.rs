@@ -14,7 +14,7 @@ const INDENT_MAX: i32 = 40;
 /// Concatenates strings, layouts and pieces.
 macro_rules! layout {
     ($($part:expr),+ $(,)?) => {{
-        let mut joined = $crate::print::layout::TextLayout::default();
+        let mut joined = $crate::syntax::print::layout::TextLayout::default();
         $(joined.push(&$part);)+
         joined
     }};

@@ -1,5 +1,8 @@
 //! Conversion between SQL values and JSON: documents, RPC arguments and results, and `to_jsonb`.
 
+pub(crate) mod canonical;
+pub(crate) mod decoder;
+
 use aerodb_search::text::is_source_text;
 
 use super::datetime::time::format_timestamp;

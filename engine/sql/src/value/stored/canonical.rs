@@ -1,8 +1,8 @@
 //! Fast parsers for the forms in which tables store UUIDs, dates and times. Scans call them
 //! for every row. Other input, including all invalid input, is left to the general parser.
 
-use super::datetime::calendar::{count_days, count_month_days};
-use super::datetime::time::DAY;
+use crate::value::datetime::calendar::{count_days, count_month_days};
+use crate::value::datetime::time::DAY;
 use crate::value::{SqlType, SqlValue};
 
 /// Where the two digits of each byte of a UUID start.

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use super::canonical::parse_canonical;
-use super::dimensions::ArrayForm;
-use super::{SharedList, measure_list};
+use crate::value::dimensions::ArrayForm;
 use crate::value::{ExactDecimal, SqlType, SqlValue, StructuredType};
+use crate::value::{SharedList, measure_list};
 
 /// The maximum length of a string that is kept for reuse. For a longer one, allocating costs little
 /// compared with copying.

@@ -5,11 +5,12 @@
 
 use crate::base::SqlResult;
 use crate::base::quoting::quote_always;
-use crate::catalog::names::list_row_references;
+use crate::catalog::names::list_subexpressions;
 use crate::catalog::{DOCUMENT_ID_COLUMN, TableDefinition};
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
+use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
 use crate::value::SqlType;
 
 /// A constraint that has an expression among its keys, a condition, or no index.
@@ -45,19 +46,33 @@ pub(crate) struct KeySearch {
     pub(crate) definition: ExpressionKey,
 }
 
-/// Whether `expression` computes with a column that settings such as `TimeZone` can affect. Unlike
-/// in PostgreSQL, a key need not be immutable, so it can be `created_at::date`.
-fn can_depend_on_session(table: &TableDefinition, expression: &str) -> bool {
+/// The usual functions of keys. Their results depend only on their arguments.
+const PURE_FUNCTIONS: &str = "abs btrim coalesce concat concat_ws digest encode greatest least left \
+    length lower ltrim md5 nullif regexp_replace replace right rtrim split_part substr substring \
+    translate trim unaccent upper";
+
+/// Whether no setting affects how values of this type are parsed, printed or computed.
+fn ignores_settings(value_type: &SqlType) -> bool {
     use SqlType::{Bool, Citext, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid};
-    let Ok(references) = list_row_references(expression) else { return true };
-    table.columns.iter().any(|column| {
-        let element = column.column_type.element().unwrap_or(&column.column_type);
-        references.iter().any(|it| it.name == column.name)
-            && quote_always(&column.name) != expression
-            && !matches!(
-                element.base(),
-                Bool | Int2 | Int4 | Int8 | Numeric(_) | Text | Citext | Uuid | Json | Jsonb
-            )
+    matches!(
+        value_type.element().unwrap_or(value_type).base(),
+        Bool | Int2 | Int4 | Int8 | Numeric(_) | Text | Citext | Uuid | Json | Jsonb
+    )
+}
+
+/// Whether `key` is known to have the same value under any setting, such as `TimeZone`. Unlike in
+/// PostgreSQL, a key need not be immutable, so it can be `created_at::date`.
+fn is_session_independent(table: &TableDefinition, key: &ProgramSyntax) -> bool {
+    let parts = list_subexpressions(key);
+    parts.iter().all(|part| match part {
+        SyntaxExpr::Name(names, _) => {
+            let column = table.columns.iter().find(|it| Some(&it.name) == names.last());
+            parts.len() == 1 || column.is_some_and(|it| ignores_settings(&it.column_type))
+        }
+        SyntaxExpr::Call(call) => PURE_FUNCTIONS.split(' ').any(|it| it == call.name.name),
+        SyntaxExpr::Cast(_, TypeSyntax::BuiltIn(target)) => ignores_settings(target),
+        SyntaxExpr::Cast(_, target) => matches!(target, TypeSyntax::String(_)),
+        _ => true,
     })
 }
 
@@ -70,6 +85,7 @@ impl KeySearch {
     ) -> SqlResult<Self> {
         let equals = if key.has_equal_nulls { "is not distinct from" } else { "=" };
         let mut conditions: Vec<_> = key.predicate.iter().map(|it| format!("({it})")).collect();
+        let keys = key.expressions.iter().map(|it| parse(it)).collect::<SqlResult<Vec<_>>>()?;
         let mut variables = Vec::new();
         let mut locked_keys = Vec::new();
         for (at, expression) in key.expressions.iter().enumerate() {
@@ -77,7 +93,7 @@ impl KeySearch {
             let variable = format!("aerodb key {at}");
             conditions.push(format!("(({expression}) {operator} {})", quote_always(&variable)));
             variables.push(variable);
-            if operator == equals && !can_depend_on_session(table, expression) {
+            if operator == equals && is_session_independent(table, &keys[at]) {
                 locked_keys.push(at);
             }
         }
@@ -93,7 +109,7 @@ impl KeySearch {
             name: key.name.clone(),
             is_exclusion: !key.operators.is_empty(),
             predicate: key.predicate.as_deref().map(&parse).transpose()?,
-            keys: key.expressions.iter().map(|it| parse(it)).collect::<SqlResult<_>>()?,
+            keys,
             query: parse_standalone(&tokenize(&format!("({query} limit 1)"))?, &variables)?,
             pair_query: parse_standalone(
                 &tokenize(&format!("array({query} limit 2)"))?,

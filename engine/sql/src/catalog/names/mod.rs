@@ -21,6 +21,7 @@ pub use crate::catalog::long_names::{
 pub use crate::syntax::source_tokens::{SourceEdit, apply_edits};
 pub use objects::{CatalogObject, InputType, ObjectRename};
 pub use qualifiers::remove_column_schemas;
+pub(crate) use row_expressions::list_subexpressions;
 pub use row_expressions::{RowReference, list_row_references};
 
 use crate::base::{FullName, SourcePosition};

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use crate::base::{SqlResult, contain_panics};
 use crate::syntax::commands::definitions::parse_standalone;
+use crate::syntax::program::ProgramSyntax;
 use crate::syntax::source_tokens::{SourceTokens, TokenSpan};
 use crate::syntax::tokens::{tokenize, with_parser_stack};
 use crate::syntax::tree::{FromSyntax, QueryBody, QuerySyntax, SelectItem, SyntaxExpr};
@@ -26,11 +27,7 @@ pub fn list_row_references(source: &str) -> SqlResult<Vec<RowReference>> {
         contain_panics(|| with_parser_stack(|| parse_standalone(&tokenize(source)?, &[])))?;
     let tokens = SourceTokens::read(source)?;
     let mut references = Vec::new();
-    // The parser represents the expression as a program with one query, `SELECT expression`.
-    let (query, _variable_scope) = &program.queries[0];
-    let mut pending = list_query_operands(query);
-    while let Some(expr) = pending.pop() {
-        pending.extend(list_operands(expr));
+    for expr in list_subexpressions(&program) {
         if let SyntaxExpr::Name(parts, position) = expr
             && let Some(name) = parts.last()
             && let Some(index) = tokens.find(*position)
@@ -44,6 +41,19 @@ pub fn list_row_references(source: &str) -> SqlResult<Vec<RowReference>> {
         }
     }
     Ok(references)
+}
+
+/// The expression that `program` evaluates, and all its parts.
+pub(crate) fn list_subexpressions(program: &ProgramSyntax) -> Vec<&SyntaxExpr> {
+    let mut parts = Vec::new();
+    // The parser represents the expression as a program with one query, `SELECT expression`.
+    let (query, _variable_scope) = &program.queries[0];
+    let mut pending = list_query_operands(query);
+    while let Some(expr) = pending.pop() {
+        pending.extend(list_operands(expr));
+        parts.push(expr);
+    }
+    parts
 }
 
 fn list_operands(expr: &SyntaxExpr) -> Vec<&SyntaxExpr> {

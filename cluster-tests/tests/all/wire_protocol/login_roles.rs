@@ -328,3 +328,22 @@ async fn functions_are_confined_once_their_owner_can_log_in() -> Result<()> {
     assert_denied(&postgres, "select count_notes()").await;
     Ok(())
 }
+
+#[tokio::test]
+async fn an_upsert_computes_keys_with_the_rights_of_the_table_owner() -> Result<()> {
+    const UPSERT: &str = "insert into wiki.pages (title) values ('Home') on conflict do nothing";
+    let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
+    shop.batch_execute(
+        "grant usage on schema shop to wiki;
+         create function seal(text) returns text language plpgsql immutable security definer
+           as $$ begin return md5($1); end $$",
+    )
+    .await?;
+    wiki.batch_execute("create unique index on pages (shop.seal(title))").await?;
+    wiki.batch_execute(UPSERT).await?;
+    shop.batch_execute("revoke execute on function shop.seal(text) from public").await?;
+    // The row conflicts, so only the search for it computes the key.
+    assert_denied(&wiki, UPSERT).await;
+    assert_denied(&postgres, UPSERT).await;
+    Ok(())
+}

@@ -347,3 +347,16 @@ async fn an_upsert_computes_keys_with_the_rights_of_the_table_owner() -> Result<
     assert_denied(&postgres, UPSERT).await;
     Ok(())
 }
+
+#[tokio::test]
+async fn the_verifier_of_an_empty_password_enables_no_login() -> Result<()> {
+    const VERIFIER: &str = "SCRAM-SHA-256$4096:c2FtcGxlIHNhbHQh$\
+        ZKw/hSvEIeydD76h1VwjpcEzmYol4ON2inTOPoGpb6w=:MtCSPUuWqqIY6t9cmKBjA4Ne9EeY/ezKXZBloIy2yUY=";
+    let (cluster, key) = start_cluster(1).await?;
+    let node = cluster.node(1);
+    let postgres = key.connect(node).await?;
+    postgres.batch_execute(&format!("create user wiki password '{VERIFIER}'")).await?;
+    let url = build_login("wiki", "").url(node);
+    assert_eq!(read_sqlstate(tokio_postgres::connect(&url, NoTls).await), "28P01");
+    Ok(())
+}

@@ -139,8 +139,12 @@ impl ScramVerifier {
 
     /// The stored form of a role's `password`, which the client may have hashed already.
     pub fn hash_password(password: &str) -> proto::SqlPassword {
-        let Self { salt, iterations, stored_key, server_key } = Self::parse(password)
+        let Self { salt, iterations, mut stored_key, server_key } = Self::parse(password)
             .unwrap_or_else(|| Self::derive(rand::random::<[u8; SALT_BYTES]>().to_vec(), password));
+        // psql's `\password` hashes an empty input, which must enable no login.
+        if stored_key == Self::derive(salt.clone(), "").stored_key {
+            stored_key = rand::random();
+        }
         let salt = STANDARD.encode(salt);
         let keys = [stored_key, server_key].map(|key| STANDARD.encode(key)).join(":");
         proto::SqlPassword {

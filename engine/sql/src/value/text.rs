@@ -311,7 +311,7 @@ impl SqlValue {
         target: &SqlType,
         charge: ConversionCharge<'_>,
     ) -> SqlResult<Self> {
-        if let Some(value) = super::canonical::parse_canonical(text.as_bytes(), target) {
+        if let Some(value) = super::stored::canonical::parse_canonical(text.as_bytes(), target) {
             return Ok(value);
         }
         let invalid = || {

@@ -2,7 +2,7 @@
 --
 --   parameters  A query with one row for each run. Its columns are $1, $2 and so on.
 --   literals    Like `parameters`, but the values are pasted into the SQL, as in a simple query.
---   copy        A query for an array of rows, which reaches $1 as the data of `COPY FROM` does.
+--   copy        A query for an array of rows, which are the data of `COPY FROM`.
 --   setup       Statements that run once on the connection beforehand.
 --   measure     The statements of one run. Each must return or change a row. They commit one by
 --               one, unless `begin` and `commit` enclose them.
@@ -157,7 +157,7 @@ select set_config('role', 'authenticated', false);
 select status, count(*) from tasks group by status order by status;
 
 -- case: bulk_copy
--- The server runs `COPY FROM` as this statement, once it has packed the rows.
+-- The statement has no semicolon, because the lines after one would be read as rows.
 -- copy:
 select array_agg(new_task) from (
   select md5('new' || n)::uuid as id, md5('project' || n % (:rows / 100))::uuid as project_id,
@@ -166,9 +166,7 @@ select array_agg(new_task) from (
   from generate_series(1, :count) n
 ) new_task;
 -- measure:
-begin;
-insert into tasks overriding system value select * from unnest($1);
-commit;
+copy tasks from stdin
 -- check:
 select * from tasks order by id;
 

@@ -39,10 +39,9 @@ impl Workload {
         });
         Ok(match case.binding {
             Binding::Parameters => Self { types: parameters.types, runs: runs.collect() },
-            Binding::CopyBatch => Self {
-                types: parameters.types,
-                runs: runs.map(pack_batches).collect::<Result<_>>()?,
-            },
+            Binding::CopyBatch => {
+                Self { types: Vec::new(), runs: runs.map(pack_batches).collect::<Result<_>>()? }
+            }
             Binding::Literals => {
                 Self { types: Vec::new(), runs: runs.map(paste_literals).collect::<Result<_>>()? }
             }
@@ -113,6 +112,8 @@ fn pack_batches(Run { statements, values, .. }: Run) -> Result<Run> {
     }
     let mut spool = ParameterSpool::default();
     spool.append_batch(&batch.ok_or("expected a row")?)?;
+    // Only a transaction can receive batches.
+    let statements = [vec!["begin".to_owned()], statements, vec!["commit".to_owned()]].concat();
     Ok(Run { statements, values: Vec::new(), batches: Some(spool.read(0..spool.len())?) })
 }
 

@@ -1,4 +1,4 @@
-//! Runs `COPY`. `COPY TO` is a query, and `COPY FROM` is one `INSERT` of all its rows.
+//! Runs `COPY`. `COPY TO` is a query, and `COPY FROM` is one write of all its rows.
 //!
 //! Those rows are decoded into a spool, which overflows to a temporary file, before the statement
 //! starts. A slow client therefore occupies no thread on the leader, and the statement can run
@@ -11,12 +11,9 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::syntax::commands::protocol_commands::{CopiedTable, CopySource};
 use aerodb_sql::value::wire::copy::{
-    CopyBatch, CopyDirection, CopyFormat, CopyOption, CopyReader, CopyRow,
+    CopyBatch, CopyDecoder, CopyDirection, CopyFormat, CopyOption, CopyReader,
 };
-use aerodb_sql::value::wire::{ValueDecoder, WireFormat};
-use aerodb_sql::{
-    ParameterSpool, RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion,
-};
+use aerodb_sql::{ParameterSpool, RowType, SqlError, SqlResult, SqlValue};
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
 use tokio::task::block_in_place;
 
@@ -33,65 +30,7 @@ use crate::wire::rows::{FormatList, ResultColumns};
 /// The size of the packed rows at which a batch of `COPY FROM` ends.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Decodes the rows of `COPY FROM`.
-pub(super) struct CopiedRows {
-    reader: CopyReader,
-    /// The row that was read last.
-    row: CopyRow,
-    decoder: ValueDecoder,
-    format: WireFormat,
-    row_type: Arc<RowType>,
-    row_count: u64,
-}
-
-impl CopiedRows {
-    /// Reads the next row. Returns false unless all of it has arrived.
-    fn read_row(&mut self) -> SqlResult<bool> {
-        let number = self.row_count + 1;
-        let locate = |error| add_location(error, format!("In row {number} of the data."));
-        let has_row = self.reader.read_row(&mut self.row).map_err(locate)?;
-        self.row_count += u64::from(has_row);
-        Ok(has_row)
-    }
-
-    fn visit_fields(
-        &self,
-        mut visit: impl FnMut(Option<&[u8]>, &SqlType) -> SqlResult<()>,
-    ) -> SqlResult<()> {
-        let number = self.row_count;
-        for ((name, value_type), field) in self.row_type.fields().iter().zip(self.row.fields()) {
-            let locate = |error| add_location(error, format!("In row {number}, column {name}."));
-            visit(field, value_type).map_err(locate)?;
-        }
-        Ok(())
-    }
-
-    /// Decodes the row that was read last.
-    pub(super) fn decode_row(&self) -> SqlResult<SqlValue> {
-        let mut charge = limit_conversion();
-        let mut values = Vec::with_capacity(self.row_type.fields().len());
-        self.visit_fields(|field, value_type| {
-            values.push(self.decoder.decode(field, value_type, self.format, &mut charge)?);
-            Ok(())
-        })?;
-        Ok(SqlValue::row(&self.row_type, values))
-    }
-
-    /// Adds the row that was read last to `batch`.
-    fn pack_row(&self, batch: &mut CopyBatch) -> SqlResult<()> {
-        let mut charge = limit_conversion();
-        self.visit_fields(|field, value_type| {
-            batch.push_field(&self.decoder, field, value_type, self.format, &mut charge)
-        })
-    }
-}
-
-fn add_location(mut error: SqlError, location: String) -> SqlError {
-    error.detail.get_or_insert(location);
-    error
-}
-
-fn quote_table(table: &CopiedTable) -> String {
+pub(super) fn quote_table(table: &CopiedTable) -> String {
     let parts = table.name.schema.iter().chain([&table.name.name]);
     parts.map(|part| quote_always(part)).collect::<Vec<_>>().join(".")
 }
@@ -161,25 +100,20 @@ impl ClientConnection<'_> {
         Ok(rows.row_count)
     }
 
-    /// Prepares a statement that inserts the rows in `$1`, and returns it with their type.
-    async fn prepare_insert(
+    /// Asks the client for rows of `row_type`, and returns their decoder.
+    fn request_rows(
         &mut self,
-        table: &CopiedTable,
-        condition: Option<&str>,
-    ) -> SqlResult<(ClientStatement, Arc<RowType>)> {
-        let target = quote_table(table);
-        let names = self.list_copied_columns(table).await?;
-        // This query never runs. Preparing it resolves the types of the columns.
-        let query = self.prepare_text(&format!("select {names} from {target}"), &[]).await?;
-        let row_type = require_columns(&query)?.row_type.clone();
-        let text = format!(
-            "insert into {target} ({names}) overriding system value \
-             select {names} from pg_catalog.unnest($1) as {} where ({})",
-            quote_always(&table.name.name),
-            condition.unwrap_or("true")
-        );
-        let declared = [Some(SqlType::Row(row_type.clone()).to_array())];
-        Ok((self.prepare_text(&text, &declared).await?, row_type))
+        options: &[CopyOption],
+        row_type: Arc<RowType>,
+    ) -> SqlResult<CopyDecoder> {
+        let format = CopyFormat::new(options, &row_type, CopyDirection::FromClient)?;
+        let codes = vec![format.value_format() as i16; row_type.fields().len()];
+        self.transport.send(&CopyInResponse::new(
+            format.value_format() as i8,
+            codes.len() as i16,
+            codes,
+        ));
+        Ok(CopyDecoder::new(format, row_type, self.build_decoder(), MESSAGE_BYTES_MAX))
     }
 
     /// Runs `COPY .. FROM STDIN`, and returns the number of rows inserted.
@@ -190,40 +124,38 @@ impl ClientConnection<'_> {
         condition: Option<&str>,
         is_last: bool,
     ) -> ConnectionResult<u64> {
-        let (mut insert, row_type) = self.prepare_insert(table, condition).await?;
-        let format = CopyFormat::new(options, &row_type, CopyDirection::FromClient)?;
+        let target = quote_table(table);
+        let names = self.list_copied_columns(table).await?;
+        // This query never runs. Preparing it resolves the types of the columns.
+        let query = self.prepare_text(&format!("select {names} from {target}"), &[]).await?;
+        let row_type = require_columns(&query)?.row_type.clone();
+        let filter = condition.map(|it| format!(" where ({it})")).unwrap_or_default();
         // Reserve memory for the reader's buffer.
         let _reader_memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
-        let codes = vec![format.value_format() as i16; row_type.fields().len()];
-        self.transport.send(&CopyInResponse::new(
-            format.value_format() as i8,
-            codes.len() as i16,
-            codes,
-        ));
-        let mut copied = CopiedRows {
-            format: format.value_format(),
-            reader: CopyReader::new(format, MESSAGE_BYTES_MAX),
-            row: CopyRow::default(),
-            decoder: self.build_decoder(),
-            row_type,
-            row_count: 0,
-        };
-        let mut spool = match self.storage.copy_directory.clone() {
-            Some(directory) if self.state.feature_level() >= FEATURE_LEVEL_11 => {
-                ParameterSpool::new(directory)
-            }
-            _ => return Box::pin(self.copy_through_memory(insert, copied, is_last)).await,
-        };
+        if self.state.feature_level() < FEATURE_LEVEL_11 {
+            let insert = self.prepare_array_insert(table, &names, &filter, &row_type).await?;
+            let copied = self.request_rows(options, row_type)?;
+            return Box::pin(self.copy_through_memory(insert, copied, is_last)).await;
+        }
 
+        // The columns are named, because the table can change while the rows arrive.
+        let mut insert =
+            self.prepare_copy(format!("copy {target} ({names}) from stdin{filter}")).await?;
+        let mut copied = self.request_rows(options, row_type)?;
+        // A read-only login has no directory, so it uses no disk space before its write is refused.
+        let mut spool = match self.storage.copy_directory.clone() {
+            Some(directory) => ParameterSpool::new(directory),
+            None => ParameterSpool::default(),
+        };
         let mut memory = self.storage.memory.open_lease();
-        let mut batch = CopyBatch::new(&copied.row_type);
+        let mut batch = CopyBatch::new(copied.row_type());
         while self.receive_row(&mut copied).await? {
             let earlier_bytes = batch.as_bytes().len();
             copied.pack_row(&mut batch)?;
             memory.grow(batch.as_bytes().len() - earlier_bytes)?;
             if batch.as_bytes().len() >= BATCH_BYTES {
                 block_in_place(|| spool.append_batch(&batch))?;
-                batch = CopyBatch::new(&copied.row_type);
+                batch = CopyBatch::new(copied.row_type());
                 memory.resize(spool.measure_memory())?;
             }
         }
@@ -257,12 +189,12 @@ impl ClientConnection<'_> {
     }
 
     /// Waits for the next row of `COPY FROM`. Returns false at the end of the data.
-    pub(super) async fn receive_row(&mut self, copied: &mut CopiedRows) -> ConnectionResult<bool> {
+    pub(super) async fn receive_row(&mut self, copied: &mut CopyDecoder) -> ConnectionResult<bool> {
         loop {
             if copied.read_row()? {
                 return Ok(true);
             }
-            self.entry.set_rows_received(copied.row_count);
+            self.entry.set_rows_received(copied.row_count());
             if copied.reader.is_complete() {
                 return Ok(false);
             }

@@ -44,7 +44,7 @@ pub(super) struct ClientStatement {
     pub(super) description: Option<StatementDescription>,
     pub(super) parameters: Vec<StatementParameter>,
     pub(super) columns: Option<Arc<ResultColumns>>,
-    /// Set if it is an `INSERT` that stands for `COPY ... FROM`.
+    /// The rows, if it is `COPY ... FROM`.
     pub(super) copy: Option<CopyInput>,
 }
 
@@ -184,6 +184,13 @@ impl ClientConnection<'_> {
         let mut statement = self.parse_single(text).await?;
         Box::pin(self.describe_types(&mut statement, declared, details, DescriptionUse::Lasting))
             .await?;
+        Ok(statement)
+    }
+
+    /// Prepares the `COPY ... FROM STDIN` that the session runs once the rows have arrived.
+    pub(super) async fn prepare_copy(&mut self, text: String) -> SqlResult<ClientStatement> {
+        let mut statement = ClientStatement::new(Arc::new(SessionStatement::for_copy(text)))?;
+        Box::pin(self.describe_types(&mut statement, &[], &[], DescriptionUse::Lasting)).await?;
         Ok(statement)
     }
 

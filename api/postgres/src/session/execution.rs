@@ -53,7 +53,7 @@ pub trait ResultSink: Send + 'static {
 pub struct StatementRun<'a> {
     /// The statement.
     pub statement: &'a Arc<SessionStatement>,
-    /// Set if it is an `INSERT` that stands for `COPY ... FROM`.
+    /// The rows, if it is `COPY ... FROM`.
     pub copy: Option<&'a CopyInput>,
     /// The types that the client received when it prepared the statement. `None` in a simple query.
     pub description: Option<&'a StatementDescription>,

@@ -13,9 +13,9 @@ use super::DatabaseSession;
 /// The maximum size of the parameters in one request.
 const PART_BYTES_MAX: usize = 2 << 20;
 
-/// Where the `INSERT` that stands for `COPY ... FROM` finds its rows.
+/// Where `COPY ... FROM` finds its rows.
 pub enum CopyInput {
-    /// In its parameter, which is an array.
+    /// In the array parameter of the `INSERT` that stands for it below feature level 11.
     Parameter,
     /// In batches. This node keeps them, to send them again after a failover.
     Batches(ParameterSpool),

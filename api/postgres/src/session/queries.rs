@@ -53,7 +53,7 @@ pub(super) struct BoundQuery<'a> {
     pub(super) text: &'a str,
     /// Absent if the session has generated `text`.
     pub(super) statement: Option<&'a SessionStatement>,
-    /// Set if it is an `INSERT` that stands for `COPY ... FROM`.
+    /// The rows, if it is `COPY ... FROM`.
     pub(super) copy: Option<&'a CopyInput>,
     pub(super) types: &'a [SqlType],
     /// What `types` omit, such as `varchar` for `text`.
@@ -484,7 +484,8 @@ impl DatabaseSession {
             call.statement_start_micros = call.transaction_start_micros + elapsed_micros;
         }
         let statements = vec![query.text.to_owned()];
-        let copy_positions = if query.copy.is_some() { vec![0] } else { Vec::new() };
+        let copy_positions =
+            if matches!(query.copy, Some(CopyInput::Parameter)) { vec![0] } else { Vec::new() };
         RunSql { statements, copy_positions, connection: Some(Box::new(call)), ..RunSql::default() }
     }
 

@@ -48,6 +48,17 @@ pub(super) enum StatementAction {
 }
 
 impl SessionStatement {
+    /// A `COPY ... FROM STDIN` whose rows have arrived. The session runs it like an `INSERT`.
+    pub(crate) fn for_copy(text: String) -> Self {
+        Self {
+            text,
+            preceding_characters: 0,
+            action: StatementAction::Command(SessionCommand::Query("INSERT")),
+            point_write_revision: AtomicU64::new(u64::MAX),
+            described_revision: AtomicU64::new(u64::MAX),
+        }
+    }
+
     /// The source, without the semicolon.
     pub fn text(&self) -> &str {
         &self.text

@@ -117,6 +117,20 @@ async fn copy_in_a_script_takes_a_delimiter_and_a_null_string() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn copy_in_a_seed_skips_generated_columns_and_rejects_an_invalid_field() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let head = "create table sizes (doubled int generated always as (n * 2) stored, n int, m int);
+        copy sizes from stdin;\n1\n";
+    let (is_applied, messages) = apply_seed(&cluster, &format!("{head}two\n\\.\n")).await?;
+    ensure!(!is_applied && messages.contains("two"), "{messages}");
+    let (is_applied, messages) = apply_seed(&cluster, &format!("{head}2\n\\.\n")).await?;
+    ensure!(is_applied, "{messages}");
+    let rows = cluster.client(1).query_rows("select doubled from sizes order by n").await?;
+    assert_eq!(rows, json!([[2], [4]]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_large_seed_is_atomic() -> Result<()> {
     check_corrected_seed("", false).await
 }

@@ -26,7 +26,7 @@ pub(crate) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()>
         return Ok(());
     }
     SqlStatement::parse(text)?;
-    if cursor.eat_any(&["insert into", "delete from"]).is_some()
+    if cursor.eat_any(&["insert into", "copy", "delete from"]).is_some()
         && let Ok(FullName { schema, name }) = cursor.read_key()
         && (schema == "storage" || (schema == "auth" && name == "mfa_factors"))
     {

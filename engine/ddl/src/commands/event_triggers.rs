@@ -32,7 +32,9 @@ const REPLICA_CREATE: &str = "create /* aerodb: replica */";
 /// If `text` creates a table, makes it fire only the triggers that are always enabled.
 pub(crate) fn mark_as_replica(text: &mut String) {
     // This avoids tokenizing the rows of a dump.
-    if text.get(..6).is_some_and(|verb| verb.eq_ignore_ascii_case("insert")) {
+    if text.starts_with("copy ")
+        || text.get(..6).is_some_and(|verb| verb.eq_ignore_ascii_case("insert"))
+    {
         return;
     }
     let tokens = tokenize(text);

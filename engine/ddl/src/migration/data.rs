@@ -1,7 +1,7 @@
 //! Plans the data statements of a migration, so that no transaction becomes too large.
 //!
 //! - An `UPDATE` or `DELETE` that treats each row independently runs in batches.
-//! - A long `INSERT ... VALUES` is divided into shorter ones.
+//! - A long `INSERT ... VALUES` or `COPY` is divided into shorter ones.
 //! - Other statements run unchanged, and consecutive short ones share a transaction.
 //!
 //! A *batched* step repeats one statement for successive ranges of the primary key. [`CodeFacts`]
@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::{CodeFacts, CodeFeature, FullName, SqlResult, TriggerMode, TriggerState};
 
+use super::copies::quote_rows;
 use super::reloads::ReloadFinder;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::data_statements::check_statement;
@@ -22,6 +23,7 @@ use crate::model::DefinitionModel;
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::StatementCursor;
+use crate::syntax::targets::INSERT_VERBS;
 use crate::syntax::tokens::tokenize;
 
 /// The size up to which consecutive statements share a transaction.
@@ -114,16 +116,6 @@ impl MigrationPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Marks the statement that was planned last, if its `source` stands for `COPY ... FROM`.
-    fn note_copy(&mut self, source: &ScriptStatement<'_>) {
-        if self.copies.contains(&source.position)
-            && let Some(step) = self.planned.steps.last_mut()
-            && let StepAction::Run(statements) | StepAction::Load(statements) = &step.action
-        {
-            step.copy_positions.push(statements.len() as u32 - 1);
-        }
-    }
-
     /// Updates which tables may have rows (`populated`) and which of those may also be empty
     /// (`uncertain`). That decides whether later schema changes must rewrite rows.
     fn update_populated_tables(
@@ -135,7 +127,8 @@ impl MigrationPlanner<'_, '_> {
         let ModelCompilation { model, compiled, .. } = &*derivation.compilation;
         let tokens = tokenize(text);
         let mut cursor = StatementCursor::new(text, &tokens);
-        let verb = cursor.eat_any(&["insert into", "update", "delete from"]);
+        let verb = cursor.eat_any(&["insert into", "copy", "update", "delete from"]);
+        let is_insert = verb.is_some_and(|it| INSERT_VERBS.contains(&it));
         let target =
             verb.and_then(|_| cursor.read_key().ok()).filter(|it| model.tables.contains_key(it));
         let catalog = compiled.catalog();
@@ -146,7 +139,7 @@ impl MigrationPlanner<'_, '_> {
         let target = target.as_ref().map(|key| model.name_collection(key));
         let inputs = &mut *self.inputs;
         // Updating or deleting from an empty table only fires its statement triggers.
-        if verb != Some("insert into")
+        if !is_insert
             && !has_statement_trigger
             && target.as_ref().is_some_and(|it| !inputs.populated.contains(it))
         {
@@ -160,13 +153,13 @@ impl MigrationPlanner<'_, '_> {
             let collection = model.name_collection(key);
             let is_direct = facts.writes.iter().any(|it| it.can_mean(&key.schema, &key.name));
             let is_target = target.as_ref() == Some(&collection);
-            if is_target && verb == Some("insert into") && !facts.has(CodeFeature::InsertedQuery) {
+            if is_target && is_insert && !facts.has(CodeFeature::InsertedQuery) {
                 // After `INSERT ... VALUES`, the table certainly has rows.
                 inputs.uncertain.remove(&collection);
                 inputs.populated.insert(collection);
             } else if is_direct || written_by_functions.contains(&key.name) {
                 let was_empty = inputs.populated.insert(collection.clone());
-                let may_delete = is_direct && !matches!(verb, Some("insert into" | "update"));
+                let may_delete = is_direct && !is_insert && verb != Some("update");
                 // An empty table may have gained rows, or a populated one may have lost them.
                 if was_empty || may_delete {
                     inputs.uncertain.insert(collection);
@@ -176,8 +169,8 @@ impl MigrationPlanner<'_, '_> {
     }
 }
 
-/// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction. Returns
-/// `None` if it is short and cheap, or if dividing it could change its result.
+/// Divides a long `INSERT ... VALUES` or `COPY` into statements that each fit into a transaction.
+/// Returns `None` if it is short and cheap, or if dividing it could change its result.
 fn split_insert(
     derivation: &CatalogDerivation,
     text: &str,
@@ -190,9 +183,7 @@ fn split_insert(
     }
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
-    if !cursor.eat("insert into") {
-        return None;
-    }
+    let is_copy = cursor.eat_any(&INSERT_VERBS)? == "copy";
     let key = cursor.read_key().ok()?;
 
     // A table that SQL did not create, such as `auth.users`, is divided only in replica mode.
@@ -203,16 +194,27 @@ fn split_insert(
 
     // With a foreign key to its own table, a row could reference one in a later part.
     let is_recursive = table.is_some_and(|it| it.foreign_keys.iter().any(|it| it.table == key));
-    if !cursor.is_at("values") {
-        cursor.take_until(&["values", "select", "with"]);
+    let keyword = if is_copy { "from rows" } else { "values" };
+    if !cursor.is_at(keyword) {
+        cursor.take_until(&["from", "values", "select", "with"]);
     }
-    if !cursor.eat("values") || is_recursive {
+    if !cursor.eat(keyword) || is_recursive {
         return None;
     }
     // Each part repeats the text before the rows (`head`) and after them (`tail`).
     let head = &text[..cursor.offset()];
-    let rows = cursor.read_list(StatementCursor::take_group).ok()?;
-    if !cursor.is_done() && !cursor.is_at("on conflict") && !cursor.is_at("returning") {
+    let lines;
+    let rows: Vec<&str> = if is_copy {
+        lines = cursor.read_string().ok()?;
+        lines.split_terminator('\n').collect()
+    } else {
+        let rows = cursor.read_list(StatementCursor::take_group).ok()?;
+        if !cursor.is_done() && !cursor.is_at("on conflict") && !cursor.is_at("returning") {
+            return None;
+        }
+        rows
+    };
+    if rows.is_empty() {
         return None;
     }
     let is_searched = is_replica
@@ -231,7 +233,8 @@ fn split_insert(
     let rows_per_part = (TRANSACTION_BYTES_MAX * rows.len() / rows_bytes).clamp(1, rows_max);
     let parts: Vec<_> = rows
         .chunks(rows_per_part)
-        .map(|rows| format!("{head}({}) {tail}", rows.join("), (")))
+        .map(|rows| if is_copy { quote_rows(rows) } else { format!("({})", rows.join("), (")) })
+        .map(|rows| format!("{head}{rows} {tail}"))
         .collect();
     let reads_itself = parts.iter().any(|part| reads_table(&CodeFacts::of_script(part), &key));
     (!reads_itself).then_some(parts)

@@ -1,19 +1,11 @@
 //! Lets the output of `pg_dump --data-only` run as a migration or seed file:
 //!
-//! - `COPY ... FROM stdin` and its rows become an `INSERT`.
 //! - With `session_replication_role = replica`, rows load without triggers and in any order.
 //! - Rows of Supabase's internal tables, such as `auth.sessions`, are skipped.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::names::quote_string;
-use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
-use aerodb_sql::value::wire::copy::{CopyDirection, CopyFormat, CopyOption};
-use aerodb_sql::{
-    FullName, RowType, SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState,
-};
+use aerodb_sql::{FullName, SourcePosition, SqlResult, TriggerMode, TriggerState};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::foreign_keys::has_reference;
@@ -21,9 +13,8 @@ use crate::derivation::records::describe_table;
 use crate::model::table_parts::IntegerForm;
 use crate::model::{DefinitionModel, describe_key};
 use crate::rendering::{quote_always, quote_key, render_foreign_key, render_stored_form};
-use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::statement_scanner::StatementScanner;
-use crate::syntax::targets::{RowTarget, copy_target};
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::targets::INSERT_VERBS;
 use crate::syntax::tokens::tokenize;
 use crate::syntax::triggers::{RULE_PREFIX, read_plain_trigger};
 
@@ -41,163 +32,6 @@ const TRANSIENT_TABLES: [(&str, &str); 4] = [
 /// The schemas whose sequences belong to Supabase's services.
 const SERVICE_SCHEMAS: [&str; 8] =
     ["auth", "cron", "graphql", "net", "pgsodium", "realtime", "storage", "supabase_functions"];
-
-fn locate_line(mut error: SqlError, line: u64) -> SqlError {
-    error.position = Some(SourcePosition { line, column: 1 });
-    error
-}
-
-/// A script that has an `INSERT` in the place of each `COPY`.
-pub(super) struct ExpandedCopies<'s> {
-    pub(super) script: Cow<'s, str>,
-    /// Each `COPY` with its rows, by the byte offset of its `INSERT` in `script`.
-    pub(super) originals: BTreeMap<usize, &'s str>,
-}
-
-/// Replaces each `COPY ... FROM stdin` by an `INSERT`, and removes psql's `\restrict` commands.
-/// Line numbers are preserved, so that errors point to the original file.
-pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
-    let mut originals = BTreeMap::new();
-    let has =
-        |word: &[u8]| script.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word));
-    if !has(b"stdin") && !has(b"\\restrict") {
-        return Ok(ExpandedCopies { script: Cow::Borrowed(script), originals });
-    }
-    let mut scanner = StatementScanner::default();
-    let mut lines = (1..).zip(script.split_inclusive('\n'));
-    // `start` is where the current statement begins in `output`.
-    let mut output = String::with_capacity(script.len());
-    let mut start = None;
-    while let Some((number, line)) = lines.next() {
-        let offset = output.len();
-        let mut at = 0;
-        output += line;
-        // Each iteration handles one statement that ends on this line. The line is already in
-        // `output`, so a `COPY` is cut off again and replaced.
-        loop {
-            if start.is_none() {
-                at = scanner.skip_blanks(line.as_bytes(), at);
-                if ["\\restrict ", "\\unrestrict "].iter().any(|it| line[at..].starts_with(it)) {
-                    output.replace_range(offset + at.., "\n");
-                    break;
-                }
-                start = (at < line.len()).then_some(offset + at);
-            }
-            let Some(first) = start else { break };
-            let Some(end) = scanner.find_end(line.as_bytes(), at) else { break };
-            scanner.next_statement();
-            start = None;
-            at = end + 1;
-            let Some((target, options)) = copy_target(&output[first..offset + end]) else {
-                continue;
-            };
-            if !line[at..].trim().is_empty() {
-                return Err(locate_line(refuse_copy(), number));
-            }
-            let format = if options.is_empty() {
-                CopyFormat::of_dump()
-            } else {
-                read_format(&output[first..offset + end]).map_err(|it| locate_line(it, number))?
-            };
-            let line_breaks = "\n".repeat(output[first..].matches('\n').count());
-            let insert = convert_rows(&target, &format, &line_breaks, number, &mut lines)?;
-            // A `COPY` without rows leaves only its line breaks.
-            if !insert.trim_start().is_empty() {
-                let locate = |line: &str| line.as_ptr().addr() - script.as_ptr().addr();
-                let copy_start = locate(line) + line.len() - output[first..].len();
-                let copy_end = lines.clone().next().map_or(script.len(), |(_, next)| locate(next));
-                originals.insert(first, &script[copy_start..copy_end]);
-            }
-            output.truncate(first);
-            output += &insert;
-            break;
-        }
-    }
-    Ok(ExpandedCopies { script: Cow::Owned(output), originals })
-}
-
-fn refuse_copy() -> SqlError {
-    refuse("COPY in this form", "Use the text format of pg_dump, or `aerodb import`.")
-}
-
-/// Reads the options of a `COPY`. It accepts only those with which each line is one row.
-fn read_format(statement: &str) -> SqlResult<CopyFormat> {
-    let command = ProtocolCommand::parse(statement)?;
-    let ProtocolCommand::CopyFrom { options, condition: None, .. } = command else {
-        return Err(refuse_copy());
-    };
-    let is_supported = |option: &CopyOption| match option.name.as_str() {
-        "delimiter" | "null" | "encoding" | "freeze" => true,
-        "format" => option.values == ["text"],
-        _ => false,
-    };
-    if !options.iter().all(is_supported) {
-        return Err(refuse_copy());
-    }
-    let row_type = RowType::new(Vec::new())?;
-    CopyFormat::new(&options, &row_type, CopyDirection::FromClient)
-}
-
-/// Reads the rows after the `COPY` at `copy_line`, and returns their `INSERT`.
-fn convert_rows<'s>(
-    target: &RowTarget,
-    format: &CopyFormat,
-    line_breaks: &str,
-    copy_line: u64,
-    lines: &mut impl Iterator<Item = (u64, &'s str)>,
-) -> SqlResult<String> {
-    let mut rows = Vec::new();
-    loop {
-        let Some((number, line)) = lines.next() else {
-            let message = "the rows of this COPY do not end with `\\.`: the file is incomplete";
-            return Err(locate_line(
-                SqlError::new(sqlstate::BAD_COPY_FILE_FORMAT, message),
-                copy_line,
-            ));
-        };
-        match line.trim_end_matches(['\r', '\n']) {
-            "\\." => break,
-            row => rows.push(convert_row(format, row).map_err(|error| locate_line(error, number))?),
-        }
-    }
-    if rows.is_empty() {
-        return Ok(format!("{line_breaks}\n"));
-    }
-    let quote_all = |names: Vec<&String>, separator: &str| {
-        names.into_iter().map(|it| quote_always(it)).collect::<Vec<_>>().join(separator)
-    };
-    let table = quote_all(target.schema.iter().chain([&target.table]).collect(), ".");
-    let columns = quote_all(target.columns.iter().collect(), ", ");
-    let columns = if columns.is_empty() { columns } else { format!(" ({columns})") };
-    let rows = rows.join(",\n");
-    Ok(format!(
-        "insert into {table}{columns} overriding system value values{line_breaks}{rows}\n;\n"
-    ))
-}
-
-fn convert_row(format: &CopyFormat, row: &str) -> SqlResult<String> {
-    let mut values = Vec::new();
-    for field in format.read_fields(row.as_bytes()) {
-        let text = field.as_deref().map(std::str::from_utf8).transpose();
-        let text = text.ok().filter(|it| it.is_none_or(|it| !it.contains('\0')));
-        let invalid = || {
-            SqlError::new(
-                sqlstate::CHARACTER_NOT_IN_REPERTOIRE,
-                "invalid byte sequence for encoding \"UTF8\"",
-            )
-        };
-        values.push(text.ok_or_else(invalid)?.map_or("null".to_owned(), quote_on_one_line));
-    }
-    Ok(format!("({})", values.join(",")))
-}
-
-fn quote_on_one_line(text: &str) -> String {
-    let text = quote_string(text);
-    if !text.contains(['\n', '\r']) {
-        return text;
-    }
-    format!("e{}", text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r"))
-}
 
 /// The parts of a file in which `session_replication_role` is `replica`. There, triggers do not
 /// fire, and rows can come before those that they reference.
@@ -263,6 +97,9 @@ pub(super) fn read_altered_table(
 fn is_load_of(statement: &ScriptStatement<'_>, table: &FullName) -> bool {
     let tokens = tokenize(statement.text);
     let mut cursor = StatementCursor::new(statement.text, &tokens);
+    if cursor.eat("copy") {
+        return cursor.read_key().is_ok_and(|key| key == *table);
+    }
     if !cursor.eat("insert into")
         || !cursor.read_key().is_ok_and(|key| key == *table)
         || (cursor.eat("as") && cursor.read_name().is_err())
@@ -408,7 +245,7 @@ pub(super) fn list_postponed_keys(
     for (at, statement) in statements.iter().enumerate() {
         let tokens = tokenize(statement.text);
         let mut cursor = StatementCursor::new(statement.text, &tokens);
-        if cursor.eat("insert into")
+        if cursor.eat_any(&INSERT_VERBS).is_some()
             && let Ok(key) = cursor.read_key()
         {
             inserts.entry(key).or_insert((at, at)).1 = at;
@@ -459,7 +296,7 @@ pub(super) enum SkippedStatement {
 
 impl SkippedStatement {
     pub(super) fn recognize(statement: &ScriptStatement<'_>, is_replica: bool) -> Option<Self> {
-        let is_candidate = matches!(&*statement.command, "INSERT" | "SELECT");
+        let is_candidate = matches!(&*statement.command, "INSERT" | "COPY" | "SELECT");
         let tokens = is_candidate.then(|| tokenize(statement.text))?;
         let mut cursor = StatementCursor::new(statement.text, &tokens);
         if cursor.eat_any(&["select pg_catalog . setval (", "select setval ("]).is_some() {
@@ -470,9 +307,7 @@ impl SkippedStatement {
             let is_skipped = is_alone && SERVICE_SCHEMAS.contains(&&*schema.text);
             return is_skipped.then_some(Self::ServiceSequence);
         }
-        if !cursor.eat("insert into") {
-            return None;
-        }
+        cursor.eat_any(&INSERT_VERBS)?;
         let key = cursor.read_key().ok()?;
         let is_listed = |(schema, names): &(&str, &str)| {
             key.schema == *schema && names.split(' ').any(|name| key.name == name)

@@ -10,6 +10,7 @@
 mod actions;
 mod below_level_11;
 mod check;
+mod copies;
 mod data;
 mod dumps;
 mod enum_labels;
@@ -53,7 +54,8 @@ use crate::planning::{
 };
 use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::tokens::tokenize;
-use dumps::{ExpandedCopies, ReplicaSections, SkippedStatement};
+use copies::ExpandedCopies;
+use dumps::{ReplicaSections, SkippedStatement};
 use pending::PendingDefinitions;
 
 /// The maximum number of steps in one migration.
@@ -79,7 +81,7 @@ pub struct MigrationStep {
     /// This `Load` runs under `DISABLE TRIGGER ALL`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_disabled_triggers: bool,
-    /// Which statements of this `Run` or `Load` stand for `COPY ... FROM`.
+    /// Which statements of this `Run` or `Load` stand for `COPY ... FROM`, below feature level 11.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copy_positions: Vec<u32>,
 }
@@ -267,7 +269,7 @@ struct MigrationPlanner<'p, 'r> {
     planned: MigrationSteps,
     /// Whether the latest definitions add a constraint that is validated in the background.
     awaits_builds: bool,
-    /// Where the script has an `INSERT` that stands for `COPY ... FROM`.
+    /// Where the script has a `COPY ... FROM`.
     copies: BTreeSet<SourcePosition>,
     replica_sections: ReplicaSections,
     identity: identity::IdentitySection,
@@ -275,7 +277,11 @@ struct MigrationPlanner<'p, 'r> {
 
 impl MigrationPlanner<'_, '_> {
     fn plan_script(&mut self, source: &str) -> SqlResult<()> {
-        let ExpandedCopies { script, originals } = dumps::expand_copies(source)?;
+        let ExpandedCopies { script, originals } = if self.catalog.is_below_level_11 {
+            copies::below_level_11::expand_to_inserts(source)?
+        } else {
+            copies::expand_copies(source)?
+        };
         self.planned.has_expansions |= script != source;
         let mut copy_offsets: Vec<usize> = originals.into_keys().collect();
         let script = expand_script(&script, &mut copy_offsets)?;

@@ -30,14 +30,15 @@ impl ReloadFinder {
         for (index, statement) in numbered.skip_while(|(_, it)| !it.command.starts_with("DELETE")) {
             let tokens = tokenize(statement.text);
             let mut cursor = StatementCursor::new(statement.text, &tokens);
-            let Some(verb) = cursor.eat_any(&["insert into", "update", "delete from"]) else {
+            let Some(verb) = cursor.eat_any(&["insert into", "copy", "update", "delete from"])
+            else {
                 continue;
             };
             let Ok(table) = cursor.read_table() else { continue };
             if verb == "delete from" {
                 finder.deletions.insert(index, table.clone());
             }
-            if verb == "insert into" {
+            if matches!(verb, "insert into" | "copy") {
                 finder.last_inserts.insert(table, index);
             } else {
                 finder.last_changes.insert(table, index);

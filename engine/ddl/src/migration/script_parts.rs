@@ -41,7 +41,7 @@ pub struct ScriptSummary {
     pub locks_tables: bool,
     /// The number of its parts.
     pub part_count: usize,
-    /// Its size once each `COPY` has become an `INSERT`.
+    /// Its size once each `COPY` has become an `INSERT`, as it does below feature level 11.
     expanded_bytes: usize,
     /// What follows the rows of each `INSERT` that is divided.
     insert_tails: Vec<String>,

@@ -3,6 +3,9 @@
 use aerodb_sql::FullName;
 use aerodb_sql::base::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
 
+/// What precedes the table in a statement that adds rows.
+pub(crate) const INSERT_VERBS: [&str; 2] = ["insert into", "copy"];
+
 /// A table as a statement names it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowTarget {

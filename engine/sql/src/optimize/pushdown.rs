@@ -225,6 +225,7 @@ pub(super) fn push_into_inputs(plan: PlanNode, conditions: &mut Vec<BoundExpr>) 
         | PlanNode::Scan(_)
         | PlanNode::Choice(..)
         | PlanNode::Values(..)
+        | PlanNode::Copy(_)
         | PlanNode::Buffered { .. }) => leaf,
     }
 }

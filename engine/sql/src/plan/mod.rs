@@ -26,6 +26,7 @@ pub(crate) use self::scans::*;
 pub(crate) use self::writes::*;
 use crate::builtins::BuiltInFunction;
 use crate::catalog::{SqlFunction, SqlTable, SqlView};
+use crate::syntax::commands::copy_from::CopyOrigin;
 use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::{SetOperator, SortDirection};
 use crate::syntax::window_frame::WindowFrame;
@@ -103,6 +104,15 @@ pub(crate) struct BarrierPlan {
     pub(crate) operands: Vec<BoundExpr>,
 }
 
+/// The row source of `COPY ... FROM`.
+#[derive(Clone, Debug)]
+pub(crate) struct CopyPlan {
+    pub(crate) origin: CopyOrigin,
+    pub(crate) row_type: Arc<RowType>,
+    /// The slot of the first field. The marker of a present row follows the last one.
+    pub(crate) base: usize,
+}
+
 /// An operator that produces rows.
 #[derive(Clone, Debug)]
 pub(crate) enum PlanNode {
@@ -113,6 +123,7 @@ pub(crate) enum PlanNode {
     /// Evaluates the expressions into consecutive slots, starting at the given one.
     Project(Box<PlanNode>, Vec<BoundExpr>, usize),
     Values(Vec<Vec<BoundExpr>>, usize),
+    Copy(CopyPlan),
     /// For each input row, the rows of several functions side by side.
     Expand {
         input: Box<PlanNode>,

@@ -13,7 +13,11 @@ impl PlanNode {
     /// The child nodes. A child that reads the slots of another child comes first.
     pub(crate) fn list_inputs(&self) -> Vec<&Self> {
         match self {
-            Self::Unit | Self::Scan(_) | Self::Values(..) | Self::Buffered { .. } => Vec::new(),
+            Self::Unit
+            | Self::Scan(_)
+            | Self::Values(..)
+            | Self::Copy(_)
+            | Self::Buffered { .. } => Vec::new(),
             Self::Filter(input, _)
             | Self::Project(input, ..)
             | Self::Distinct(input, _)
@@ -42,6 +46,7 @@ impl PlanNode {
         match self {
             Self::Unit
             | Self::Scan(_)
+            | Self::Copy(_)
             | Self::Choice(..)
             | Self::Distinct(..)
             | Self::With(..)

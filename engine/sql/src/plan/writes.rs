@@ -26,8 +26,7 @@ pub(crate) struct ModifyPlan {
     pub(crate) is_returned: bool,
     /// Whether the statement has a `RETURNING` clause, which a rule cannot serve.
     pub(crate) has_returning: bool,
-    /// Whether it is a plain `INSERT` into a table, which can stand for `COPY ... FROM`.
-    pub(crate) can_be_copy: bool,
+    pub(crate) rule_use: RuleUse,
     /// What each written row must meet, for a view with `WITH CHECK OPTION`.
     pub(crate) view_checks: Vec<BoundExpr>,
     /// The bounds of the named partition, which each written row must satisfy.
@@ -45,6 +44,16 @@ pub(crate) struct ModifyPlan {
     pub(crate) version_bases: Vec<usize>,
 }
 
+/// Whether the rules of the table apply to a write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RuleUse {
+    Applied,
+    /// The write is `COPY ... FROM`.
+    Ignored,
+    /// The write is a plain `INSERT`, which can stand for `COPY` below feature level 11.
+    IgnoredIfCopy,
+}
+
 impl ModifyPlan {
     /// An insert without rows.
     pub(crate) fn new(table: &Arc<SqlTable>, base: usize) -> Self {
@@ -58,7 +67,7 @@ impl ModifyPlan {
             conflict: None,
             is_returned: false,
             has_returning: false,
-            can_be_copy: false,
+            rule_use: RuleUse::Applied,
             view_checks: Vec::new(),
             partition_checks: Vec::new(),
             has_instead_trigger: false,

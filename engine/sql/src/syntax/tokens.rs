@@ -7,6 +7,7 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::MARKER_PREFIX;
 use super::chains::{ListWeight, check_chain_length};
+use super::commands::copy_from::{parse_copy, starts_copy};
 use super::dialect::MeteredDialect;
 use super::facts::CodeFeature;
 use super::lower::expr::TreeLowering;
@@ -260,15 +261,19 @@ pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
     ]
     .iter()
     .any(|it| cursor.is_at(it))
+        || starts_copy(cursor, "from rows")
 }
 
-/// Parses `SELECT`, `VALUES`, `INSERT`, `UPDATE` or `DELETE`.
+/// Parses `SELECT`, `VALUES`, `INSERT`, `UPDATE`, `DELETE` or `COPY ... FROM`.
 pub(crate) fn parse_query(
     mut tokens: Vec<TokenWithSpan>,
     summary: &mut SyntaxSummary,
 ) -> SqlResult<QuerySyntax> {
     let cursor = TokenCursor::new(&tokens);
     let start = cursor.position();
+    if starts_copy(&cursor, "from stdin") || starts_copy(&cursor, "from rows") {
+        return parse_copy(cursor, summary);
+    }
     if !starts_query(&cursor) {
         if !COMMAND_VERBS.split(' ').any(|verb| cursor.is_at(verb)) {
             return Err(cursor.reject("a statement"));

@@ -333,6 +333,7 @@ pub(crate) enum ModifyAction {
         from: Option<FromSyntax>,
     },
     Merge(Box<MergeSyntax>),
+    Copy(Box<super::commands::copy_from::CopyFromSyntax>),
 }
 
 #[derive(Debug)]

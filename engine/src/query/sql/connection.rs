@@ -425,7 +425,7 @@ impl ConnectionStatement<'_> {
             return unpack_values(&parts.read(0..parts.len())?);
         }
         session.set_copy_rows(parts);
-        Ok(vec![SqlValue::array(Vec::new())])
+        Ok(Vec::new())
     }
 
     /// Prepares and executes the SQL `source`, and returns its row count. A read streams its rows

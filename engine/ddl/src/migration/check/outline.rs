@@ -15,7 +15,7 @@ use crate::commands::script::{StatementKind, classify_script};
 use crate::commands::table_copies::{
     creates_temporary_object, expand_table, release_temporary_names, render_drops,
 };
-use crate::migration::dumps::{ExpandedCopies, expand_copies};
+use crate::migration::copies::{ExpandedCopies, expand_copies};
 
 /// The statements of a file, without transaction control.
 pub struct FileOutline {
@@ -29,7 +29,7 @@ pub(super) struct OutlinedStatement {
     pub(super) file: String,
     pub(super) line: u64,
     pub(super) text: String,
-    /// The `COPY` with its rows, if `text` is the `INSERT` for one.
+    /// The original statement and rows, if it is a `COPY`.
     copy: Option<String>,
     pub(super) role: StatementRole,
     /// PostgreSQL's command tag.

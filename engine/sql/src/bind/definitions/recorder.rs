@@ -225,6 +225,10 @@ impl QueryBinder<'_> {
                     columns.extend(conflict.iter().flat_map(|conflict| &conflict.columns));
                     conflict.as_ref().and_then(|conflict| conflict.update.as_ref())
                 }
+                ModifyAction::Copy(copy) => {
+                    columns.extend(&copy.columns);
+                    None
+                }
                 ModifyAction::Merge(_) => None,
             };
             columns.extend(change.iter().flat_map(|it| &it.assignments).map(|(name, _)| name));

@@ -116,6 +116,7 @@ pub(crate) fn trace_origins<'p>(plan: &'p PlanNode, origins: &mut SlotOrigins<'p
         | PlanNode::Limit { input, .. } => trace_origins(input, origins),
         PlanNode::Unit
         | PlanNode::Values(..)
+        | PlanNode::Copy(_)
         | PlanNode::SetOperation { .. }
         | PlanNode::Merge(_) => {}
     });

@@ -95,8 +95,12 @@ impl QueryBinder<'_> {
         let template = ModifyPlan {
             is_returned: modify.returning.is_some(),
             has_returning: modify.returning.is_some(),
-            can_be_copy: !target.is_view()
-                && matches!(modify.action, ModifyAction::Insert { conflict: None, .. }),
+            rule_use: match modify.action {
+                _ if target.is_view() => RuleUse::Applied,
+                ModifyAction::Copy(_) => RuleUse::Ignored,
+                ModifyAction::Insert { conflict: None, .. } => RuleUse::IgnoredIfCopy,
+                _ => RuleUse::Applied,
+            },
             has_instead_trigger: target.has_instead_trigger,
             reads_earlier_rows: self.can_change_earlier(&target.table),
             version_bases: versions.iter().map(|version| version.base).collect(),
@@ -202,6 +206,8 @@ impl QueryBinder<'_> {
             let names = change.assignments.iter().map(|(name, _)| name);
             let fields = target.translate(find_fields(table, names, sqlstate::SYNTAX_ERROR)?)?;
             plan.rows.push(self.bind_assigned_values(&target.table, &fields, change)?);
+        } else if let ModifyAction::Copy(copy) = action {
+            self.bind_copy(plan, target, copy)?;
         } else if let ModifyAction::Insert { columns, source, overrides_identity, conflict } =
             action
         {

@@ -270,18 +270,19 @@ impl<'a> QueryBinder<'a> {
         alias: &str,
         action: &ModifyAction,
     ) -> SqlResult<BoundTarget> {
-        let (source, mut scope) = if matches!(action, ModifyAction::Insert { .. }) {
-            let base = self.allocate_slots(view.table.width())?;
-            self.name_relation(PlanNode::Unit, view.row_type.clone(), base, alias, None)?
-        } else {
-            let first_use = self.views.len();
-            let alias = AliasSyntax { name: alias.to_owned(), columns: Vec::new() };
-            let bound = self.bind_view(view, Some(&alias))?;
-            // `bind_view` has recorded a read of the view. Undo that, because `SELECT` is required
-            // only if the statement turns out to read its columns.
-            self.views.remove(first_use);
-            bound
-        };
+        let (source, mut scope) =
+            if matches!(action, ModifyAction::Insert { .. } | ModifyAction::Copy(_)) {
+                let base = self.allocate_slots(view.table.width())?;
+                self.name_relation(PlanNode::Unit, view.row_type.clone(), base, alias, None)?
+            } else {
+                let first_use = self.views.len();
+                let alias = AliasSyntax { name: alias.to_owned(), columns: Vec::new() };
+                let bound = self.bind_view(view, Some(&alias))?;
+                // `bind_view` has recorded a read of the view. Undo that, because `SELECT` is
+                // required only if the statement turns out to read its columns.
+                self.views.remove(first_use);
+                bound
+            };
         let relation = scope.relations.remove(0);
         Ok(BoundTarget {
             table: view.table.clone(),

@@ -1,65 +1,56 @@
-//! The row source of `COPY ... FROM`, which has one batch of rows in memory at a time.
-//!
-//! The statement is an `INSERT` that selects the elements of `$1`. That parameter only gives the
-//! rows their type; their values come from a [`ParameterSpool`].
+//! The row source of `COPY ... FROM`. A connection's rows are in memory one batch at a time.
 
-use crate::base::{SqlResult, sqlstate};
-use crate::plan::{BoundExpr, ExprKind, SetCall};
+use crate::base::{SourcePosition, SqlResult, sqlstate};
+use crate::plan::CopyPlan;
 use crate::run::{QueryFrame, RowSink, SqlSession};
-use crate::value::wire::copy::CopyBatchReader;
+use crate::syntax::commands::copy_from::{CopyOrigin, ScriptRows};
+use crate::value::wire::ValueDecoder;
+use crate::value::wire::copy::{CopyBatchReader, CopyDecoder, CopyDirection, CopyFormat};
 use crate::value::{ParameterSpool, SqlType, SqlValue};
 
-/// Whether `$1` is the only input of `expression`.
-fn reads_first_parameter(expression: &BoundExpr) -> bool {
-    match &expression.operands[..] {
-        [only] => reads_first_parameter(only),
-        _ => matches!(expression.kind, ExprKind::Variable(0)),
-    }
-}
-
 impl<'a> SqlSession<'a> {
-    /// Makes the session's statement read the elements of `$1` from the batches in `rows`.
+    /// Provides the batches of rows that the session's `COPY ... FROM STDIN` reads.
     pub fn set_copy_rows(&mut self, rows: ParameterSpool) {
         self.copy_rows = Some(rows);
     }
 
-    /// Returns the rows of `COPY` if `call` stands for them.
-    pub(in crate::run) fn find_copy_rows(&self, call: &SetCall) -> Option<ParameterSpool> {
-        let rows = self.copy_rows.as_ref()?;
-        // Functions, triggers and stored expressions have their own variables.
-        let is_top_level = self.call_depth == 0 && !self.is_in_stored_expression;
-        (is_top_level && reads_first_parameter(&call.call)).then(|| rows.clone())
-    }
-
-    /// Sends `rows` to `sink`, in the slots of `call`.
-    pub(in crate::run) fn run_copy_rows(
+    /// Sends the rows of `copy` to `sink`, and returns whether it wants more.
+    pub(in crate::run) fn run_copy(
         &mut self,
         frame: &mut QueryFrame<'_>,
-        rows: &ParameterSpool,
-        call: &SetCall,
-        ordinal_slot: usize,
+        copy: &CopyPlan,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
+        match &copy.origin {
+            CopyOrigin::Connection => self.read_copy_batches(frame, copy, sink),
+            CopyOrigin::Script(rows) => self.read_copy_lines(frame, copy, rows, sink),
+        }
+    }
+
+    fn read_copy_batches(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        copy: &CopyPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let rows = match &self.copy_rows {
+            Some(rows) if self.call_depth == 0 => rows.clone(),
+            _ => refuse!("COPY FROM STDIN here", "Use a connection, a migration or a seed file."),
+        };
         let outer_computed_bytes = self.meter.computed_bytes;
         let mut offset = 0;
-        let mut ordinal = 0;
-        let mut row = Vec::new();
         while offset < rows.len() {
             let batch = rows.read_batch(&mut offset)?;
             let (mut reader, source) = CopyBatchReader::open(&batch)?;
-            let target = match &call.call.result {
-                SqlType::Row(target) if target.fields.len() == source.fields.len() => target,
-                _ => bail!(sqlstate::INTERNAL_ERROR, "the rows of COPY do not match its columns"),
-            };
+            if source.fields.len() != copy.row_type.fields.len() {
+                bail!(sqlstate::INTERNAL_ERROR, "the rows of COPY do not match its columns");
+            }
             while reader.has_fields() {
-                for ((_, from), (_, to)) in source.fields.iter().zip(&target.fields) {
-                    row.push(reader.read_field()?.cast(from, to, &mut self.meter)?);
+                let types = source.fields.iter().zip(&copy.row_type.fields);
+                for (((_, from), (_, to)), slot) in types.zip(copy.base..) {
+                    frame.slots[slot] = reader.read_field()?.cast(from, to, &mut self.meter)?;
                 }
-                row = target.truncate_fields(row);
-                self.meter.check_memory(SqlValue::count_bytes(&row))?;
-                ordinal += 1;
-                frame.slots[ordinal_slot] = SqlValue::Int(ordinal);
-                if !self.emit_rows(frame, [row.drain(..)], call.slots.clone(), sink)? {
+                if !self.emit_copied_row(frame, copy, sink)? {
                     return Ok(false);
                 }
                 // The sink has counted the values that it keeps.
@@ -67,5 +58,59 @@ impl<'a> SqlSession<'a> {
             }
         }
         Ok(true)
+    }
+
+    fn read_copy_lines(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        copy: &CopyPlan,
+        rows: &ScriptRows,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let format = CopyFormat::new(&rows.options, &copy.row_type, CopyDirection::FromClient)?;
+        let values =
+            ValueDecoder { zone: self.meter.zone.clone(), now_micros: self.host.now_micros() };
+        let mut decoder = CopyDecoder::new(format, copy.row_type.clone(), values, rows.data.len());
+        decoder.reader.push(rows.data.as_bytes())?;
+        decoder.reader.mark_complete();
+        let outer_computed_bytes = self.meter.computed_bytes;
+        loop {
+            let position =
+                SourcePosition { line: rows.first_line + decoder.row_count(), column: 1 };
+            if !decoder.read_row().map_err(|error| error.at(position))? {
+                return Ok(true);
+            }
+            let row = decoder.decode_row().map_err(|error| error.at(position))?;
+            frame.restore(copy.base.., row);
+            if !self.emit_copied_row(frame, copy, sink)? {
+                return Ok(false);
+            }
+            self.meter.computed_bytes = outer_computed_bytes;
+        }
+    }
+
+    /// Completes the decoded row in the slots of `copy`, and sends it to `sink`.
+    fn emit_copied_row(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        copy: &CopyPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let width = copy.row_type.fields.len();
+        let types = copy.row_type.fields.iter().zip(&copy.row_type.declared);
+        for (((_, target), declared), slot) in types.zip(copy.base..) {
+            // The decoder has no catalog, so it leaves a value such as a `regclass` as text.
+            if target.has_object_names() {
+                let name = std::mem::take(&mut frame.slots[slot]);
+                frame.slots[slot] = self.cast_value(name, &SqlType::Unknown, target, frame.path)?;
+            }
+            declared.truncate(&mut frame.slots[slot]);
+        }
+        let marker = copy.base + width;
+        frame.slots[marker] = SqlValue::Bool(true);
+        self.meter.check_memory(SqlValue::count_bytes(&frame.slots[copy.base..marker]))?;
+        self.meter.spend(1 + width / 4)?;
+        self.poll_interrupt()?;
+        sink(self, frame)
     }
 }

@@ -159,12 +159,7 @@ impl<'a> SqlSession<'a> {
                 }
                 Ok(true)
             }
-            PlanNode::Expand { calls, ordinal_slot, .. }
-                if let [call] = &calls[..]
-                    && let Some(rows) = self.find_copy_rows(call) =>
-            {
-                self.run_copy_rows(frame, &rows, call, *ordinal_slot, sink)
-            }
+            PlanNode::Copy(copy) => self.run_copy(frame, copy, sink),
             PlanNode::Expand { input, calls, ordinal_slot } => {
                 self.run_plan(frame, input, &mut |session, frame| {
                     session.run_calls(frame, calls, *ordinal_slot, sink)

@@ -209,7 +209,10 @@ impl SqlSession<'_> {
                     is_complete: left.is_complete && right.is_complete,
                 })
             }
-            PlanNode::Unit | PlanNode::Values(..) | PlanNode::Buffered { .. } => {
+            PlanNode::Unit
+            | PlanNode::Values(..)
+            | PlanNode::Copy(_)
+            | PlanNode::Buffered { .. } => {
                 Ok(PlanEstimate { rows: ASSUMED_ROWS, cost: 0, is_complete: true })
             }
             _ => Ok(PlanEstimate::default()),

@@ -12,7 +12,7 @@ use super::{FieldValues, PendingWrite, WriteCause, count_field_bytes};
 use crate::base::limits::{SLICE_BYTES_MAX, SLICE_ROWS_MAX};
 use crate::base::{SqlResult, sqlstate};
 use crate::plan::host::StoredRow;
-use crate::plan::{ModifyPlan, PlanNode};
+use crate::plan::{ModifyPlan, PlanNode, RuleUse};
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
 use crate::syntax::keywords::RowOperation;
 use crate::value::{SqlMeter, SqlValue};
@@ -150,7 +150,12 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let table = &modify.table;
         // The flag is cleared, because rules apply to the writes of triggers and functions.
-        let is_copy = std::mem::take(&mut self.is_copy) && modify.can_be_copy;
+        let stands_for_copy = std::mem::take(&mut self.is_copy);
+        let is_copy = match modify.rule_use {
+            RuleUse::Applied => false,
+            RuleUse::Ignored => true,
+            RuleUse::IgnoredIfCopy => stands_for_copy,
+        };
         // A `DO INSTEAD NOTHING` rule turns the statement into a no-op.
         if !is_copy && self.catalog.has_rule_in(table, modify.operation, self.host.trigger_mode()) {
             if modify.has_returning {

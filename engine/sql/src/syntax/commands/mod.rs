@@ -1,6 +1,7 @@
 //! Parsers for the statements that are not queries or writes.
 
 pub(crate) mod aggregates;
+pub(crate) mod copy_from;
 pub(crate) mod definitions;
 pub(super) mod firing;
 pub(crate) mod jobs;

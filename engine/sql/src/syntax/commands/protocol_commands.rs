@@ -260,16 +260,32 @@ fn read_copy(
         cursor.expect(")")?;
         CopySource::Query(query)
     } else {
-        let name = cursor.read_qualified()?;
-        let columns =
-            if cursor.is_at("(") { cursor.read_group(TokenCursor::read_name)? } else { Vec::new() };
-        CopySource::Table(CopiedTable { name, columns })
+        CopySource::Table(read_copied_table(cursor)?)
     };
     let is_input = matches!(source, CopySource::Table(_)) && cursor.eat("from");
     if !is_input {
         cursor.expect("to")?;
     }
     cursor.eat_any(&["stdin", "stdout"]).ok_or_else(|| refuse_file(cursor))?;
+    let options = read_copy_options(cursor)?;
+    match source {
+        CopySource::Table(table) if is_input => {
+            let condition =
+                if cursor.eat("where") { Some(slicer.read_until(cursor, &[")"])?) } else { None };
+            Ok(ProtocolCommand::CopyFrom { table, options, condition })
+        }
+        source => Ok(ProtocolCommand::CopyTo { source, options }),
+    }
+}
+
+pub(super) fn read_copied_table(cursor: &mut TokenCursor<'_>) -> SqlResult<CopiedTable> {
+    let name = cursor.read_qualified()?;
+    let columns =
+        if cursor.is_at("(") { cursor.read_group(TokenCursor::read_name)? } else { Vec::new() };
+    Ok(CopiedTable { name, columns })
+}
+
+pub(super) fn read_copy_options(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<CopyOption>> {
     cursor.eat("with");
     let mut options = Vec::new();
     if cursor.is_at("(") {
@@ -279,14 +295,7 @@ fn read_copy(
             options.push(read_older_copy_option(cursor)?);
         }
     }
-    match source {
-        CopySource::Table(table) if is_input => {
-            let condition =
-                if cursor.eat("where") { Some(slicer.read_until(cursor, &[")"])?) } else { None };
-            Ok(ProtocolCommand::CopyFrom { table, options, condition })
-        }
-        source => Ok(ProtocolCommand::CopyTo { source, options }),
-    }
+    Ok(options)
 }
 
 fn read_copy_option(cursor: &mut TokenCursor<'_>) -> SqlResult<CopyOption> {

@@ -40,7 +40,12 @@ impl CodeFacts {
     pub fn of_head(statement: &str) -> Self {
         let head = tokenize_start(&statement[..statement.floor_char_boundary(HEAD_BYTES)]);
         let mut facts = Self::default();
-        facts.add_write_targets(TokenCursor::new(&head));
+        let mut cursor = TokenCursor::new(&head);
+        if cursor.eat("copy") {
+            facts.writes.extend(cursor.read_qualified().ok());
+        } else {
+            facts.add_write_targets(cursor);
+        }
         facts
     }
 

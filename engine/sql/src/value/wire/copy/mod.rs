@@ -1,10 +1,12 @@
 //! The text, CSV and binary formats of `COPY`, for connections, seed files and dumps.
 
+mod decoder;
 mod fields;
 mod format;
 mod reader;
 mod writer;
 
+pub use decoder::CopyDecoder;
 pub use fields::unescape;
 pub use format::{CopyDirection, CopyFormat};
 pub use reader::{CopyReader, CopyRow};

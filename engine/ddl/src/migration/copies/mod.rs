@@ -1,0 +1,182 @@
+//! Joins each `COPY ... FROM stdin` of a script and the lines after it into one statement,
+//! `COPY ... FROM ROWS 'lines'`. The interpreter reads those lines when the statement runs.
+
+pub(super) mod below_level_11;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::catalog::names::quote_string;
+use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
+use aerodb_sql::value::wire::copy::{CopyDirection, CopyFormat, CopyOption};
+use aerodb_sql::{RowType, SourcePosition, SqlError, SqlResult};
+
+use crate::rendering::quote_always;
+use crate::syntax::cursor::refuse;
+use crate::syntax::statement_scanner::StatementScanner;
+use crate::syntax::targets::{RowTarget, copy_target};
+
+/// A `COPY` of a script.
+struct CopyBlock<'s> {
+    /// The quoted table and columns.
+    target: String,
+    options: Vec<CopyOption>,
+    /// The line breaks between the start of the statement and its first row.
+    line_breaks: String,
+    first_row_line: u64,
+    rows: Vec<&'s str>,
+}
+
+/// Writes the statement for a block, on as many lines as the block has.
+type BlockRenderer = fn(&CopyBlock<'_>) -> SqlResult<String>;
+
+fn locate_line(mut error: SqlError, line: u64) -> SqlError {
+    error.position = Some(SourcePosition { line, column: 1 });
+    error
+}
+
+/// A script in which each `COPY` and its rows are one statement.
+pub(super) struct ExpandedCopies<'s> {
+    pub(super) script: Cow<'s, str>,
+    /// Each `COPY` with its rows, by the byte offset of its statement in `script`.
+    pub(super) originals: BTreeMap<usize, &'s str>,
+}
+
+/// Joins each `COPY ... FROM stdin` with its rows, and removes psql's `\restrict` commands.
+/// Line numbers are preserved, so that errors point to the original file.
+pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
+    replace_blocks(script, |block| Ok(render_copy(block)))
+}
+
+fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<ExpandedCopies<'_>> {
+    let mut originals = BTreeMap::new();
+    let has =
+        |word: &[u8]| script.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word));
+    if !has(b"stdin") && !has(b"\\restrict") {
+        return Ok(ExpandedCopies { script: Cow::Borrowed(script), originals });
+    }
+    let mut scanner = StatementScanner::default();
+    let mut lines = (1..).zip(script.split_inclusive('\n'));
+    // `start` is where the current statement begins in `output`.
+    let mut output = String::with_capacity(script.len());
+    let mut start = None;
+    while let Some((number, line)) = lines.next() {
+        let offset = output.len();
+        let mut at = 0;
+        output += line;
+        // Each iteration handles one statement that ends on this line. The line is already in
+        // `output`, so a `COPY` is cut off again and replaced.
+        loop {
+            if start.is_none() {
+                at = scanner.skip_blanks(line.as_bytes(), at);
+                if ["\\restrict ", "\\unrestrict "].iter().any(|it| line[at..].starts_with(it)) {
+                    output.replace_range(offset + at.., "\n");
+                    break;
+                }
+                start = (at < line.len()).then_some(offset + at);
+            }
+            let Some(first) = start else { break };
+            let Some(end) = scanner.find_end(line.as_bytes(), at) else { break };
+            scanner.next_statement();
+            start = None;
+            at = end + 1;
+            let Some((target, options)) = copy_target(&output[first..offset + end]) else {
+                continue;
+            };
+            if !line[at..].trim().is_empty() {
+                return Err(locate_line(refuse_copy(), number));
+            }
+            let options = if options.is_empty() {
+                Vec::new()
+            } else {
+                read_options(&output[first..offset + end]).map_err(|it| locate_line(it, number))?
+            };
+            let block = CopyBlock {
+                target: quote_target(&target),
+                options,
+                line_breaks: "\n".repeat(output[first..].matches('\n').count()),
+                first_row_line: number + 1,
+                rows: take_rows(&mut lines).map_err(|it| locate_line(it, number))?,
+            };
+            // A `COPY` without rows leaves only its line breaks.
+            let statement = if block.rows.is_empty() {
+                block.line_breaks + "\n"
+            } else {
+                let locate = |line: &str| line.as_ptr().addr() - script.as_ptr().addr();
+                let copy_start = locate(line) + line.len() - output[first..].len();
+                let copy_end = lines.clone().next().map_or(script.len(), |(_, next)| locate(next));
+                originals.insert(first, &script[copy_start..copy_end]);
+                render(&block)?
+            };
+            output.truncate(first);
+            output += &statement;
+            break;
+        }
+    }
+    Ok(ExpandedCopies { script: Cow::Owned(output), originals })
+}
+
+fn refuse_copy() -> SqlError {
+    refuse("COPY in this form", "Use the text format of pg_dump, or `aerodb import`.")
+}
+
+/// Reads the options of a `COPY`. It accepts only those with which each line is one row.
+fn read_options(statement: &str) -> SqlResult<Vec<CopyOption>> {
+    let command = ProtocolCommand::parse(statement)?;
+    let ProtocolCommand::CopyFrom { options, condition: None, .. } = command else {
+        return Err(refuse_copy());
+    };
+    let is_supported = |option: &CopyOption| match option.name.as_str() {
+        "delimiter" | "null" | "encoding" | "freeze" => true,
+        "format" => option.values == ["text"],
+        _ => false,
+    };
+    if !options.iter().all(is_supported) {
+        return Err(refuse_copy());
+    }
+    build_format(&options)?;
+    Ok(options)
+}
+
+fn build_format(options: &[CopyOption]) -> SqlResult<CopyFormat> {
+    let row_type = RowType::new(Vec::new())?;
+    CopyFormat::new(options, &row_type, CopyDirection::FromClient)
+}
+
+/// Consumes the lines up to the end marker, and returns those before it.
+fn take_rows<'s>(lines: &mut impl Iterator<Item = (u64, &'s str)>) -> SqlResult<Vec<&'s str>> {
+    let mut rows = Vec::new();
+    for (_, line) in lines {
+        match line.trim_end_matches(['\r', '\n']) {
+            "\\." => return Ok(rows),
+            row => rows.push(row),
+        }
+    }
+    let message = "the rows of this COPY do not end with `\\.`: the file is incomplete";
+    Err(SqlError::new(sqlstate::BAD_COPY_FILE_FORMAT, message))
+}
+
+fn quote_target(target: &RowTarget) -> String {
+    let quote_all = |names: Vec<&String>, separator: &str| {
+        names.into_iter().map(|it| quote_always(it)).collect::<Vec<_>>().join(separator)
+    };
+    let table = quote_all(target.schema.iter().chain([&target.table]).collect(), ".");
+    let columns = quote_all(target.columns.iter().collect(), ", ");
+    if columns.is_empty() { table } else { format!("{table} ({columns})") }
+}
+
+/// The string that follows `FROM ROWS`.
+pub(super) fn quote_rows(rows: &[&str]) -> String {
+    quote_string(&(rows.join("\n") + "\n"))
+}
+
+fn render_copy(block: &CopyBlock<'_>) -> String {
+    let CopyBlock { target, line_breaks, .. } = block;
+    let render_option = |option: &CopyOption| match option.values.first() {
+        Some(value) => format!("{} {}", option.name, quote_string(value)),
+        None => option.name.clone(),
+    };
+    let options = block.options.iter().map(render_option).collect::<Vec<_>>().join(", ");
+    format!("copy {target} from rows{line_breaks}{} ({options});\n", quote_rows(&block.rows))
+}

@@ -6,10 +6,19 @@ use super::{ValuePacker, ValueUnpacker, value_tag};
 use crate::base::{ConversionCharge, SqlResult};
 use crate::value::wire::reader::{ByteReader, report_invalid_format};
 use crate::value::wire::{ValueDecoder, WireFormat, decode_utf8};
-use crate::value::{JsonValue, RowType, SqlType, SqlValue};
+use crate::value::{JsonValue, RowType, SqlType, SqlValue, StructuredType};
 
 /// Longer JSON is decoded, which checks its size in memory against the limit.
 const UNDECODED_JSON_BYTES_MAX: usize = 16 << 10;
+
+/// Reads an `integer` or a `bigint` in plain decimal form.
+fn parse_integer(bytes: &[u8], value_type: &SqlType) -> Option<i64> {
+    match value_type {
+        SqlType::Int4 => str::from_utf8(bytes).ok()?.parse::<i32>().ok().map(i64::from),
+        SqlType::Int8 => str::from_utf8(bytes).ok()?.parse().ok(),
+        _ => None,
+    }
+}
 
 /// A batch under construction.
 pub struct CopyBatch {
@@ -38,6 +47,15 @@ impl CopyBatch {
         self.known = packer.known;
     }
 
+    fn push_text(&mut self, bytes: &[u8], charge: ConversionCharge<'_>) -> SqlResult<()> {
+        charge(decode_utf8(bytes)?.len())?;
+        self.pack(|packer| {
+            packer.output.push(value_tag::TEXT);
+            packer.write_bytes(bytes);
+        });
+        Ok(())
+    }
+
     /// Adds the next field, as [`ValueDecoder::decode`] reads it. Strings and JSON are only
     /// validated, because they are packed as text.
     pub fn push_field(
@@ -49,12 +67,30 @@ impl CopyBatch {
         charge: ConversionCharge<'_>,
     ) -> SqlResult<()> {
         match (field, value_type, format) {
-            (Some(bytes), SqlType::Text, WireFormat::Text) => {
-                charge(decode_utf8(bytes)?.len())?;
+            (Some(bytes), SqlType::Text, WireFormat::Text) => self.push_text(bytes, charge)?,
+            (Some(bytes), SqlType::Varchar(length), WireFormat::Text)
+                if bytes.len() <= *length as usize =>
+            {
+                self.push_text(bytes, charge)?;
+            }
+            (
+                Some(bytes),
+                SqlType::Structured(StructuredType::Char(Some(length))),
+                WireFormat::Text,
+            ) if bytes.len() <= *length as usize => {
+                let spaces = *length as usize - decode_utf8(bytes)?.chars().count();
+                charge(bytes.len() + spaces)?;
                 self.pack(|packer| {
-                    packer.output.push(value_tag::TEXT);
-                    packer.write_bytes(bytes);
+                    packer.output.push(value_tag::PADDED_TEXT);
+                    packer.write_count(bytes.len() + spaces);
+                    packer.output.extend_from_slice(bytes);
+                    packer.output.extend(std::iter::repeat_n(b' ', spaces));
                 });
+            }
+            (Some(bytes), _, WireFormat::Text)
+                if let Some(number) = parse_integer(bytes, value_type) =>
+            {
+                self.pack(|packer| packer.write_integer(value_tag::INT, number));
             }
             (Some(bytes), SqlType::Jsonb, WireFormat::Text)
                 if bytes.len() <= UNDECODED_JSON_BYTES_MAX
@@ -108,7 +144,10 @@ mod tests {
     #[test]
     fn fields_and_errors_equal_those_of_the_decoder() {
         let decoder = ValueDecoder { zone: SessionZone::default(), now_micros: 0 };
-        let fields: [&[u8]; 9] = [
+        let fields: [&[u8]; 12] = [
+            "ä ".as_bytes(),
+            b"-2147483649",
+            b"+1     ",
             b"",
             b"7",
             b"\xff",
@@ -119,7 +158,14 @@ mod tests {
             b"[1e999999]",
             b"{} x",
         ];
-        for value_type in [SqlType::Text, SqlType::Jsonb, SqlType::Int4] {
+        for value_type in [
+            SqlType::Text,
+            SqlType::Jsonb,
+            SqlType::Int4,
+            SqlType::Int8,
+            SqlType::Varchar(4),
+            SqlType::Structured(StructuredType::Char(Some(4))),
+        ] {
             let row_type = RowType::new(vec![("a".to_owned(), value_type.clone())]).unwrap();
             for field in fields.into_iter().map(Some).chain([None]) {
                 let mut charge = limit_conversion();
@@ -129,6 +175,11 @@ mod tests {
                 let (mut reader, _) = CopyBatchReader::open(batch.as_bytes()).unwrap();
                 let read = pushed.map(|()| reader.read_field().unwrap());
                 let decoded = decoder.decode(field, &value_type, format, &mut charge);
+                // Equality ignores the padding of `char(n)`.
+                assert_eq!(
+                    read.as_ref().ok().map(SqlValue::to_string),
+                    decoded.as_ref().ok().map(SqlValue::to_string)
+                );
                 assert_eq!(
                     read.map_err(|it| it.message.clone()),
                     decoded.map_err(|it| it.message.clone())

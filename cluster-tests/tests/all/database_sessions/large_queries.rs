@@ -144,6 +144,7 @@ async fn a_rest_sum_over_documents_includes_nan() -> Result<()> {
     let client = login.connect(cluster.node(1)).await?;
     expect(&client, "create table samples (id int primary key, kind int, x float8)", OK).await?;
     expect(&client, "insert into samples values (1, 1, 'NaN'), (2, 1, 5), (3, 2, 1.5)", OK).await?;
+    expect(&client, "alter role authenticator set pgrst.db_aggregates_enabled = true", OK).await?;
     let path = "/rest/v1/samples?select=kind,x.sum()&_revision=gt.0&order=kind";
     let groups = cluster.client(1).get(path).await?.ok()?.body;
     ensure!(groups[0]["sum"] == "NaN" && groups[1]["sum"] == 1.5, "{groups}");

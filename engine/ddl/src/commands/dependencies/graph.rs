@@ -35,7 +35,7 @@ impl SharedDependencies {
 
 /// What a definition depends on.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Dependency {
+enum DependencyTarget {
     /// The relations, types and functions that have this unqualified name.
     Named(String),
     /// Any object, because the definition is invalid or has an unresolved name.
@@ -54,7 +54,7 @@ pub(super) struct DependencyGraph {
     model: DefinitionModel,
     catalog: SqlCatalog,
     bindings: BTreeMap<Arc<Definition>, SqlResult<Arc<BoundNames>>>,
-    dependents: BTreeMap<Dependency, BTreeSet<Arc<Definition>>>,
+    dependents: BTreeMap<DependencyTarget, BTreeSet<Arc<Definition>>>,
 }
 
 impl DependencyGraph {
@@ -79,8 +79,8 @@ impl DependencyGraph {
     }
 
     fn list_dependents(&self, names: BTreeSet<String>) -> BTreeSet<Arc<Definition>> {
-        let unknown = (!names.is_empty()).then_some(Dependency::Unknown);
-        let dependencies = names.into_iter().map(Dependency::Named).chain(unknown);
+        let unknown = (!names.is_empty()).then_some(DependencyTarget::Unknown);
+        let dependencies = names.into_iter().map(DependencyTarget::Named).chain(unknown);
         dependencies.filter_map(|it| self.dependents.get(&it)).flatten().cloned().collect()
     }
 
@@ -122,10 +122,10 @@ impl DependencyGraph {
 fn list_dependencies(
     definition: &Definition,
     names: &SqlResult<Arc<BoundNames>>,
-) -> Vec<Dependency> {
+) -> Vec<DependencyTarget> {
     let mut used = match names {
         Ok(names) if names.is_complete() => names.list_object_names(),
-        _ => return vec![Dependency::Unknown],
+        _ => return vec![DependencyTarget::Unknown],
     };
     // These are bound to the type of their column or domain, which they do not name.
     if matches!(
@@ -134,5 +134,5 @@ fn list_dependencies(
     ) {
         used.insert(&definition.parent.name);
     }
-    used.into_iter().map(|name| Dependency::Named(name.to_owned())).collect()
+    used.into_iter().map(|name| DependencyTarget::Named(name.to_owned())).collect()
 }

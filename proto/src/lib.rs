@@ -4,7 +4,9 @@
 //! This crate does not depend on a database, networking or consensus library. See invariant A9 in
 //! ARCHITECTURE.md for the compatibility rules.
 
+mod access;
 mod api_settings;
+mod released_access;
 
 /// Version 1 of the formats. Fields are only ever added, and numbers are never reused.
 #[allow(missing_docs, unreachable_pub, clippy::all)]
@@ -12,6 +14,7 @@ pub mod v1 {
     tonic::include_proto!("aerodb.v1");
 }
 
+pub use released_access::AccessForm;
 pub use v1::*;
 
 /// The highest feature level that this binary can read in log entries and stored records. A node

@@ -36,8 +36,8 @@ pub(crate) mod publications;
 mod removals;
 pub(crate) mod roles;
 mod sequence_types;
-pub(crate) mod stored_access;
 pub(crate) mod table_parts;
+mod view_grants;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -102,6 +102,11 @@ impl RoleSet {
         self.0.get(name).unwrap_or(&PLAIN_ROLE)
     }
 
+    /// All roles that differ from a plain one, sorted by name.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&String, &Role)> {
+        self.0.iter()
+    }
+
     /// Whether a statement has created the role.
     pub(crate) fn contains(&self, name: &str) -> bool {
         self.get(name).is_created

@@ -78,7 +78,12 @@ impl RecordedChange<'_> {
             return Ok(owned);
         }
         let keys = tables.values().map(|(key, _)| key);
-        let encoder = RecordEncoder::new(&wanted.model, wanted.compiled.catalog(), keys);
+        let encoder = RecordEncoder::new(
+            &wanted.model,
+            wanted.compiled.catalog(),
+            keys,
+            old.stored.access_form(),
+        );
         for (name, (key, record)) in tables {
             encoder.complete_table(key, record)?;
             let Some(derived) = wanted.tables.get(&*key) else { continue };

@@ -10,7 +10,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use aerodb_proto::{Collection, SqlDefinitions, SqlTableSchema};
+use aerodb_proto::{AccessForm, Collection, SqlDefinitions, SqlTableSchema};
 use aerodb_sql::FullName;
 
 use super::load::{has_independent_records, load_similar, load_stored};
@@ -284,6 +284,11 @@ impl Deref for StoredState<'_> {
 impl StoredCatalog {
     fn find_record(&self, collection: &str) -> Option<&SqlTableSchema> {
         self.collections.iter().find(|it| it.name == collection)?.table.as_ref()
+    }
+
+    /// The form of roles and grants that every node can read.
+    pub(super) fn access_form(&self) -> AccessForm {
+        if self.is_below_level_11 { AccessForm::Released } else { AccessForm::Current }
     }
 
     /// Whether a plan for one of the two catalogs is valid for the other.

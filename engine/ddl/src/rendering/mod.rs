@@ -10,7 +10,7 @@ pub(crate) mod settings;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::{SqlCollation, SqlDefinitions, SqlTableSchema, SqlViewSource};
+use aerodb_proto::{SqlCollation, SqlDefinitions, SqlGrantObject, SqlTableSchema, SqlViewSource};
 use aerodb_sql::{FullName, TriggerState};
 use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 
@@ -91,9 +91,9 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
         }
         sections.push(join_statements(&statements));
     }
-    let declaration = definitions.declaration.as_ref();
-    let defaults = declaration.iter().flat_map(|it| &it.default_service_revocations);
-    let defaults: Vec<_> = defaults.map(String::as_str).collect();
+    let access = definitions.declaration.as_ref().map(|it| it.read_access()).unwrap_or_default();
+    let defaults = access.list_revoked(SqlGrantObject::FutureTables);
+    let defaults: Vec<_> = defaults.map(|grant| grant.privilege.as_str()).collect();
     sections.extend(definitions.views.iter().map(|view| render_view(view, &defaults)));
     sections.push(render_triggers(&StoredTrigger::decode_shared(definitions)));
     sections.extend(

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_proto::AccessForm;
 use aerodb_sql::FullName;
 
 use super::*;
@@ -99,6 +100,56 @@ fn nothing_new_is_stored_below_level_10() {
     let older = remove_typed_records(&stored);
     assert_eq!(stored.collections, older.collections);
     assert_eq!(stored.definitions, older.definitions);
+}
+
+fn convert_access(stored: &StoredCatalog, form: AccessForm) -> StoredCatalog {
+    let mut converted = stored.clone();
+    if let Some(shared) = &mut converted.definitions.declaration {
+        shared.convert_access(form);
+    }
+    for table in converted.collections.iter_mut().flat_map(|it| &mut it.table) {
+        table.declaration.as_mut().unwrap().convert_access(form);
+    }
+    converted
+}
+
+#[test]
+fn both_forms_of_roles_and_grants_convert_into_each_other() {
+    let mut released = StoredCatalog { is_below_level_11: true, ..StoredCatalog::default() };
+    let mut current = StoredCatalog::default();
+    for script in [
+        "alter database postgres set aerodb.postgres_rules = on",
+        "create role editor noinherit; create role auditor bypassrls; grant editor to auditor",
+        "grant editor to authenticator; revoke anon from authenticator",
+        "create table cards (id serial primary key, label text, pin text)",
+        "revoke all on cards from service_role, authenticated",
+        "grant select (id, label), update (label) on cards to service_role, editor",
+        "create sequence closed; revoke all on sequence closed from anon, authenticated",
+        "revoke usage on sequence cards_id_seq from service_role",
+        "create schema private; grant usage on schema private to editor",
+        "revoke delete on storage.objects from anon; grant select on storage.objects to editor",
+        "revoke usage on schema storage from anon; revoke insert on realtime.messages from anon",
+        "alter default privileges in schema private grant select on tables to editor",
+        "alter default privileges in schema public revoke delete on tables from service_role",
+        "alter default privileges in schema public revoke all on sequences from service_role",
+        "revoke usage on schema public from service_role",
+    ] {
+        for stored in [&mut released, &mut current] {
+            let plan = try_plan(stored, script).unwrap();
+            *stored = crate::apply_plan(stored, &plan);
+        }
+        assert_eq!(load_stored(&released).unwrap(), load_stored(&current).unwrap(), "{script}");
+        for (converted, expected) in [
+            (convert_access(&released, AccessForm::Current), &current),
+            (convert_access(&current, AccessForm::Released), &released),
+        ] {
+            assert_eq!(converted.collections, expected.collections, "{script}");
+            assert_eq!(
+                converted.definitions.declaration, expected.definitions.declaration,
+                "{script}"
+            );
+        }
+    }
 }
 
 #[test]

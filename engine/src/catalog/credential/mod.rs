@@ -349,9 +349,11 @@ fn members(names: &[&str]) -> MemberNames {
 /// The SQL roles that have `LOGIN` and a password.
 pub fn list_login_roles(
     definitions: Option<&proto::SqlDefinitions>,
-) -> impl Iterator<Item = &proto::SqlRoleDetails> {
+) -> impl Iterator<Item = &proto::SqlRoleDeclaration> {
     let shared = definitions.and_then(|definitions| definitions.declaration.as_deref());
-    let roles = shared.into_iter().flat_map(|shared| &shared.role_details);
+    // The released form has no logins.
+    let access = shared.and_then(|shared| shared.access.as_ref());
+    let roles = access.into_iter().flat_map(|access| &access.roles);
     roles.filter(|role| role.can_log_in && role.password.is_some())
 }
 

@@ -219,8 +219,9 @@ impl SqlSchema {
         for role in &definitions.roles {
             self.catalog.add_role(&role.name, &role.grantees);
         }
-        let created = definitions.declaration.iter().flat_map(|shared| &shared.roles);
-        self.catalog.created_roles = created.cloned().collect();
+        let declared = definitions.declaration.as_ref().map(|shared| shared.read_access());
+        let created = declared.iter().flat_map(|it| &it.roles).filter(|role| role.is_created);
+        self.catalog.created_roles = created.map(|role| role.name.clone()).collect();
         if let Some(access) = &definitions.login_access {
             self.catalog.logins = Arc::new(super::logins::compile_logins(access));
         }

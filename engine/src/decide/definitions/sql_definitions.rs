@@ -58,6 +58,10 @@ pub(in crate::decide) fn check_revision(
     overlay.require_level(proto::FEATURE_LEVEL_8, "Defining SQL")?;
     levels::check_definitions(overlay.feature_level(), change.definitions.as_ref())
         .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))?;
+    if has_current_access(change) {
+        // Older nodes would drop the field, and with it all grants and revocations.
+        overlay.require_level(proto::FEATURE_LEVEL_11, "Storing roles and grants in this form")?;
+    }
     if overlay.catalog().iter().any(|it| it.restore().is_some_and(|it| it.definitions.is_some())) {
         let detail = "a restore is changing the SQL definitions: retry when it has finished";
         return Err(refusal("restoring", detail).into());
@@ -70,6 +74,13 @@ pub(in crate::decide) fn check_revision(
         return Err(refusal("conflict", detail).into());
     }
     Ok(())
+}
+
+fn has_current_access(change: &ChangeSql) -> bool {
+    let tables = change.tables.iter().flat_map(|it| &it.table).flat_map(|it| &it.declaration);
+    let shared = change.definitions.iter().flat_map(|it| &it.declaration);
+    let mut forms = tables.map(|it| it.access_form()).chain(shared.map(|it| it.access_form()));
+    forms.any(|form| form == proto::AccessForm::Current)
 }
 
 /// Refuses a change that needs an empty table if the table has rows. It must run before the command

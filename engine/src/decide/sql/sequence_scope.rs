@@ -1,6 +1,6 @@
 //! Limits a scoped key to the sequences of its own tables, and those that are granted to it.
 
-use aerodb_proto::{SqlSequence, SqlSequenceDeclaration};
+use aerodb_proto::{SqlGrantObject, SqlSequence, SqlSequenceDeclaration};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{CodeFacts, RowOperation, SqlError, SqlResult};
 
@@ -9,13 +9,15 @@ use crate::catalog::credential::{AccessOperation, Principal};
 
 /// Whether the grants on `sequence` allow `operation` to every scoped key.
 fn is_granted(sequence: &SqlSequenceDeclaration, operation: RowOperation) -> bool {
+    let access = sequence.read_access();
     let is_held = |roles: &[&str], privileges: &[&str]| {
-        let grants = sequence.grants.iter().filter(|grant| roles.contains(&grant.role.as_str()));
-        grants.flat_map(|grant| &grant.privileges).any(|it| privileges.contains(&it.as_str()))
+        access.list_granted(SqlGrantObject::Relation).any(|grant| {
+            roles.contains(&grant.role.as_str()) && privileges.contains(&grant.privilege.as_str())
+        })
     };
     if operation == RowOperation::Insert {
         // A key can draw the values that anonymous callers can, as they do by default.
-        !sequence.has_own_grants || is_held(&["public", "scoped_key", "anon"], &["usage", "update"])
+        is_held(&["public", "scoped_key", "anon"], &["usage", "update"])
     } else {
         is_held(&["public", "scoped_key"], &["update"])
     }

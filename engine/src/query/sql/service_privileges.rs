@@ -2,7 +2,7 @@
 //! app: in `/rest/v1`, and in the functions and triggers that run with its rights. In scripts and
 //! the native API, it acts as the owner.
 
-use aerodb_proto::SqlTableSchema;
+use aerodb_proto::{SqlGrantObject, SqlTableSchema};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FieldUse, RowOperation, SqlError, SqlResult, TableField};
 
@@ -18,7 +18,7 @@ struct ServiceLimit<'c> {
     /// The table's name in SQL.
     name: &'c str,
     /// The columns on which the role has the privilege.
-    columns: Vec<&'c String>,
+    columns: Vec<String>,
 }
 
 impl<'c> ServiceLimit<'c> {
@@ -31,16 +31,21 @@ impl<'c> ServiceLimit<'c> {
 
         // `service_denials` has all operations for which the role lacks a privilege. Only those
         // that were explicitly revoked, or granted on some columns, are limited here.
-        let declaration = table.declaration.as_ref()?;
-        let grants = declaration.column_grants.iter().filter(|it| it.privilege == operation);
-        let is_revoked = declaration.service_revocations.iter().any(|it| it == operation);
-        if !is_revoked && grants.clone().all(|grant| grant.role != SERVICE_ROLE) {
+        let access = table.declaration.as_ref()?.read_access();
+        let grants: Vec<_> = access
+            .list_granted(SqlGrantObject::Column)
+            .filter(|it| it.privilege == operation)
+            .collect();
+        let is_revoked =
+            access.list_revoked(SqlGrantObject::Relation).any(|it| it.privilege == operation);
+        if !is_revoked && grants.iter().all(|grant| grant.role != SERVICE_ROLE) {
             return None;
         }
         let mut columns = Vec::new();
         if can_use_schema(catalog, table) {
-            let held = grants.filter(|grant| grant.role == SERVICE_ROLE || grant.role == "public");
-            columns.extend(held.flat_map(|grant| &grant.columns));
+            let held =
+                grants.iter().filter(|grant| grant.role == SERVICE_ROLE || grant.role == "public");
+            columns.extend(held.map(|grant| grant.name.clone()));
         }
         let name = if table.name.is_empty() { collection } else { &table.name };
         Some(Self { name, columns })
@@ -129,7 +134,7 @@ pub(crate) fn authorize_service_uses(
         };
         let declared = &used.table.definition.columns;
         let is_granted = |field: &TableField| match field {
-            TableField::Column(at) => limit.columns.contains(&&declared[*at].name),
+            TableField::Column(at) => limit.columns.contains(&declared[*at].name),
             TableField::Undeclared(_) => false,
         };
         if limit.columns.is_empty() || !used.fields.iter().all(is_granted) {

@@ -1,4 +1,4 @@
-//! Converts names, types, checks, policies, grants and sequences between the model and protobuf.
+//! Converts names, types, checks, policies and sequences between the model and protobuf.
 //! Both the records of tables and the shared record contain these.
 
 use aerodb_proto::{
@@ -7,7 +7,7 @@ use aerodb_proto::{
 use aerodb_sql::base::{SharedMap, sqlstate};
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
-use crate::model::grants::GrantSet;
+use super::access::{decode_grants, encode_relation_access};
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{ColumnType, ElementType, ModelCheck, ModelSequence};
 
@@ -95,7 +95,8 @@ pub(super) fn encode_sequences(
                 increment: *increment,
                 bounds: *bounds,
                 owner_column: owner.as_ref().map(|(_, column)| column.clone()).unwrap_or_default(),
-                ..grants.encode_sequence()
+                access: Some(encode_relation_access(grants)),
+                ..SqlSequenceDeclaration::default()
             });
         }
     }
@@ -114,7 +115,8 @@ pub(super) fn decode_sequences(
             increment,
             bounds,
             owner_column,
-            // `GrantSet` reads these.
+            // `read_access` reads these.
+            access: _,
             has_own_grants: _,
             grants: _,
             service_revocations: _,
@@ -124,7 +126,7 @@ pub(super) fn decode_sequences(
             increment: *increment,
             bounds: *bounds,
             owner: table.map(|table| (table.clone(), owner_column.clone())),
-            grants: GrantSet::of_sequence(record)?,
+            grants: decode_grants(&record.read_access().grants)?,
         };
         sequences.insert(decode_name(name.as_ref())?, sequence);
     }

@@ -3,6 +3,7 @@
 //! Both directions name every field, so that a new one cannot be forgotten. Fields that matter only
 //! while a script is applied, such as statement positions, are not stored.
 
+mod access;
 mod elements;
 mod identities;
 mod shared;

@@ -11,14 +11,12 @@ use aerodb_proto::{
 use aerodb_sql::base::SharedMap;
 use aerodb_sql::{FullName, SqlResult};
 
+use super::access::{decode_grants, decode_privilege, decode_roles, encode_shared_access};
 use super::elements::{
     decode_check, decode_name, decode_policy, decode_sequences, decode_type, encode_check,
     encode_name, encode_policy, encode_sequences, encode_type,
 };
-use crate::model::grants::GrantSet;
 use crate::model::publications::RealtimePublication;
-use crate::model::roles::RoleSet;
-use crate::model::stored_access::decode_privilege;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{CatalogIdentities, ColumnType, DefinitionModel, ModelDomain};
 
@@ -33,9 +31,8 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         sequences,
         file_policies,
         service_policies,
-        // `encode_shared_access` writes these.
-        roles: _,
-        grants: _,
+        roles,
+        grants,
         // `SqlDefinitions` has these in full.
         exposed_schemas: _,
         api_settings: _,
@@ -72,7 +69,8 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         sequences: encode_sequences(sequences, None),
         file_policies: file_policies.iter().map(encode_policy).collect(),
         service_policies: service_policies.collect(),
-        ..model.encode_shared_access()
+        access: Some(encode_shared_access(grants, roles)),
+        ..SqlSharedDeclaration::default()
     }
 }
 
@@ -91,16 +89,17 @@ pub(crate) fn decode_shared(
         sequences,
         file_policies,
         service_policies,
-        // `RoleSet` and `GrantSet` read the rest.
+        // `read_access` reads the rest.
         ..
     } = record;
+    let access = record.read_access();
     let enums =
         definitions.enums.iter().cloned().map(|it| (FullName::new(it.schema, it.name), it.labels));
     Ok(DefinitionModel {
         schemas: schemas.iter().cloned().collect(),
         extensions: extensions.iter().cloned().collect(),
-        roles: RoleSet::of_shared(record)?,
-        grants: GrantSet::of_shared(record)?,
+        roles: decode_roles(&access.roles)?,
+        grants: decode_grants(&access.grants)?,
         lenient_helpers: lenient_helpers.iter().cloned().collect(),
         publication: decode_publication(publication.clone().unwrap_or_default())?,
         domains: domains.iter().map(decode_domain).collect::<SqlResult<_>>()?,

@@ -10,11 +10,11 @@ use aerodb_proto::{
 };
 use aerodb_sql::{FullName, SqlResult};
 
+use super::access::{decode_grants, encode_relation_access};
 use super::elements::{
     decode_check, decode_keyword, decode_name, decode_policy, decode_sequences, decode_type,
     encode_check, encode_name, encode_policy, encode_sequences, encode_type,
 };
-use crate::model::grants::GrantSet;
 use crate::model::partitions::{PartitionBound, TablePartitioning};
 use crate::model::table_parts::{ConstraintTiming, ForeignKey, IntegerForm};
 use crate::model::{
@@ -69,7 +69,8 @@ pub(crate) fn encode_table(
         has_normalized_keys: *has_normalized_keys,
         policies: policies.iter().map(encode_policy).collect(),
         sequences: encode_sequences(&model.sequences, Some(key)),
-        ..grants.encode_table()
+        access: Some(encode_relation_access(grants)),
+        ..SqlTableDeclaration::default()
     }
 }
 
@@ -95,7 +96,8 @@ pub(crate) fn decode_table(
         has_normalized_keys,
         policies,
         sequences,
-        // `GrantSet` reads these.
+        // `read_access` reads these.
+        access: _,
         grants: _,
         column_grants: _,
         service_revocations: _,
@@ -117,7 +119,7 @@ pub(crate) fn decode_table(
         has_client_history: *has_client_history,
         has_normalized_keys: *has_normalized_keys,
         policies: policies.iter().map(decode_policy).collect(),
-        grants: GrantSet::of_table(record)?,
+        grants: decode_grants(&record.read_access().grants)?,
         inexact_columns: inexact.map(|column| column.name.clone()).collect(),
         origin: None,
         is_new: false,

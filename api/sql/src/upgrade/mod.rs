@@ -7,7 +7,9 @@
 //! policies. The records are its only state, so any leader continues where another one stopped.
 //!
 //! It then does the work that depends on the rows: see [`unique_keys`] and [`generated_values`].
+//! Finally, it converts the remaining roles and grants: see [`access_forms`].
 
+mod access_forms;
 mod generated_values;
 mod steps;
 mod text_indexes;
@@ -88,7 +90,9 @@ async fn watch_catalog(state: ApiState) {
             );
         }
         let is_due = state.handle().is_leader()
-            && (has_outdated_records(&state) || has_pending_checks(&state))
+            && (has_outdated_records(&state)
+                || has_pending_checks(&state)
+                || access_forms::is_due(&state))
             && state.local().is_ok_and(|view| can_upgrade(&view));
         // A conflict only means that the catalog has changed meanwhile, so it causes no backoff.
         if is_due
@@ -170,8 +174,15 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
         for table in upgraded.collections().iter().filter(|it| it.dropped().is_none()) {
             text_indexes::log_missing_indexes(table);
         }
+    } else if !has_pending_checks(state) {
+        // This waits for the checks, because storing a record discards its staged indexes.
+        if view.feature_level() >= proto::FEATURE_LEVEL_11 {
+            let plan = move || Ok(access_forms::plan_steps(&view));
+            let steps = run_planner(state, &caller, plan).await?;
+            submit_steps(state, &caller, steps, revision).await?;
+        }
     } else if list_tables_with(&view, SqlUpgradeOutcome::KeysPending).is_empty() {
-        // This comes last, because storing its result would discard a table's staged indexes.
+        // This follows the keys, because storing its result would discard their staged indexes.
         let tables = list_tables_with(&view, SqlUpgradeOutcome::ValuesPending);
         drop(view);
         for table in tables {

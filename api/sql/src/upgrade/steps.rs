@@ -98,6 +98,17 @@ impl UpgradeStep {
     }
 }
 
+/// Adds the step for a table to the last of `steps` if possible, and otherwise after it.
+pub(super) fn append_step(steps: &mut Vec<UpgradeStep>, step: UpgradeStep) {
+    match steps.last_mut() {
+        Some(last) if last.can_join(&step) => {
+            last.command.records.tables.extend(step.command.records.tables);
+            last.command.findings.extend(step.command.findings);
+        }
+        _ => steps.push(step),
+    }
+}
+
 /// Plans the steps for the outdated tables, and then one for the definitions outside tables,
 /// which include the policies of `storage.objects`.
 pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<UpgradeStep>, Problem> {
@@ -131,13 +142,7 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
                 step.fallbacks.insert(0, std::mem::replace(&mut step.command, staging));
             }
         }
-        match steps.last_mut() {
-            Some(last) if last.can_join(&step) => {
-                last.command.records.tables.extend(step.command.records.tables);
-                last.command.findings.extend(step.command.findings);
-            }
-            _ => steps.push(step),
-        }
+        append_step(&mut steps, step);
     }
     if awaits_builds {
         return Ok(steps);

@@ -209,6 +209,134 @@ async fn sql_definitions_are_upgraded_although_the_leader_is_killed() {
     cluster.wait_converged(SOON).await.unwrap();
 }
 
+const GRANTED_TABLES: &str = "
+    create table cards (id int primary key, label text, pin text);
+    insert into cards values (1, 'a', '1234');
+    revoke all on cards from anon, service_role;
+    revoke delete on cards from authenticated;
+    grant select (id, label) on cards to anon, service_role;
+    grant update (label) on cards to service_role;
+    create table tickets (id serial primary key, note text);
+    revoke all on sequence tickets_id_seq from anon, service_role;
+    create table visits (n int)";
+
+/// The status of each request for each role, with the rows that it returns.
+async fn list_access_decisions(cluster: &Cluster, user_token: &str) -> anyhow::Result<Vec<String>> {
+    let list = || async {
+        let mut decisions = Vec::new();
+        for (role, client) in [
+            ("anon", cluster.client(2).with_token(None)),
+            ("authenticated", cluster.client(2).with_token(Some(user_token))),
+            ("service_role", cluster.client(2)),
+        ] {
+            let card = "/rest/v1/cards?id=eq.1";
+            for (request, response) in [
+                ("reads drafts", client.get("/rest/v1/drafts?select=id&order=id").await?),
+                ("reads label", client.get("/rest/v1/cards?select=label").await?),
+                ("reads pin", client.get("/rest/v1/cards?select=pin").await?),
+                ("writes label", client.patch(card, &json!({ "label": "a" })).await?),
+                ("writes pin", client.patch(card, &json!({ "pin": "1234" })).await?),
+                ("deletes", client.delete(card).await?),
+                ("draws an ID", client.post("/rest/v1/tickets", &json!({ "note": "a" })).await?),
+            ] {
+                ensure!(!response.status.is_server_error(), "{response}");
+                let rows = response.body.as_array();
+                decisions.push(format!("{role} {request}: {} {rows:?}", response.status.as_u16()));
+            }
+        }
+        Ok(decisions)
+    };
+    cluster.wait_until(SOON, "the access decisions", list).await
+}
+
+/// The committed commands that upgrade SQL definitions.
+#[derive(Debug)]
+struct UpgradeProgress {
+    commands: usize,
+    /// A pass over the catalog ends with a command that names no table.
+    passes: usize,
+}
+
+async fn wait_for_upgrade_progress(
+    cluster: &Cluster,
+    is_reached: impl Fn(&UpgradeProgress) -> bool,
+) -> anyhow::Result<UpgradeProgress> {
+    let read = || async {
+        let mut page = cluster.client(2).get("/admin/audit?action=sql_upgraded").await?.ok()?.body;
+        let entries: Vec<serde_json::Value> = serde_json::from_value(page["items"].take())?;
+        let passes = entries.iter().filter(|it| it["detail"]["tables"] == json!([])).count();
+        let progress = UpgradeProgress { commands: entries.len(), passes };
+        ensure!(is_reached(&progress), "{progress:?}");
+        Ok(progress)
+    };
+    cluster.wait_until(SOON, "the upgrade of SQL definitions", read).await
+}
+
+async fn upgrade_node(cluster: &Cluster, id: NodeId) -> anyhow::Result<()> {
+    let node = cluster.node(id);
+    node.terminate(SOON).await?;
+    node.set_binary(&binary()?);
+    node.start()?;
+    cluster.wait_ready(SOON).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grants_of_0_3_0_are_converted_although_the_leader_is_killed() -> anyhow::Result<()> {
+    let Some(release) = find_release(FEATURE_LEVEL_OF_0_3_0).await else { return Ok(()) };
+    let options = Options { postgres: true, ..Options::unproxied() };
+    let cluster = Cluster::start_binary(&release.path, 3, options).await?;
+    let login = cluster.create_login("app", "service").await?;
+    cluster.define_sql("alter database postgres set aerodb.postgres_rules = on").await?;
+    cluster.define_sql(OLDER_TABLE).await?;
+    cluster.define_sql(GRANTED_TABLES).await?;
+    // These fill the first command of the conversion, which takes tables in alphabetical order.
+    let columns: Vec<_> = (0..150).map(|number| format!("c{number:059} text")).collect();
+    for number in 0..8 {
+        cluster
+            .define_sql(&format!("create table padding_{number} ({})", columns.join(", ")))
+            .await?;
+    }
+    let user = json!({ "email": "ann@example.com", "password": "a long password 7" });
+    let session = cluster.client(1).with_token(None).post("/auth/v1/signup", &user).await?.ok()?;
+    let token = session.body["access_token"].as_str().unwrap();
+    let expected = list_access_decisions(&cluster, token).await?;
+    for decision in ["anon reads label: 200", "service_role reads pin: 403"] {
+        ensure!(expected.iter().any(|it| it.starts_with(decision)), "{expected:#?}");
+    }
+
+    // The new leader rewrites all records in the released form, and an older node reads them.
+    upgrade_node(&cluster, 1).await?;
+    cluster.promote(1, SOON).await?;
+    let translated = wait_for_upgrade_progress(&cluster, |it| it.passes == 1).await?;
+    assert_eq!(list_access_decisions(&cluster, token).await?, expected);
+    upgrade_node(&cluster, 2).await?;
+
+    // The lock on the last table stops the conversion halfway, unless an election releases it.
+    let locking_leader = cluster.wait_leader(SOON).await?;
+    let holder = login.connect(cluster.node(1)).await?;
+    holder.batch_execute("begin; insert into visits values (1)").await?;
+    upgrade_node(&cluster, 3).await?;
+    let begun = wait_for_upgrade_progress(&cluster, |it| it.commands > translated.commands).await?;
+    let leader = cluster.wait_leader(SOON).await?;
+    ensure!(begun.passes == 1 || leader != locking_leader, "the conversion has already finished");
+    cluster.node(leader.id).kill()?;
+    drop(holder);
+    cluster.node(leader.id).start()?;
+    cluster.wait_ready(SOON).await?;
+    assert_eq!(list_access_decisions(&cluster, token).await?, expected);
+    wait_for_upgrade_progress(&cluster, |it| it.passes == 2).await?;
+    assert_eq!(list_access_decisions(&cluster, token).await?, expected);
+
+    // A change derives the policies again, now from the converted grants.
+    for table in ["cards", "drafts", "tickets"] {
+        cluster.define_sql(&format!("alter table {table} add remark text")).await?;
+    }
+    assert_eq!(list_access_decisions(&cluster, token).await?, expected);
+    cluster.wait_converged(SOON).await?;
+    Ok(())
+}
+
 /// Each node is replaced during a transaction that is larger than a log entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_upgrade_from_0_3_0_keeps_large_transactions_atomic() -> anyhow::Result<()> {
@@ -231,11 +359,7 @@ async fn rolling_upgrade_from_0_3_0_keeps_large_transactions_atomic() -> anyhow:
              select {replaced}, n, {BODY} from generate_series(1, {ROWS}) n"
         );
         owner.batch_execute(&load).await?;
-        let node = cluster.node(replaced);
-        node.terminate(SOON).await?;
-        node.set_binary(&binary()?);
-        node.start()?;
-        cluster.wait_ready(SOON).await?;
+        upgrade_node(&cluster, replaced).await?;
         if replaced == 3 {
             wait_for_level_above(&cluster, release.feature_level).await;
         }

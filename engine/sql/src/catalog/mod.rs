@@ -9,6 +9,7 @@ mod behavior;
 mod call_analysis;
 mod condition_inputs;
 mod define;
+pub(crate) mod domains;
 pub(crate) mod expression_keys;
 mod function;
 mod identity;

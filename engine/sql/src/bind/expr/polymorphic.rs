@@ -3,19 +3,10 @@
 
 use super::overloads::MatchedParameter;
 use crate::catalog::SqlFunction;
+use crate::catalog::domains::find_placeholder;
 use crate::plan::BoundExpr;
 use crate::syntax::tree::TypeSyntax;
 use crate::value::{DeclaredType, RowType, SqlType};
-
-/// Returns the placeholder type if `syntax` is `anyelement` or `anyarray`.
-pub(crate) fn find_placeholder(syntax: &TypeSyntax) -> Option<SqlType> {
-    let TypeSyntax::Named(name, _) = syntax else { return None };
-    match (name.schema.as_deref(), name.name.as_str()) {
-        (None | Some("pg_catalog"), "anyelement") => Some(SqlType::Unknown),
-        (None | Some("pg_catalog"), "anyarray") => Some(SqlType::Unknown.to_array()),
-        _ => None,
-    }
-}
 
 /// The declared type of `syntax`, if it is a placeholder and `anyelement` stands for `element`.
 pub(in crate::bind) fn declare_placeholder(

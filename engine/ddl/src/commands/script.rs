@@ -65,7 +65,7 @@ impl ScriptStatement<'_> {
         let tokens = tokenize(&body.code);
         let executes_lock = TokenCursor(&tokens)
             .literals()
-            .any(|text| text.trim_start().to_ascii_lowercase().starts_with("lock table "));
+            .any(|text| TokenCursor(&tokenize(text)).starts_with("lock table"));
         executes_lock
             || tokens
                 .windows(2)

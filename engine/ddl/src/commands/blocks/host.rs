@@ -36,7 +36,7 @@ use crate::commands::script::{StatementKind, classify_script, find_definition_bl
 use crate::model::DefinitionModel;
 use crate::rendering::quote_key;
 use crate::syntax::cursor::{advise, exceed, refuse};
-use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::syntax::tokens::{TokenCursor, flatten_tokens, tokenize};
 use crate::system_catalog::{CatalogSnapshot, uses_buckets, uses_catalog, uses_printed_text};
 
 /// The limits for a block's control flow, and separately for each of its queries.
@@ -584,12 +584,20 @@ impl DefinitionHost for BlockHost<'_> {
     }
 
     fn ignores_last_values(&self) -> bool {
-        let names_column = |source: &str| source.to_ascii_lowercase().contains("last_value");
+        // A string can name the column too, as a JSON key or in dynamic SQL.
+        let names_column = |source: &str| {
+            flatten_tokens(source).iter().any(|token| token.name() == Some("last_value"))
+        };
+        let is_sequence_view = |name: &QualifiedName| {
+            name.is_computed() || name.can_mean("pg_catalog", "pg_sequences")
+        };
         let mut parts = self.blocks.iter().flat_map(|block| block.parts.iter().flatten());
-        let mut functions = self.reader.model.functions.iter();
+        // No function can run until the catalog is loaded.
+        let functions = self.catalog.iter().flat_map(|catalog| catalog.functions());
+        let mut readers = functions.filter(|it| it.facts().reads.iter().any(is_sequence_view));
         !(self.blocks.iter().any(|block| names_column(&block.body))
             || parts.any(|part| names_column(part))
-            || functions.any(|it| it.source.contains("pg_sequences") && names_column(&it.source)))
+            || readers.any(|it| names_column(it.source())))
     }
 }
 

@@ -120,7 +120,7 @@ pub(crate) struct TableAllowance(usize);
 
 impl TableAllowance {
     /// Adds `bytes`, unless the budget lacks them.
-    pub(super) fn try_grow(&mut self, bytes: usize) -> bool {
+    pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
         let order = Ordering::Relaxed;
         let mut free = FREE_ALLOWANCE_BYTES.load(order);
         while let Some(rest) = free.checked_sub(bytes) {

@@ -1,7 +1,6 @@
 //! The functions for PostgreSQL connections: `pg_notify` and `pg_sleep`.
 
 use super::SessionCall;
-
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::builtins::session::connections::ConnectionFunction;
 use crate::value::SqlValue::{self, Null, Text};

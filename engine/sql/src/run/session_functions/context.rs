@@ -5,7 +5,6 @@
 //! are rewritten into calls of them.
 
 use super::SessionCall;
-
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::session::context::ContextFunction;
 use crate::plan::host::HttpRequest;
@@ -74,8 +73,8 @@ pub(super) fn call(
             c.session.set_constraints(&names, a[1].is_true()).map(|()| Null)
         }
         ContextFunction::UserId => {
-            // Fail if `sub` is not a UUID. Returning null would bypass a guard such as `IF auth.uid()
-            // <> owner THEN RAISE`.
+            // Fail if `sub` is not a UUID. Returning null would bypass a guard such as
+            // `IF auth.uid() <> owner THEN RAISE`.
             read_claim(c, "sub")?.cast(&SqlType::Text, &SqlType::Uuid, c.meter()).map_err(
                 |mut error| {
                     error.hint =

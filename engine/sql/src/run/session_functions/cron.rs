@@ -1,7 +1,6 @@
 //! The functions of `pg_cron`. The host stores the jobs and runs them.
 
 use super::SessionCall;
-
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::session::cron::CronFunction;
 use crate::plan::host::{CronChange, CronJobKey};

@@ -1,10 +1,9 @@
 //! Impersonation: lets an owner's script change its role and JWT claims with `set_config`, as seed
 //! scripts do to write rows as a user. Application requests can never change their identity.
 
-use super::SessionCall;
-
 use std::sync::Arc;
 
+use super::SessionCall;
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::session::identity::IdentityFunction;
 use crate::catalog::SqlCatalog;

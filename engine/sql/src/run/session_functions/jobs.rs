@@ -1,7 +1,6 @@
 //! Delayed jobs: `jobs.schedule` and `jobs.cancel`. The host stores the jobs and runs them.
 
 use super::SessionCall;
-
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::session::jobs::JobFunction;
 use crate::plan::host::NewJob;

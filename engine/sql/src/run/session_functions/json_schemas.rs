@@ -2,7 +2,6 @@
 //! that it uses for the schemas of collections.
 
 use super::SessionCall;
-
 use crate::base::SqlResult;
 use crate::builtins::session::json_schemas::JsonSchemaFunction;
 use crate::syntax::tokens::with_parser_stack;

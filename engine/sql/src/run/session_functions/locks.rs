@@ -3,10 +3,9 @@
 //! The internal functions receive their [`LockMode`] and [`LockPolicy`] as integer arguments. The
 //! host, which is the storage layer that runs the SQL, keeps the locks.
 
-use super::SessionCall;
-
 use std::collections::BTreeMap;
 
+use super::SessionCall;
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::session::locks::LockFunction;
 use crate::plan::host::LockScope::{Session, Transaction};

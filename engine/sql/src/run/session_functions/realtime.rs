@@ -2,7 +2,6 @@
 //! `realtime.topic`.
 
 use super::SessionCall;
-
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::session::realtime::RealtimeFunction;
 use crate::plan::host::ChannelMessage;

@@ -8,7 +8,6 @@
 //! If a large transaction has spilled the row, the revision of that step follows.
 
 use super::SessionCall;
-
 use crate::base::SqlResult;
 use crate::builtins::session::relations::RelationFunction;
 use crate::plan::host::{RowVersion, WriteRevision};

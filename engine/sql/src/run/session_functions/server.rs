@@ -2,7 +2,6 @@
 //! transaction, and tests of input.
 
 use super::SessionCall;
-
 use crate::base::{ErrorKind, SqlError, SqlResult, sqlstate};
 use crate::builtins::session::server::ServerFunction;
 use crate::value::SqlValue::*;

@@ -1,10 +1,9 @@
 //! Configuration parameters: `current_setting` and `set_config`.
 
-use super::SessionCall;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::SessionCall;
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::session::settings::SettingFunction;
 use crate::run::connection::ConnectionSettings;

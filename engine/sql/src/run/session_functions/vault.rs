@@ -1,7 +1,6 @@
 //! The functions of Supabase Vault. The host encrypts and stores the secrets.
 
 use super::SessionCall;
-
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::session::vault::VaultFunction;
 use crate::plan::host::SecretChange;

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use super::canonical::parse_canonical;
 use crate::value::dimensions::ArrayForm;
-use crate::value::{ExactDecimal, SqlType, SqlValue, StructuredType};
-use crate::value::{SharedList, measure_list};
+use crate::value::{ExactDecimal, SharedList, SqlType, SqlValue, StructuredType, measure_list};
 
 /// The maximum length of a string that is kept for reuse. For a longer one, allocating costs little
 /// compared with copying.

@@ -47,9 +47,9 @@ pub(crate) struct KeySearch {
 }
 
 /// The usual functions of keys. Their results depend only on their arguments.
-const PURE_FUNCTIONS: &str = "abs btrim coalesce concat concat_ws digest encode greatest least left \
-    length lower ltrim md5 nullif regexp_replace replace right rtrim split_part substr substring \
-    translate trim unaccent upper";
+const PURE_FUNCTIONS: &str = "abs btrim coalesce concat concat_ws digest encode greatest least \
+    left length lower ltrim md5 nullif regexp_replace replace right rtrim split_part substr \
+    substring translate trim unaccent upper";
 
 /// Whether no setting affects how values of this type are parsed, printed or computed.
 fn ignores_settings(value_type: &SqlType) -> bool {

@@ -68,6 +68,14 @@ pub const SQL_NOTIFICATIONS: SystemCollection = SystemCollection {
     history_seconds: 360,
 };
 
+/// The system collection of the HTTP requests and broadcasts that SQL has queued.
+pub(crate) const OUTBOX_COLLECTION: &str = "_sql_outbox";
+
+/// Whether the system collection `name` has messages that are delivered after their commit.
+pub(crate) fn stores_messages(name: &str) -> bool {
+    [OUTBOX_COLLECTION, SQL_NOTIFICATIONS.name].contains(&name)
+}
+
 /// The system collection that `storage.objects` shows.
 pub const OBJECTS_COLLECTION: &str = "_objects";
 /// The system collection that `storage.buckets` shows.

@@ -12,8 +12,8 @@ use super::Overlay;
 use super::transfer::{indexes_stamps, needs_reindexing_at_commit};
 use super::truncation::ClearedBase;
 use crate::catalog::Catalog;
-use crate::catalog::credential::stores_accounts;
 use crate::catalog::marks::RevisionMarks;
+use crate::catalog::sql::stores_messages;
 use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_lost_transaction};
 use crate::decide::base::refusal;
 use crate::decide::hidden::{PlannedStep, StepAction, StepIndexes, TransactionSize};
@@ -27,6 +27,9 @@ use crate::storage::state::{META, collection_counts};
 
 /// A table is marked if it has at least this fraction of the changes in memory.
 const MARKED_SHARE_DIVISOR: usize = 100;
+/// A commit carries the messages of a queue itself, up to this fraction of a large write. A mark
+/// delays all other senders until the steps of every table are applied.
+const MARKED_QUEUE_DIVISOR: usize = 4;
 
 /// What a step has done.
 #[derive(Clone, Copy, Default)]
@@ -109,19 +112,22 @@ impl Overlay {
         Ok(collection_counts(&|key| stored.get(META, key), collection)?.bytes)
     }
 
-    /// Whether the rows of `collection` can leave memory while statements run. Those of a table
-    /// that indexes a system field cannot, because a later statement may redefine it.
+    /// Whether the rows of `collection` can leave memory while statements run. Messages cannot:
+    /// their mark would block the triggers of other tables, and early steps could reorder them.
     pub(in crate::decide) fn can_mark(&self, collection: u32) -> bool {
-        let catalog = self.catalog();
-        let has_accounts = catalog.by_id(collection).is_some_and(|it| stores_accounts(&it.name));
-        self.can_mark_for_commit(collection)
-            && (has_accounts || !indexes_stamps(catalog, collection))
+        self.can_mark_for_commit(collection) && !self.is_message_queue(collection)
+    }
+
+    fn is_message_queue(&self, collection: u32) -> bool {
+        self.catalog().by_id(collection).is_some_and(|it| stores_messages(&it.name))
     }
 
     /// Whether `collection` is marked only when a large write could not hold its rows. Statements
-    /// then read the revisions and times of the steps, and a mark on accounts delays sign-ins.
+    /// then read the revisions and times of the steps, and cannot redefine a table that indexes
+    /// those. A mark on accounts also delays sign-ins.
     pub(in crate::decide) fn prefers_memory(&self, collection: u32) -> bool {
         self.catalog().by_id(collection).is_none_or(|table| table.sql_table.is_none())
+            || indexes_stamps(self.catalog(), collection)
     }
 
     /// Whether steps can store the rows of `collection` with correct index entries.
@@ -185,6 +191,8 @@ impl Overlay {
         sizes.retain(|id, _| !self.hidden.has_marked(*id));
         let bytes_min = self.choose_remainder_bytes() / sizes.len().max(1);
         sizes.retain(|id, bytes| *bytes >= bytes_min && self.can_mark_for_commit(*id));
+        let queue_bytes_min = self.limits().large_bytes_max / MARKED_QUEUE_DIVISOR;
+        sizes.retain(|id, bytes| !self.is_message_queue(*id) || *bytes >= queue_bytes_min);
         sizes.into_keys().collect()
     }
 

@@ -10,6 +10,7 @@ use aerodb_proto::{Effect, IndexChange};
 use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::{DocKey, DocRef, HashMap, IndexMap};
 use crate::catalog::credential::stores_accounts;
+use crate::catalog::sql::stores_messages;
 use crate::catalog::{Catalog, is_system};
 use crate::decide::base::CommitStamp;
 use crate::decide::write::references::ReferenceEntry;
@@ -67,12 +68,14 @@ pub(super) fn indexes_stamps(catalog: &Catalog, collection: u32) -> bool {
 impl Overlay {
     /// Whether `collection` needs reindexing, and the decide task can do that for a hidden step. It
     /// knows only committed definitions, and checks no unique values. Of the system collections,
-    /// only those of accounts qualify: SQL checks their keys, and no commit writes them itself.
+    /// only accounts and messages qualify: SQL checks their keys, and no commit writes them itself.
     pub(super) fn can_reindex_steps(&self, collection: u32) -> bool {
         let record = self.catalog.by_id(collection);
         let mut indexes = self.catalog.indexes(collection).iter();
         needs_reindexing_at_commit(&self.catalog, collection)
-            && record.is_some_and(|it| !is_system(&it.name) || stores_accounts(&it.name))
+            && record.is_some_and(|it| {
+                !is_system(&it.name) || stores_accounts(&it.name) || stores_messages(&it.name)
+            })
             && record == self.catalog().by_id(collection)
             && !indexes.any(|it| it.definition.unique && it.members.names().any(is_stamp))
     }

@@ -119,7 +119,12 @@ impl Overlay {
     /// Whether later statements could notice a mark on `table`: they would read the revisions of
     /// steps, or could not redefine it. It is then cleared only if it does not fit into memory.
     fn is_mark_observable(&self, table: u32) -> bool {
-        self.prefers_memory(table) || !(self.spill.can_plan_clears || self.can_mark(table))
+        if self.spill.can_plan_clears {
+            // A detached run that clears tables has no definitions.
+            self.catalog().by_id(table).is_none_or(|it| it.sql_table.is_none())
+        } else {
+            self.prefers_memory(table)
+        }
     }
 
     /// Whether `table` can be cleared, and is large enough to be worth a mark. Rows that DDL has

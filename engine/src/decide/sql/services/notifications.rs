@@ -6,6 +6,7 @@ use aerodb_sql::{SqlHost, TransactionHost};
 use crate::base::time::rfc3339;
 use crate::catalog::sql::SQL_NOTIFICATIONS;
 use crate::decide::sql::host::{HostError, OverlayHost, stage_system_document};
+use crate::decide::sql::staging::check_unspilled_memory;
 use crate::decide::write::target::TargetCollection;
 use crate::document::json::Value;
 
@@ -48,6 +49,11 @@ impl OverlayHost<'_, '_> {
         let clock_micros = self.advance_clock(self.now_micros() + elapsed_micros);
         let id = format!("{clock_micros:017}-{:016x}", u64::from_be_bytes(suffix));
         let existing = None;
-        Ok(stage_system_document(self.writer, &target, (id, fields.to_bytes()), existing)?)
+        stage_system_document(self.writer, &target, (id, fields.to_bytes()), existing)?;
+        // No limit on written rows bounds the notifications of such a transaction.
+        if self.writer.overlay.spill.is_allowed {
+            check_unspilled_memory(self.writer.overlay.measure_memory())?;
+        }
+        Ok(())
     }
 }

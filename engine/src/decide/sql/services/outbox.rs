@@ -4,7 +4,7 @@
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
 
-use crate::catalog::sql::to_refusal;
+use crate::catalog::sql::{OUTBOX_COLLECTION, to_refusal};
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
@@ -18,7 +18,7 @@ use crate::storage::state;
 /// The jobs of HTTP requests from SQL. They have their own outbox, so that a backlog does not delay
 /// authentication emails.
 pub const SQL_OUTBOX: SystemCollection = SystemCollection {
-    name: "_sql_outbox",
+    name: OUTBOX_COLLECTION,
     indexes: &[
         r#"{"name":"due","fields":["due_ms"]}"#,
         r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#,

@@ -2,6 +2,7 @@
 
 use super::hidden::apply_hidden_steps;
 use super::*;
+use crate::catalog::sql::SQL_NOTIFICATIONS;
 use crate::decide::tests::audit::checked_entries;
 use crate::decide::tests::quota::{applied_bytes, set_quota};
 use crate::testing::{create_index, sign_in};
@@ -186,5 +187,48 @@ fn thousands_of_small_rows_commit_at_one_revision() {
     assert_eq!(clients.submit(update, WorkGrant::Detached(run)), "ok");
     clients.play("b select count(*), max(n) from c => [[2100,0]]");
     assert_eq!(clients.count_hidden_commits("c"), 0);
+    clients.finish();
+}
+
+#[test]
+fn messages_beyond_a_large_write_commit_in_steps_and_block_no_sender_before() {
+    for (queue, send) in [
+        (&crate::decide::SQL_OUTBOX, "net.http_post('https://example.invalid')"),
+        (&SQL_NOTIFICATIONS, "pg_notify('changes', g::text)"),
+    ] {
+        let mut clients = TestClients::with_small_large_writes();
+        let creation = crate::prepare::SystemWrite::new().create(queue).unwrap();
+        clients.leader.submit(&creation.command(None));
+        clients.play(&format!(
+            "a select {send} from generate_series(1, 200) g
+             a insert into c select g::text, g, g from generate_series(3, 200) g
+             b select {send} from generate_series(1, 1) g
+             b commit
+             a commit"
+        ));
+        assert_eq!(clients.count_hidden_commits(queue.name), 1, "{send}");
+        let view = clients.leader.node.view();
+        let stored = view.system_collection(queue.name).unwrap();
+        assert_eq!(view.stats(&stored).unwrap().documents, 201, "{send}");
+        assert_eq!(view.index_problems(&stored).unwrap(), [""; 0]);
+        clients.finish();
+    }
+}
+
+#[test]
+fn rows_with_an_indexed_system_field_leave_memory_beyond_a_large_write() {
+    let mut clients = TestClients::with_small_large_writes();
+    clients.leader.submit(&create_index("c", r#"{"name":"by_time","fields":["_updated_at"]}"#));
+    clients.leader.build(usize::MAX);
+    clients.play("a insert into c select g::text, g, g from generate_series(3, 200) g");
+    assert!(clients.is_marked("c"));
+    clients.leader.clock_ms += 1_000;
+    clients.play(
+        "http select count(*) from c => [[2]]
+         a update c set n = 0
+         a delete from c where id = '7'
+         a commit
+         http select count(*) from c where n = 0 => [[199]]",
+    );
     clients.finish();
 }

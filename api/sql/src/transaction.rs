@@ -137,7 +137,7 @@ impl<'a> TransactionBuilder<'a> {
                 is_internal: !fires_triggers,
                 ..Default::default()
             },
-            StepAction::Truncate { collections, .. } => {
+            StepAction::Truncate { collections, partitions, .. } => {
                 self.planned.origins.push(ResultOrigin {
                     line: step.line,
                     is_internal: true,
@@ -146,7 +146,15 @@ impl<'a> TransactionBuilder<'a> {
                 });
                 let collections = collections.clone();
                 self.push(Action::Truncate(proto::SqlTruncation { collections }));
-                return Ok(());
+                if partitions.is_empty() {
+                    return Ok(());
+                }
+                SqlStatementStep {
+                    statements: partitions.iter().map(|it| format!("delete from {it}")).collect(),
+                    skips_triggers: true,
+                    is_internal: true,
+                    ..Default::default()
+                }
             }
             // The leader fails with this error if the query finds a violating row.
             StepAction::Verify { rows, sqlstate, message } => {

@@ -150,9 +150,13 @@ async fn an_online_file_truncates_a_large_table_at_one_revision() {
     let schema = "create table nodes (id int primary key, parent int references nodes);
         create table labels (id int primary key, node int references nodes);
         insert into nodes select g, 1 from generate_series(1, 300) g;
-        insert into labels values (1, 1)";
+        insert into labels values (1, 1);
+        create table fees (year int) partition by range (year);
+        create table early_fees partition of fees for values from (0) to (301);
+        create table other_fees partition of fees default;
+        insert into fees select g from generate_series(1, 305) g";
     api.run_sql(schema).await;
-    let sql = "-- aerodb:no-transaction\ntruncate nodes cascade";
+    let sql = "-- aerodb:no-transaction\ntruncate nodes, early_fees cascade";
     let file = json!({ "version": "1", "name": "clear", "sql": sql });
     let start = json!({ "action": "start", "file": file, "snapshot": "before" });
     let advance = json!({ "action": "advance", "version": "1" });
@@ -162,4 +166,5 @@ async fn an_online_file_truncates_a_large_table_at_one_revision() {
     }
     let counts = "select (select count(*) from nodes), (select count(*) from labels)";
     assert_eq!(api.run_sql(counts).await, json!([[0, 0]]));
+    assert_eq!(api.run_sql("select count(*) from fees").await, json!([[5]]));
 }

@@ -126,8 +126,9 @@ pub(super) fn read_facts(action: &StepAction) -> CodeFacts {
         StepAction::Write { head, rows, .. } => {
             facts = CodeFacts::of_script(&format!("{head} where ({})", rows.filter));
         }
-        StepAction::Truncate { tables, .. } => {
-            facts = CodeFacts::of_script(&format!("truncate {}", tables.join(", ")));
+        StepAction::Truncate { tables, partitions, .. } => {
+            let names = [tables.as_slice(), partitions.as_slice()].concat();
+            facts = CodeFacts::of_script(&format!("truncate {}", names.join(", ")));
         }
         StepAction::Define { .. } | StepAction::Verify { .. } => {}
     }

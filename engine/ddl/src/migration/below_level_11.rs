@@ -20,7 +20,7 @@ fn is_deletion_blocked(model: &DefinitionModel, key: &FullName, tables: &[FullNa
 
 /// Empties `tables` in one statement. This works even if they reference each other, because
 /// foreign keys are checked when the statement ends. A `Load` step fires no triggers.
-fn delete_together(tables: &[FullName]) -> StepAction {
+pub(super) fn delete_together(tables: &[FullName]) -> StepAction {
     let deletions = tables.iter().enumerate();
     let deletions: Vec<_> = deletions
         .map(|(at, key)| format!("aerodb_deleted_{at} as (delete from {})", quote_key(key)))

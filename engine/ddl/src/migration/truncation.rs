@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult};
 
+use super::below_level_11::delete_together;
 use super::{MigrationPlanner, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::derivation::records::is_id_counter;
@@ -151,11 +152,13 @@ impl MigrationPlanner<'_, '_> {
     ) -> SqlResult<()> {
         let TruncateStatement { mut tables, restarts_identity } =
             read_truncation(model, statement.text)?;
+        let mut partitions = Vec::new();
         for partition in tables.clone() {
             let Some(parent) = model.find_parent(&partition) else { continue };
             tables.retain(|key| *key != partition);
             if !tables.contains(&parent) {
-                self.empty_partition(model, &parent, &partition, statement.position)?;
+                self.prepare_partition_truncation(model, &parent)?;
+                partitions.push(partition);
             }
         }
         tables.iter().try_for_each(|key| self.catalog.author.require_owner(model, key))?;
@@ -173,11 +176,15 @@ impl MigrationPlanner<'_, '_> {
             }
         }
         if self.catalog.is_below_level_11 {
+            if !partitions.is_empty() {
+                self.push(statement.position, delete_together(&partitions));
+            }
             self.push_deletions(model, &tables, statement.position);
-        } else if !tables.is_empty() {
+        } else {
             let action = StepAction::Truncate {
                 tables: tables.iter().map(quote_key).collect(),
                 collections: tables.iter().map(|key| model.name_collection(key)).collect(),
+                partitions: partitions.iter().map(quote_key).collect(),
             };
             self.push(statement.position, action);
         }
@@ -189,14 +196,12 @@ impl MigrationPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Deletes the rows of one partition, as `pg_restore --jobs` requests before it loads them.
-    /// A partition is a filter on its parent's rows, so it has no range of keys to clear.
-    fn empty_partition(
+    /// Checks that one partition of `parent` can be emptied, as `pg_restore --jobs` requests, and
+    /// records that `parent` may then have no rows.
+    fn prepare_partition_truncation(
         &mut self,
         model: &DefinitionModel,
         parent: &FullName,
-        partition: &FullName,
-        position: SourcePosition,
     ) -> SqlResult<()> {
         self.catalog.author.require_owner(model, parent)?;
         if model.tables.values().flat_map(|it| &it.foreign_keys).any(|it| it.table == *parent) {
@@ -206,9 +211,6 @@ impl MigrationPlanner<'_, '_> {
         if self.inputs.populated.contains(&collection) {
             self.inputs.uncertain.insert(collection);
         }
-        let name = quote_key(partition);
-        let deletion = format!("with aerodb_deleted as (delete from {name}) select 1");
-        self.push(position, StepAction::Load(vec![deletion]));
         Ok(())
     }
 

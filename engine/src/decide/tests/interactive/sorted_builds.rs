@@ -238,6 +238,23 @@ fn an_invalid_row_fails_the_build_unless_it_is_deleted_first() {
 }
 
 #[test]
+fn a_search_index_loses_the_entries_of_a_partly_indexed_row() {
+    let mut leader = start_with_text_column("amber birch cedar delta ember fjord grove heath ivy");
+    leader.submit(&create_index("c", r#"{"name":"words","text":["r"]}"#));
+    for _ in 0..2 {
+        let step = leader.builder.prepare_next(&leader.node.view(), 1).unwrap().unwrap();
+        assert!(step.sorted.is_some() && !step.last);
+        leader.submit(&command(Op::BuildIndex(step)));
+    }
+    leader.submit(&delete("c", "x"));
+    leader.build(1);
+    let view = leader.node.view();
+    let table = view.collection("c").unwrap();
+    assert_eq!(table.indexes[0].state(), IndexState::Ready);
+    assert_eq!(view.index_problems(&table).unwrap(), [""; 0]);
+}
+
+#[test]
 fn a_build_skips_changed_rows_whose_events_have_expired() {
     let mut clients = start_with_rows();
     clients.leader.submit(&create_index("c", PLAIN));

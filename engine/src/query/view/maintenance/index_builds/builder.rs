@@ -51,14 +51,13 @@ impl BuildPosition {
     }
 
     /// A build keeps the order in which it has added its first entries.
-    fn is_in_key_order(&self, view: &StateView, index: &CompiledIndex) -> bool {
+    fn is_in_key_order(&self, view: &StateView) -> bool {
         if !self.after_entry.is_empty() {
             return true;
         }
         let table = view.catalog.by_id(self.build.collection).and_then(|it| it.sql_table.as_ref());
         self.after_id.is_empty()
             && view.feature_level() >= FEATURE_LEVEL_11
-            && index.search.is_none()
             && table.is_some_and(|table| !table.columns.is_empty())
     }
 }
@@ -136,7 +135,7 @@ impl IndexBuilder {
             after: position.after_id.clone(),
             ..BuildIndex::default()
         };
-        if position.is_in_key_order(view, index) {
+        if position.is_in_key_order(view) {
             let known = self.sorts.remove(&build);
             if self.sorts.len() >= SORTS_MAX {
                 self.sorts.pop_last();

@@ -1,6 +1,6 @@
 //! Prepares the steps of a build in ID order, each with the entries for the IDs in `(after,
-//! up_to]`. This serves collections and search indexes. Other indexes of SQL tables use it only if
-//! their build started below feature level 11 or without space for temporary files.
+//! up_to]`. This serves collections. An index of a SQL table uses it only if its build started
+//! below feature level 11 or without space for temporary files.
 
 use aerodb_proto::{BuildIndex, IndexableDocument};
 use bytes::Bytes;

@@ -17,8 +17,8 @@ use aerodb_sql::{
 
 use super::sides::{KeySide, KeyValue};
 use super::{KeyDirection, KeyTask};
-use crate::catalog::sql::MappedTable;
 use crate::catalog::sql::tables::ID_FIELD;
+use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::base::stored::parse_members;
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::sql::keys::changes::{DocumentChange, DocumentVersion};
@@ -309,7 +309,7 @@ impl<'h> OverlayHost<'h, '_> {
             actions.ids.truncate(0);
         }
         let task = running.task;
-        if running.has_written {
+        if running.has_written && self.may_leave_referrers(&task) {
             // The default can be the removed value. PostgreSQL never defers this check.
             // Keys without a recorded creation order (0) are left to `check_completed_actions`.
             if task.action() == SqlKeyAction::SetDefault
@@ -335,6 +335,16 @@ impl<'h> OverlayHost<'h, '_> {
             }
             _ => Ok(None),
         }
+    }
+
+    /// Whether a row can still have the value of `task` after its action. A trigger can keep a row,
+    /// and hidden steps move the statement to a newer snapshot. Later writes have their own checks.
+    fn may_leave_referrers(&self, task: &KeyTask) -> bool {
+        let Some(table) = self.schema.table(task.key.referencing.collection()) else { return true };
+        !task.deletes_rows()
+            || table.kind != TableKind::Collection
+            || !self.schema.catalog().triggers(&table.table).is_empty()
+            || !self.writer.overlay.hidden.is_empty()
     }
 
     /// The write for the referencing row `id`, if one is left for the interpreter. An earlier

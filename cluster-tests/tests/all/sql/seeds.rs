@@ -108,11 +108,11 @@ async fn a_dump_that_cannot_be_loaded_names_its_line() -> Result<()> {
 async fn copy_in_a_script_takes_a_delimiter_and_a_null_string() -> Result<()> {
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     let script = "create table pairs (id int primary key, note text);
-        copy pairs from stdin (delimiter ';', null '-');\n1;it's\\;\n2;-\n\\.\n";
+        copy pairs from stdin (delimiter ';', null '-');\n1;it's\\;\n2;-\r\n3;a\rb\\\n4;\\\\\n\\.\n";
     let output = aerodb(&cluster, &["sql", script]).output().await?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let rows = cluster.client(1).query_rows("select note from pairs order by id").await?;
-    assert_eq!(rows, json!([["it's;"], [null]]));
+    assert_eq!(rows, json!([["it's;"], [null], ["a\rb\\"], ["\\"]]));
     Ok(())
 }
 

@@ -48,14 +48,16 @@ impl<'s> ScriptPieces<'s> {
             return None;
         }
         let mut unread = self.rest;
+        let mut is_in_copy = false;
         loop {
             let text = take_lexeme(&mut unread)?.text;
+            is_in_copy = text.eq_ignore_ascii_case("copy") || (is_in_copy && text != ";");
             // The rows after `COPY ... FROM STDIN` are one token.
-            if text.eq_ignore_ascii_case("copy") {
+            if is_in_copy && text.eq_ignore_ascii_case("stdin") {
                 return None;
             }
             let length = self.rest.len() - unread.len();
-            if length >= PIECE_BYTES_MIN && matches!(text, "," | ";") {
+            if length >= PIECE_BYTES_MIN && !is_in_copy && matches!(text, "," | ";") {
                 return Some(length);
             }
         }

@@ -168,7 +168,26 @@ fn quote_target(target: &RowTarget) -> String {
 
 /// The string that follows `FROM ROWS`.
 pub(super) fn quote_rows(rows: &[&str]) -> String {
+    let rows: Vec<_> = rows.iter().copied().map(escape_row).collect();
     quote_string(&(rows.join("\n") + "\n"))
+}
+
+/// Escapes carriage returns and a final backslash. In a script they are data, but the decoder
+/// would end the row at the former, and join two rows at the latter.
+fn escape_row(row: &str) -> Cow<'_, str> {
+    if !row.contains('\r') && !row.ends_with('\\') {
+        return Cow::Borrowed(row);
+    }
+    let mut escaped = String::new();
+    let mut characters = row.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            '\\' => escaped.extend(['\\', characters.next().unwrap_or('\\')]),
+            '\r' => escaped.push_str("\\r"),
+            other => escaped.push(other),
+        }
+    }
+    Cow::Owned(escaped)
 }
 
 fn render_copy(block: &CopyBlock<'_>) -> String {

@@ -104,8 +104,8 @@ impl SavedTables {
         if source.is_empty() || start.is_at("do") || opaque.iter().any(|it| facts.has(*it)) {
             return Ok(self.list_transfers());
         }
-        let is_plain_insert =
-            start.is_at("insert") && !tokens.iter().any(|it| is_token(&it.token, "conflict"));
+        let is_plain_insert = start.is_at("copy")
+            || (start.is_at("insert") && !tokens.iter().any(|it| is_token(&it.token, "conflict")));
         let mut needed = Vec::new();
         for table in &self.0 {
             // Policies, defaults and cascades can run functions that the facts do not include.

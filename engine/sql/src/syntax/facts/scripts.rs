@@ -8,6 +8,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use super::{CodeFacts, CodeFeature};
 use crate::base::{SqlResult, contain_panics};
+use crate::syntax::commands::copy_from::starts_copy;
 use crate::syntax::commands::definitions::{FunctionSyntax, SqlStatement, TopLevelSyntax};
 use crate::syntax::plpgsql::outline::StatementOutline;
 use crate::syntax::tokens::{TokenCursor, parse_query, split_script, starts_query, tokenize};
@@ -113,7 +114,7 @@ impl CodeFacts {
             self.role_settings.extend(read_role_setting(cursor));
             return;
         }
-        if starts_query(&cursor) {
+        if starts_query(&cursor) || starts_copy(&cursor, "from stdin") {
             // Lend the facts to the parser, which adds those of the query.
             let facts = Some(Box::new(std::mem::take(self)));
             let mut summary = SyntaxSummary { facts, ..SyntaxSummary::default() };

@@ -4,6 +4,13 @@
 use super::{CodeFacts, CodeFeature};
 
 #[test]
+fn a_copy_writes_its_table() {
+    for script in ["copy t (a) from stdin", "copy t from rows '1' ()"] {
+        assert_eq!(CodeFacts::of_script(script).writes.len(), 1, "{script}");
+    }
+}
+
+#[test]
 fn only_written_tables_are_targets() {
     for (script, expected) in [
         ("insert into public.a select * from b; -- update c", "public.a"),

@@ -130,6 +130,10 @@ impl ClientConnection<'_> {
         let query = self.prepare_text(&format!("select {names} from {target}"), &[]).await?;
         let row_type = require_columns(&query)?.row_type.clone();
         let filter = condition.map(|it| format!(" where ({it})")).unwrap_or_default();
+        // Only a read-only login has no directory.
+        let Some(directory) = self.storage.copy_directory.clone() else {
+            return Err(self.session.refuse_write("COPY FROM").into());
+        };
         // Reserve memory for the reader's buffer.
         let _reader_memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
         if self.state.feature_level() < FEATURE_LEVEL_11 {
@@ -142,11 +146,7 @@ impl ClientConnection<'_> {
         let mut insert =
             self.prepare_copy(format!("copy {target} ({names}) from stdin{filter}")).await?;
         let mut copied = self.request_rows(options, row_type)?;
-        // A read-only login has no directory, so it uses no disk space before its write is refused.
-        let mut spool = match self.storage.copy_directory.clone() {
-            Some(directory) => ParameterSpool::new(directory),
-            None => ParameterSpool::default(),
-        };
+        let mut spool = ParameterSpool::new(directory);
         let mut memory = self.storage.memory.open_lease();
         let mut batch = CopyBatch::new(copied.row_type());
         while self.receive_row(&mut copied).await? {

@@ -262,7 +262,7 @@ impl DatabaseSession {
             || self.variables.settings.get("transaction_read_only") == Some("on")
     }
 
-    pub(super) fn refuse_write(&self, command: &str) -> SqlError {
+    pub(crate) fn refuse_write(&self, command: &str) -> SqlError {
         let message = format!("cannot execute {command} in a read-only transaction");
         let mut error = SqlError::new(sqlstate::READ_ONLY_SQL_TRANSACTION, message);
         if !self.caller.can_run_transactions() {

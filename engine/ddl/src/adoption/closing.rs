@@ -215,7 +215,7 @@ pub(super) fn revoke_rows(
         grants.remove_if(|it| is_revoked(&it.role) && operations.contains(&it.privilege))
     };
     if let Some(view) = model.views.get_mut(key) {
-        return GrantSet::edit_view(view, revoke);
+        return revoke(&mut view.grants);
     }
     model.tables.get_mut(key).is_some_and(|table| revoke(&mut table.grants))
 }

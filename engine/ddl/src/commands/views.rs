@@ -1,6 +1,5 @@
 //! `CREATE`, `ALTER` and `DROP VIEW`, and the privileges on views.
 
-use aerodb_proto::SqlViewSource;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{FullName, SqlError, SqlResult};
@@ -9,10 +8,10 @@ use super::annotations::OptionChange;
 use super::reader::DefinitionReader;
 use super::script::shift_error;
 use super::type_changes::read_new_key;
-use crate::model::grants::{GrantObject, GrantSet};
+use crate::model::grants::GrantObject;
 use crate::model::roles::SERVICE_ROLE;
 use crate::model::{
-    AnnotationKind, ObjectName, ObjectPart, describe_key, report_duplicate_relation,
+    AnnotationKind, ModelView, ObjectName, ObjectPart, describe_key, report_duplicate_relation,
     report_missing_relation,
 };
 use crate::rendering::{quote_key, quote_name};
@@ -27,7 +26,7 @@ const CHECK_OPTIONS: [&str; 3] =
 /// Reads a list of options, and sets or resets them in `view`.
 fn read_options(
     cursor: &mut StatementCursor<'_>,
-    view: &mut SqlViewSource,
+    view: &mut ModelView,
     is_set: bool,
 ) -> SqlResult<()> {
     let options = cursor.read_group(|cursor| {
@@ -69,8 +68,7 @@ impl DefinitionReader {
         self.require_own_schema(&key.schema)?;
         let columns = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
         let columns = columns.transpose()?.unwrap_or_default();
-        let FullName { schema, name } = key.clone();
-        let mut view = SqlViewSource { schema, name, columns, ..SqlViewSource::default() };
+        let mut view = ModelView { columns, ..ModelView::default() };
         self.remove_annotation(&key, ObjectPart::WHOLE, AnnotationKind::Options);
         if cursor.eat("with") {
             self.annotate_options(*cursor, &key, ObjectPart::WHOLE, OptionChange::Set)?;
@@ -99,14 +97,13 @@ impl DefinitionReader {
         let pinned = self.compile()?.catalog().pin_view_query(written);
         view.query = pinned.map_err(|error| shift_error(error, position))?;
         if let Some(existing) = existing {
-            GrantSet::of_view(&existing).store_in_view(&mut view);
+            view.grants = existing.grants;
             let added = self.list_added_columns(&key, &view)?;
             return self.add_objects(&added, |reader| reader.replace_view(&key, view));
         }
-        let mut grants = self.list_initial_table_grants(&key.schema);
-        grants.remove_if(|grant| grant.role == SERVICE_ROLE);
-        grants.store_in_view(&mut view);
-        self.compile()?.add_view(&view).map_err(|mut error| {
+        view.grants = self.list_initial_table_grants(&key.schema);
+        view.grants.remove_if(|grant| grant.role == SERVICE_ROLE);
+        self.compile()?.add_view(&view.encode(&key)).map_err(|mut error| {
             error.position = None;
             error
         })?;
@@ -151,7 +148,7 @@ impl DefinitionReader {
     fn list_added_columns(
         &mut self,
         key: &FullName,
-        view: &SqlViewSource,
+        view: &ModelView,
     ) -> SqlResult<Vec<CatalogObject>> {
         let catalog = self.compile()?.catalog();
         let known = catalog.view(&key.schema, &key.name).map_or(0, |it| it.row_type.fields().len());
@@ -161,7 +158,7 @@ impl DefinitionReader {
     }
 
     /// As in PostgreSQL, a replacement can only add columns at the end.
-    fn replace_view(&mut self, key: &FullName, view: SqlViewSource) -> SqlResult<()> {
+    fn replace_view(&mut self, key: &FullName, view: ModelView) -> SqlResult<()> {
         let before = self.compile()?.catalog().view(&key.schema, &key.name).cloned();
         self.model.views.insert(key.clone(), view);
         self.is_stale = true;
@@ -216,6 +213,7 @@ impl DefinitionReader {
         key: &FullName,
     ) -> SqlResult<()> {
         let mut view = self.model.views.get(key).ok_or_else(|| report_other_kind(key))?.clone();
+        let mut new_key = key.clone();
         let mut rename = None;
         if let Some(change) = OptionChange::read(cursor) {
             self.annotate_options(*cursor, key, ObjectPart::WHOLE, change)?;
@@ -229,7 +227,7 @@ impl DefinitionReader {
                 from: CatalogObject::Relation(key.clone()),
                 to: CatalogObject::Relation(renamed.clone()),
             });
-            FullName { schema: view.schema, name: view.name } = renamed;
+            new_key = renamed;
         } else if cursor.eat_any(&["rename column", "rename"]).is_some() {
             let from = cursor.read_name()?;
             cursor.expect("to")?;
@@ -258,7 +256,7 @@ impl DefinitionReader {
         }
         let store = |reader: &mut Self| {
             reader.model.views.remove(key);
-            reader.model.views.insert(FullName::new(view.schema.clone(), view.name.clone()), view);
+            reader.model.views.insert(new_key, view);
             reader.is_stale = true;
             Ok(())
         };
@@ -308,9 +306,7 @@ impl DefinitionReader {
         }
         objects.retain(|key| {
             let Some(view) = self.model.views.get_mut(key) else { return true };
-            GrantSet::edit_view(view, |held| {
-                held.change(GrantObject::Relation, grants.iter().cloned(), is_granted);
-            });
+            view.grants.change(GrantObject::Relation, grants.iter().cloned(), is_granted);
             false
         });
         Ok(())

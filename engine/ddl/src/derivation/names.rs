@@ -153,8 +153,8 @@ impl NameGraph {
         for condition in list_conditions(&model.file_policies) {
             add(NameHash::of(FILES_TABLE), &|| SqlCode::Condition(condition.to_owned()));
         }
-        for view in model.views.values() {
-            add(NameHash::of(&view.name), &|| SqlCode::Query(view.query.clone()));
+        for (key, view) in &model.views {
+            add(NameHash::of(&key.name), &|| SqlCode::Query(view.query.clone()));
         }
         for function in compiled.catalog().functions() {
             add(NameHash::of(function.name().1), &|| SqlCode::Function(Arc::clone(function)));

@@ -86,7 +86,7 @@ pub(crate) fn describe_definitions(
         composite_types: describe_composite_types(model),
         sequences,
         functions: model.functions.to_vec(),
-        views: model.views.values().cloned().collect(),
+        views: model.views.iter().map(|(key, view)| view.encode(key)).collect(),
         service_triggers: StoredTrigger::encode_sources(&model.service_triggers),
         service_trigger_states: StoredTrigger::encode_states(&model.service_triggers),
         api_settings: (model.api_settings != Default::default())

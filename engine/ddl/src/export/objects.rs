@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_proto::SqlViewSource;
 use aerodb_sql::{FullName, SqlCatalog, SqlResult};
 
 use super::needs::{ObjectNeeds, add_needs};
@@ -10,7 +9,7 @@ use crate::model::publications::PUBLICATION;
 use crate::model::roles::AUTHENTICATOR;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{
-    ColumnType, DefinitionModel, ModelIndex, ModelTable, ValueSource, describe_key,
+    ColumnType, DefinitionModel, ModelIndex, ModelTable, ModelView, ValueSource, describe_key,
 };
 use crate::rendering::{
     list_names, quote_key, quote_name, quote_string, render_check, render_column,
@@ -332,7 +331,7 @@ pub(super) fn remove_form_marks(index: &ModelIndex) -> ModelIndex {
     index
 }
 
-fn describe_view(model: &DefinitionModel, key: &FullName, view: &SqlViewSource) -> SchemaObject {
+fn describe_view(model: &DefinitionModel, key: &FullName, view: &ModelView) -> SchemaObject {
     let (name, is_materialized) = (quote_key(key), model.tables.contains_key(key));
     let kind = if is_materialized { "materialized view" } else { "view" };
     let mut head = format!("create {kind} {name}");

@@ -126,7 +126,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         objects.push(object);
     }
     for (key, view) in model.views.iter().filter(|(key, _)| !model.tables.contains_key(*key)) {
-        let mut grants = GrantSet::of_view(view);
+        let mut grants = view.grants.clone();
         // Clients cannot write to the table of a definer view here, but in PostgreSQL they could.
         let is_safe = |operation: &str| {
             operation == "select" || view.is_invoker || is_replaced(model, key, operation)
@@ -216,7 +216,7 @@ pub(super) fn list_named_roles(model: &DefinitionModel) -> BTreeSet<String> {
     add(&model.grants);
     model.tables.values().for_each(|table| add(&table.grants));
     model.sequences.values().for_each(|sequence| add(&sequence.grants));
-    model.views.values().for_each(|view| add(&GrantSet::of_view(view)));
+    model.views.values().for_each(|view| add(&view.grants));
     roles.extend(model.functions.iter().flat_map(|function| function.grantees.clone()));
     roles.extend(list_policies(model).flat_map(|(_, policy)| policy.roles.clone()));
     for (group, member) in model.roles.list_memberships() {

@@ -105,7 +105,7 @@ impl DefinitionModel {
             }
         }
         for view in self.views.values_mut() {
-            is_reported |= GrantSet::edit_view(view, &edit);
+            is_reported |= edit(&mut view.grants);
         }
         for sequence in self.sequences.values_mut() {
             is_reported |= edit(&mut sequence.grants);

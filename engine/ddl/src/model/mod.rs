@@ -37,14 +37,13 @@ mod removals;
 pub(crate) mod roles;
 mod sequence_types;
 pub(crate) mod table_parts;
-mod view_grants;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{
     SqlApiSettings, SqlCollation, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds,
-    SqlViewSource,
 };
 use aerodb_sql::base::{SharedMap, sqlstate};
 pub(crate) use aerodb_sql::catalog::names::choose_name;
@@ -55,6 +54,7 @@ pub(crate) use identities::{
     AnnotationKind, CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity,
     PartKind,
 };
+pub(crate) use views::ModelView;
 
 use grants::GrantSet;
 use names::{free_name, is_app_schema};
@@ -100,7 +100,7 @@ pub(crate) struct DefinitionModel {
     pub(crate) composite_types: BTreeMap<FullName, Vec<(String, ColumnType)>>,
     pub(crate) sequences: SharedMap<FullName, ModelSequence>,
     pub(crate) tables: SharedMap<FullName, ModelTable>,
-    pub(crate) views: SharedMap<FullName, SqlViewSource>,
+    pub(crate) views: SharedMap<FullName, ModelView>,
     /// The collections that SQL did not create, and whether their IDs are integers.
     pub(crate) native_collections: BTreeMap<String, bool>,
     /// The policies of `storage.objects`.

@@ -447,7 +447,7 @@ fn adapt_to_older_nodes(
         }
         // Older nodes would drop these fields. No view can be written without its grants.
         for view in reader.model.views.values_mut() {
-            view.write_grants = Vec::new();
+            view.grants.remove_if(|grant| grant.privilege != "select");
             view.has_check_option = false;
         }
     }

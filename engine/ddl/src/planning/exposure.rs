@@ -8,7 +8,7 @@ use aerodb_sql::{FullName, SqlResult};
 
 use super::changes::list_table_notices;
 use super::{StoredCatalog, run_guarded};
-use crate::model::grants::{FutureKind, GrantObject, GrantSet};
+use crate::model::grants::{FutureKind, GrantObject};
 use crate::model::roles::{CLIENT_ROLES, is_server_role};
 use crate::model::{DefinitionModel, describe_key};
 
@@ -87,10 +87,9 @@ impl CatalogExposure {
         for (key, view) in &self.0.views {
             // Without `security_invoker`, a view bypasses the policies of its tables.
             if key.schema == "public" && !view.is_invoker {
-                let grants = GrantSet::of_view(view);
                 add(
                     format!("view {}", describe_key(key)),
-                    grants.list(GrantObject::Relation).collect(),
+                    view.grants.list(GrantObject::Relation).collect(),
                 );
             }
         }

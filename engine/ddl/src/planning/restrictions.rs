@@ -9,14 +9,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::{SqlFunctionSource, SqlViewSource};
+use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::base::SharedMap;
 use aerodb_sql::{FullName, SqlResult};
 
 use super::load::load_stored;
 use super::{DefinitionPlan, StoredCatalog, run_guarded};
-use crate::model::ModelTable;
-use crate::model::grants::{GrantObject, GrantSet};
+use crate::model::grants::GrantObject;
+use crate::model::{ModelTable, ModelView};
 use crate::rendering::{quote_key, quote_name, render_policy};
 use crate::syntax::signatures::find_signature;
 
@@ -41,7 +41,7 @@ struct TableOpening {
 #[derive(Debug)]
 pub struct AccessSnapshot {
     tables: BTreeMap<FullName, TableOpening>,
-    views: SharedMap<FullName, SqlViewSource>,
+    views: SharedMap<FullName, ModelView>,
     functions: Vec<SqlFunctionSource>,
     /// The collections that the transaction dropped, renamed or created again.
     replaced: BTreeSet<String>,
@@ -145,14 +145,13 @@ impl EarlyRestrictions {
     /// Withdraws each grant on a view or function, unless a bound has it on the same definition.
     fn restrict_code(&mut self, current: &AccessSnapshot, bounds: [&AccessSnapshot; 2]) {
         for (key, view) in &current.views {
-            let grants = GrantSet::of_view(view);
-            for (role, privilege) in grants.list(GrantObject::Relation) {
+            for (role, privilege) in view.grants.list(GrantObject::Relation) {
                 let is_allowed = bounds.iter().filter_map(|it| it.views.get(key)).any(|it| {
                     it.query == view.query
                         && (view.is_invoker || !it.is_invoker)
                         && (view.has_check_option || !it.has_check_option)
                         && (!view.is_check_local || it.is_check_local || !it.has_check_option)
-                        && GrantSet::of_view(it).has(GrantObject::Relation, role, privilege)
+                        && it.grants.has(GrantObject::Relation, role, privilege)
                 });
                 if !is_allowed {
                     self.withdraw(&format!("{privilege} on table {}", quote_key(key)), role);

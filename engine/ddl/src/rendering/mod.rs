@@ -23,7 +23,7 @@ use crate::model::roles::SERVICE_ROLE;
 use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 use crate::model::{
     API_ROLES, ColumnType, DefinitionModel, ElementType, FORM_CLASSES, IndexKey, ModelCheck,
-    ModelColumn, ModelIndex, ModelTable, ObjectName, ValueSource,
+    ModelColumn, ModelIndex, ModelTable, ModelView, ObjectName, ValueSource,
 };
 use crate::syntax::signatures::find_signature;
 use crate::syntax::triggers::{TriggerParts, render_switch};
@@ -136,21 +136,21 @@ fn render_service_revocations(name: &str, defaults: &[&str], grants: &GrantSet) 
     statements
 }
 
-fn render_view(view: &SqlViewSource, default_revocations: &[&str]) -> String {
-    let name = quote_key(&FullName::new(view.schema.clone(), view.name.clone()));
+fn render_view(record: &SqlViewSource, default_revocations: &[&str]) -> String {
+    let (key, view) = ModelView::decode(record);
+    let name = quote_key(&key);
     let mut head = format!("create view {name}");
     if !view.columns.is_empty() {
         head += &format!(" ({})", list_names(&view.columns));
     }
     head.extend(view.is_invoker.then_some(" with (security_invoker = on)"));
-    let check = render_check_option(view);
+    let check = render_check_option(&view);
     let mut statements = vec![
         format!("{head} as\n{}{check}", view.query),
         format!("revoke all on table {name} from public, anon, authenticated"),
     ];
-    let held = GrantSet::of_view(view);
-    statements.extend(render_service_revocations(&name, default_revocations, &held));
-    let grants = group_grants(&held);
+    statements.extend(render_service_revocations(&name, default_revocations, &view.grants));
+    let grants = group_grants(&view.grants);
     statements
         .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
     join_statements(&statements)
@@ -506,7 +506,7 @@ fn render_default_action(verb: &str, default: DefaultGrant<'_>) -> String {
     format!("{scope} {verb} {privilege} on {objects} {preposition} {role}")
 }
 
-pub(crate) fn render_check_option(view: &aerodb_proto::SqlViewSource) -> &'static str {
+pub(crate) fn render_check_option(view: &ModelView) -> &'static str {
     if !view.has_check_option {
         ""
     } else if view.is_check_local {

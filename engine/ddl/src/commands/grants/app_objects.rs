@@ -103,7 +103,7 @@ impl DefinitionReader {
         };
         for key in objects {
             if let Some(view) = self.model.views.get_mut(key) {
-                GrantSet::edit_view(view, edit);
+                edit(&mut view.grants);
             } else if let Some(table) = self.model.tables.get_mut(key)
                 && (key.schema == "public" || !is_reset)
             {

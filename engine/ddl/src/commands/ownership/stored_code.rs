@@ -40,7 +40,7 @@ pub(super) fn require_select(
     let grants = if let Some(table) = model.tables.get(&table) {
         table.grants.clone()
     } else if let Some(view) = model.views.get(key) {
-        GrantSet::of_view(view)
+        view.grants.clone()
     } else if model.has_relation(key) || !is_app_schema(&key.schema) {
         GrantSet::EMPTY
     } else {

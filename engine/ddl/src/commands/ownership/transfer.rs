@@ -89,7 +89,7 @@ impl DefinitionReader {
             transfer(&mut table.grants, GrantObject::Relation, &ROW_OPERATIONS);
         }
         if let Some(view) = model.views.get_mut(key) {
-            GrantSet::edit_view(view, |it| transfer(it, GrantObject::Relation, &ROW_OPERATIONS));
+            transfer(&mut view.grants, GrantObject::Relation, &ROW_OPERATIONS);
         }
         for related in model.list_table_objects(key) {
             if let ObjectName::Relation(name) = &related

@@ -3,7 +3,6 @@
 use aerodb_sql::{FullName, SqlResult};
 
 use super::{SchemaAdvisor, SchemaFinding};
-use crate::model::grants::GrantSet;
 use crate::rendering::quote_key;
 
 impl SchemaAdvisor<'_> {
@@ -38,8 +37,7 @@ impl SchemaAdvisor<'_> {
     /// With `security_invoker`, a view shows no more than its tables do.
     fn is_open_view(&self, key: &FullName) -> bool {
         let Some(view) = self.model.views.get(key) else { return false };
-        let grants = GrantSet::of_view(view);
         !view.is_invoker
-            && grants.list_roles().any(|role| self.can_reach("anon", &key.schema, role))
+            && view.grants.list_roles().any(|role| self.can_reach("anon", &key.schema, role))
     }
 }

@@ -146,7 +146,7 @@ impl CatalogSnapshot {
             }
             apply_recorded(&mut grants, &table.grants, GrantObject::Relation);
         } else if let Some(view) = self.find_view(relation) {
-            apply_recorded(&mut grants, &GrantSet::of_view(view), GrantObject::Relation);
+            apply_recorded(&mut grants, &view.grants, GrantObject::Relation);
         } else if is_key(key, "realtime", "messages") {
             apply_recorded(&mut grants, &self.model.grants, GrantObject::Channels);
         } else if is_key(key, "storage", "objects") {

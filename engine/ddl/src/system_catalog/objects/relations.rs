@@ -2,7 +2,6 @@
 
 use std::sync::OnceLock;
 
-use aerodb_proto::SqlViewSource;
 use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use aerodb_sql::{FullName, MATERIALIZED_SCHEMA};
 
@@ -10,7 +9,7 @@ use super::columns::ColumnEntry;
 use super::namespaces::{CLOSED_SCHEMAS, SearchPath, print_name};
 use super::{ObjectDirectory, derive_oid};
 use crate::model::{
-    AnnotationKind, ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, is_key,
+    AnnotationKind, ModelIndex, ModelTable, ModelView, ObjectName, ObjectPart, PartKind, is_key,
 };
 use crate::system_catalog::declarations::{Oid, list_declarations};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -215,7 +214,7 @@ impl CatalogSnapshot {
     }
 
     /// The definition of a view or a materialized view.
-    pub(crate) fn find_view(&self, relation: &RelationEntry) -> Option<&SqlViewSource> {
+    pub(crate) fn find_view(&self, relation: &RelationEntry) -> Option<&ModelView> {
         let stored = self.model.find_query_view(&relation.key);
         self.model.views.get(stored.as_ref().unwrap_or(&relation.key))
     }

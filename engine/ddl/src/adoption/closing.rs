@@ -9,7 +9,7 @@ use aerodb_sql::FullName;
 
 use super::routines::SourceRoutine;
 use super::skipped::find_check_condition;
-use crate::model::grants::GrantSet;
+use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::is_key;
 use crate::model::names::is_app_schema;
 use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
@@ -230,12 +230,11 @@ pub(super) fn revoke_calls(
     lenient.reader.is_stale = true;
     for function in lenient.reader.model.functions.iter_mut() {
         if is_named(&StatementSubject::read(&function.source).key) {
-            let was_public = function.grantees.iter().any(|role| role == "public");
-            function
-                .grantees
-                .retain(|role| !is_revoked(role) && (role != "service_role" || !was_public));
-            function.grantees.extend(was_public.then(|| "service_role".to_owned()));
-            function.grantees.sort();
+            let was_public = function.grants.has(GrantObject::Relation, "public", "execute");
+            function.grants.remove_if(|grant| is_revoked(&grant.role));
+            if was_public {
+                function.grants.grant(GrantObject::Relation, [("service_role", "execute")]);
+            }
         }
     }
 }

@@ -193,7 +193,7 @@ impl SourceDatabase {
             );
             routines.extend(routine.map(|routine| SourceRoutine {
                 is_uncertain: is_skipped(lenient, &subject),
-                executors: function.grantees.iter().cloned().collect(),
+                executors: function.grants.list_roles().map(str::to_owned).collect(),
                 ..routine
             }));
         }

@@ -161,7 +161,7 @@ impl DefinitionReader {
         self.model.edit_all_grants(|grants| grants.remove_if(|grant| grant.role == name));
         self.forget_database_privileges(name);
         for function in self.model.functions.iter_mut() {
-            function.grantees.retain(|role| role != name);
+            function.grants.remove_if(|grant| grant.role == name);
         }
         self.is_stale = true;
     }

@@ -16,7 +16,7 @@ use super::reader::{DefinitionReader, read_owner};
 use super::type_changes::read_new_key;
 use crate::derivation::ModelCompilation;
 use crate::model::grants::FutureKind;
-use crate::model::{CopyOnWrite, DefinitionModel, describe_key};
+use crate::model::{CopyOnWrite, DefinitionModel, ModelFunction, describe_key};
 use crate::syntax::cursor::{StatementCursor, advise, refuse};
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
 use crate::syntax::tokens::{TokenCursor, tokenize};
@@ -86,7 +86,8 @@ impl DefinitionReader {
         let definitions = compiled.definitions();
         let model = &mut self.model;
         model.service_triggers = StoredTrigger::decode_shared(&definitions);
-        model.functions = definitions.functions.into();
+        let functions = definitions.functions.into_iter().map(ModelFunction::decode);
+        model.functions = functions.collect::<Vec<_>>().into();
         let names = model.tables.iter().map(|(key, table)| table.name_collection(key));
         let names = names.chain(model.native_collections.keys().cloned());
         model.triggers =
@@ -272,7 +273,7 @@ impl DefinitionReader {
         self.collect_routines();
         for stored in self.model.functions.iter_mut().filter(|it| it.source == function.source()) {
             // As in PostgreSQL, the former owner keeps no privilege.
-            stored.grantees.retain(|role| Some(role.as_str()) != function.owner());
+            stored.grants.remove_if(|grant| Some(grant.role.as_str()) == function.owner());
             stored.owner.clone_from(&owner);
         }
         self.is_stale = true;

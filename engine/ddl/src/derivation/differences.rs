@@ -8,13 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::FullName;
 
 use super::ModelCompilation;
 use super::foreign_keys::describe_foreign_key;
 use super::names::{FILES_TABLE, NameHash};
-use crate::model::{DefinitionModel, ModelTable};
+use crate::model::{DefinitionModel, ModelFunction, ModelTable};
 
 /// The tables that a change affects directly.
 pub(super) struct TableDifferences<'m> {
@@ -171,7 +170,7 @@ pub(super) fn list_changed_code(
     names
 }
 
-fn index_functions(model: &DefinitionModel) -> BTreeMap<&str, &SqlFunctionSource> {
+fn index_functions(model: &DefinitionModel) -> BTreeMap<&str, &ModelFunction> {
     model.functions.iter().map(|function| (function.source.as_str(), function)).collect()
 }
 

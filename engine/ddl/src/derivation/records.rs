@@ -20,7 +20,7 @@ use crate::model::grants::GrantObject;
 use crate::model::names::{free_name, name_field};
 use crate::model::roles::SERVICE_ROLE;
 use crate::model::table_parts::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
-use crate::model::{DefinitionModel, ModelColumn, ModelTable, ValueSource};
+use crate::model::{DefinitionModel, ModelColumn, ModelFunction, ModelTable, ValueSource};
 use crate::rendering::settings::list_timeouts;
 use crate::rendering::{quote_always, render_next_value, render_type};
 use crate::translation::references::has_integer_ids;
@@ -85,7 +85,7 @@ pub(crate) fn describe_definitions(
         domains: describe_domains(model),
         composite_types: describe_composite_types(model),
         sequences,
-        functions: model.functions.to_vec(),
+        functions: model.functions.iter().map(ModelFunction::encode).collect(),
         views: model.views.iter().map(|(key, view)| view.encode(key)).collect(),
         service_triggers: StoredTrigger::encode_sources(&model.service_triggers),
         service_trigger_states: StoredTrigger::encode_states(&model.service_triggers),

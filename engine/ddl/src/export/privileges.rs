@@ -217,7 +217,7 @@ pub(super) fn list_named_roles(model: &DefinitionModel) -> BTreeSet<String> {
     model.tables.values().for_each(|table| add(&table.grants));
     model.sequences.values().for_each(|sequence| add(&sequence.grants));
     model.views.values().for_each(|view| add(&view.grants));
-    roles.extend(model.functions.iter().flat_map(|function| function.grantees.clone()));
+    model.functions.iter().for_each(|function| add(&function.grants));
     roles.extend(list_policies(model).flat_map(|(_, policy)| policy.roles.clone()));
     for (group, member) in model.roles.list_memberships() {
         roles.extend([group.to_owned(), member.to_owned()]);

@@ -36,7 +36,7 @@ pub(super) fn add_routines(
     for function in model.functions.iter() {
         let (word, object) = describe_function(&function.source)?;
         let target = format!("{word} {}", object.detail);
-        let grants = function.grantees.iter().map(|role| (role.clone(), "execute"));
+        let grants = function.grants.iter().map(|grant| (grant.role.clone(), grant.privilege));
         let mut privileges = describe_privileges(&object.key, &target, grants.collect());
         if let Some(owner) = &function.owner {
             privileges.create.insert(0, format!("alter {target} owner to {}", quote_name(owner)));

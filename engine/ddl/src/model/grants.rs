@@ -2,7 +2,8 @@
 //!
 //! Like PostgreSQL's access control lists, the set is partitioned by record, so that grants follow
 //! their object through renames and drops. Each relation holds those on itself and its columns,
-//! each role those on the objects that it will create, and the model holds the rest.
+//! each function its own, each role those on the objects that it will create, and the model holds
+//! the rest.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ pub(crate) const SEQUENCE_PRIVILEGES: [Privilege; 3] = ["select", "update", "usa
 /// What a privilege applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum GrantObject {
-    /// The table, view or sequence that holds the set.
+    /// The table, view, sequence or function that holds the set.
     Relation,
     /// A column of that table.
     Column(String),

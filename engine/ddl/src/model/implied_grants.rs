@@ -93,7 +93,8 @@ impl DefinitionModel {
         revoked
     }
 
-    /// Applies `edit` to the grants of every record. Returns whether it ever returned true.
+    /// Applies `edit` to the grants of the model and of its relations. Returns whether it ever
+    /// returned true.
     pub(crate) fn edit_all_grants(&mut self, edit: impl Fn(&mut GrantSet) -> bool) -> bool {
         let mut is_reported = edit(&mut self.grants);
         for table in self.tables.values_mut() {

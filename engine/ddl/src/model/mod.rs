@@ -17,6 +17,7 @@ pub(crate) mod columns;
 pub(crate) mod composite_types;
 mod copy_on_write;
 pub(crate) mod extensions;
+mod functions;
 pub(crate) mod grants;
 mod identities;
 mod implied_grants;
@@ -42,14 +43,13 @@ mod views;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::{
-    SqlApiSettings, SqlCollation, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds,
-};
+use aerodb_proto::{SqlApiSettings, SqlCollation, SqlEventTrigger, SqlSequenceBounds};
 use aerodb_sql::base::{SharedMap, sqlstate};
 pub(crate) use aerodb_sql::catalog::names::choose_name;
 use aerodb_sql::{FullName, SqlBehavior, SqlError, SqlResult};
 
 pub use copy_on_write::CopyOnWrite;
+pub(crate) use functions::ModelFunction;
 pub(crate) use identities::{
     AnnotationKind, CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity,
     PartKind,
@@ -108,7 +108,7 @@ pub(crate) struct DefinitionModel {
     /// The policies of other service tables. Only those of `realtime.messages` and
     /// `storage.buckets` have an effect.
     pub(crate) service_policies: BTreeMap<FullName, Vec<PolicyStatement>>,
-    pub(crate) functions: CopyOnWrite<Vec<SqlFunctionSource>>,
+    pub(crate) functions: CopyOnWrite<Vec<ModelFunction>>,
     /// The triggers by collection.
     pub(crate) triggers: SharedMap<String, Vec<StoredTrigger>>,
     /// The triggers on service tables and views.

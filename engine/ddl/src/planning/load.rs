@@ -20,7 +20,7 @@ use crate::derivation::codec::{
     decode_identities, decode_name, decode_object, decode_shared, decode_table,
 };
 use crate::derivation::records::holds_decimals;
-use crate::model::{DefinitionModel, ModelView, imply_collection};
+use crate::model::{DefinitionModel, ModelFunction, ModelView, imply_collection};
 use crate::rendering::settings::AUTO_ENABLE_RLS;
 use crate::rendering::{is_generated, render_collection_clause, render_table_head};
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -412,7 +412,7 @@ fn complete_model(
 fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
     model.views = stored.definitions.views.iter().map(ModelView::decode).collect();
     let functions = stored.definitions.functions.iter().filter(|it| !is_generated(&it.source));
-    model.functions = functions.cloned().collect::<Vec<_>>().into();
+    model.functions = functions.cloned().map(ModelFunction::decode).collect::<Vec<_>>().into();
     model.service_triggers = StoredTrigger::decode_shared(&stored.definitions);
     model.event_triggers.clone_from(&stored.definitions.event_triggers);
 }

@@ -9,14 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::base::SharedMap;
 use aerodb_sql::{FullName, SqlResult};
 
 use super::load::load_stored;
 use super::{DefinitionPlan, StoredCatalog, run_guarded};
 use crate::model::grants::GrantObject;
-use crate::model::{ModelTable, ModelView};
+use crate::model::{ModelFunction, ModelTable, ModelView};
 use crate::rendering::{quote_key, quote_name, render_policy};
 use crate::syntax::signatures::find_signature;
 
@@ -42,7 +41,7 @@ struct TableOpening {
 pub struct AccessSnapshot {
     tables: BTreeMap<FullName, TableOpening>,
     views: SharedMap<FullName, ModelView>,
-    functions: Vec<SqlFunctionSource>,
+    functions: Vec<ModelFunction>,
     /// The collections that the transaction dropped, renamed or created again.
     replaced: BTreeSet<String>,
 }
@@ -160,12 +159,12 @@ impl EarlyRestrictions {
         }
         let known = bounds.map(|bound| {
             let functions = bound.functions.iter();
-            functions.map(|it| (&it.source, &it.grantees)).collect::<BTreeMap<_, _>>()
+            functions.map(|it| (&it.source, &it.grants)).collect::<BTreeMap<_, _>>()
         });
         for function in &current.functions {
-            for role in function.grantees.iter().filter(|role| *role != SERVICE_ROLE) {
+            for role in function.grants.list_roles().filter(|role| *role != SERVICE_ROLE) {
                 let mut kept = known.iter().filter_map(|it| it.get(&function.source));
-                if !kept.any(|grantees| grantees.contains(role)) {
+                if !kept.any(|grants| grants.has(GrantObject::Relation, role, "execute")) {
                     let signature = find_signature(&function.source);
                     self.withdraw(&format!("execute on function {signature}"), role);
                 }

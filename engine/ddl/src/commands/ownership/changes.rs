@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::{CodeFacts, FullName, MATERIALIZED_SCHEMA, SqlCatalog, SqlResult};
 
 use super::{deny, require_ownership};
@@ -13,8 +12,8 @@ use crate::model::grants::{GrantObject, Privilege};
 use crate::model::names::is_app_schema;
 use crate::model::roles::is_built_in;
 use crate::model::{
-    AnnotationKind, DefinitionModel, ModelTable, ObjectIdentity, ObjectName, ObjectPart,
-    describe_key,
+    AnnotationKind, DefinitionModel, ModelFunction, ModelTable, ObjectIdentity, ObjectName,
+    ObjectPart, describe_key,
 };
 use crate::rendering::RoutineHead;
 use crate::syntax::triggers::TriggerParts;
@@ -64,7 +63,7 @@ fn list_triggers(model: &DefinitionModel) -> BTreeSet<&StoredTrigger> {
 fn list_own_functions<'m>(
     model: &'m DefinitionModel,
     other: &DefinitionModel,
-) -> Vec<&'m SqlFunctionSource> {
+) -> Vec<&'m ModelFunction> {
     model.functions.iter().filter(|function| !other.functions.contains(function)).collect()
 }
 

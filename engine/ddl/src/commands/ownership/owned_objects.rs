@@ -57,7 +57,7 @@ impl DefinitionReader {
         }
         for function in self.model.functions.iter_mut() {
             if let Some(former) = function.owner.take_if(|former| roles.contains(former)) {
-                function.grantees.retain(|role| *role != former);
+                function.grants.remove_if(|grant| grant.role == former);
                 function.owner.clone_from(&owner);
             }
         }

@@ -230,10 +230,10 @@ pub(super) fn revoke_calls(
     lenient.reader.is_stale = true;
     for function in lenient.reader.model.functions.iter_mut() {
         if is_named(&StatementSubject::read(&function.source).key) {
-            let was_public = function.grants.has(GrantObject::Relation, "public", "execute");
+            let was_public = function.grants.has(GrantObject::Itself, "public", "execute");
             function.grants.remove_if(|grant| is_revoked(&grant.role));
             if was_public {
-                function.grants.grant(GrantObject::Relation, [("service_role", "execute")]);
+                function.grants.grant(GrantObject::Itself, [("service_role", "execute")]);
             }
         }
     }

@@ -223,7 +223,7 @@ impl SourceDatabase {
             named.filter(|role| *role != "public").chain(CLIENT_ROLES).collect();
         for role in roles {
             for operation in ROW_OPERATIONS {
-                if !table.grants.has(GrantObject::Relation, role, operation)
+                if !table.grants.has(GrantObject::Itself, role, operation)
                     && (CLIENT_ROLES.contains(&role) || is_revoked(role, operation))
                 {
                     access.revoke(role, operation);
@@ -232,7 +232,7 @@ impl SourceDatabase {
         }
         // Record the granted privileges.
         for (role, operation) in
-            table.grants.list(GrantObject::Relation).filter(|(role, _)| !is_server_role(role))
+            table.grants.list(GrantObject::Itself).filter(|(role, _)| !is_server_role(role))
         {
             if !self.assumes_grants(key, table) || is_granted(role, operation) {
                 access.grant(role, operation);

@@ -126,7 +126,7 @@ impl DefinitionReader {
         for name in read_roles(cursor, &self.author)? {
             let mut tables = self.model.tables.values();
             let user = tables.find(|table| {
-                table.grants.list(GrantObject::Relation).any(|(role, _)| role == name)
+                table.grants.list(GrantObject::Itself).any(|(role, _)| role == name)
                     || table.policies.iter().any(|policy| policy.roles.contains(&name))
             });
             let owns_function =

@@ -276,7 +276,7 @@ impl DefinitionReader {
         if let Some((table, _)) = &sequence.owner
             && let Some(owner) = self.model.find_relation_owner(table)
         {
-            sequence.grants.grant(GrantObject::Relation, SEQUENCE_PRIVILEGES.map(|it| (owner, it)));
+            sequence.grants.grant(GrantObject::Itself, SEQUENCE_PRIVILEGES.map(|it| (owner, it)));
         }
         self.remove_implied_bounds(&mut sequence);
         self.model.sequences.insert(key.clone(), sequence);

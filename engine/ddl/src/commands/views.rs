@@ -306,7 +306,7 @@ impl DefinitionReader {
         }
         objects.retain(|key| {
             let Some(view) = self.model.views.get_mut(key) else { return true };
-            view.grants.change(GrantObject::Relation, grants.iter().cloned(), is_granted);
+            view.grants.change(GrantObject::Itself, grants.iter().cloned(), is_granted);
             false
         });
         Ok(())

@@ -32,9 +32,8 @@ pub(super) fn describe_auth_grants(
             continue;
         }
         for operation in ROW_OPERATIONS {
-            let is_whole = GRANTEES
-                .iter()
-                .any(|role| table.grants.has(GrantObject::Relation, role, operation));
+            let is_whole =
+                GRANTEES.iter().any(|role| table.grants.has(GrantObject::Itself, role, operation));
             let mut held = table.grants.iter().filter(|it| grantees.contains(it.role.as_str()));
             if held.any(|grant| grant.privilege == operation)
                 && (operation != "insert" || model.can_use_id_counter(key, &grantees))

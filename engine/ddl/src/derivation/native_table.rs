@@ -134,7 +134,7 @@ fn declare_implicit(model: &DefinitionModel, key: &FullName) -> Option<ModelTabl
     let mut table = TableDeclaration { has_row_security: true, ..TableDeclaration::default() };
     if is_key(key, "storage", "objects") {
         table.policies.clone_from(&model.file_policies);
-        table.grants.grant(GrantObject::Relation, model.list_file_grants());
+        table.grants.grant(GrantObject::Itself, model.list_file_grants());
     } else if model.is_native(key) {
         let id_type = if has_integer_ids(model, key) { "bigint" } else { "text" };
         table.columns =

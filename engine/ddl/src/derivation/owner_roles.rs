@@ -71,7 +71,7 @@ fn find_granted_columns(
     grantees: &BTreeSet<&str>,
 ) -> Option<Vec<String>> {
     let applies = |role: &str, granted: &str| granted == operation && grantees.contains(role);
-    if table.grants.list(GrantObject::Relation).any(|(role, granted)| applies(role, granted)) {
+    if table.grants.list(GrantObject::Itself).any(|(role, granted)| applies(role, granted)) {
         return Some(Vec::new());
     }
     let entries = table.grants.list_columns();

@@ -333,8 +333,8 @@ fn list_service_denials(
 ) -> Vec<String> {
     let mut denials = ROW_OPERATIONS.to_vec();
     denials.retain(|&operation| {
-        let is_held = |role: &str| table.grants.has(GrantObject::Relation, role, operation);
-        let is_revoked = table.grants.is_revoked(GrantObject::Relation, SERVICE_ROLE, operation);
+        let is_held = |role: &str| table.grants.has(GrantObject::Itself, role, operation);
+        let is_revoked = table.grants.is_revoked(GrantObject::Itself, SERVICE_ROLE, operation);
         let is_granted =
             (key.schema == "public" && !is_revoked) || is_held("service_role") || is_held("public");
         !is_granted || !model.can_service_use(&key.schema)

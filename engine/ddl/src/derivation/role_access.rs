@@ -125,7 +125,7 @@ pub(super) fn add_grants(model: &DefinitionModel, layout: &mut TableLayout) {
     }
     let TableLayout { declaration, access, .. } = layout;
     for (role, operation) in
-        declaration.grants.list(GrantObject::Relation).filter(|(role, _)| !is_server_role(role))
+        declaration.grants.list(GrantObject::Itself).filter(|(role, _)| !is_server_role(role))
     {
         access.grant(role, operation);
     }
@@ -140,10 +140,8 @@ fn inherit_access(model: &DefinitionModel, role: &str, layout: &mut TableLayout)
     let grantees = model.list_grantees(role);
     // An insert also needs the privilege on the sequence that generates the table's IDs.
     let can_insert = model.can_use_id_counter(key, &grantees);
-    let table_grants = declaration
-        .grants
-        .list(GrantObject::Relation)
-        .filter(|(holder, _)| !is_server_role(holder));
+    let table_grants =
+        declaration.grants.list(GrantObject::Itself).filter(|(holder, _)| !is_server_role(holder));
     let table_grants = table_grants.map(|(holder, operation)| (holder, operation, None));
     let columns = declaration.grants.list_columns();
     let columns = columns.map(|(holder, operation, column)| (holder, operation, Some(column)));

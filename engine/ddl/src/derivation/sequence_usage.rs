@@ -44,7 +44,7 @@ impl DefinitionModel {
                     continue;
                 }
                 let sufficient = grants
-                    .list(GrantObject::Relation)
+                    .list(GrantObject::Itself)
                     .filter(|(_, privilege)| privileges.contains(privilege));
                 let mut grantees: Vec<_> = sufficient.map(|(role, _)| role.to_owned()).collect();
                 // The leader checks a scoped key against its scope instead.

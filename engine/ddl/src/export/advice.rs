@@ -88,7 +88,7 @@ impl<'s> SchemaAdvisor<'s> {
             .tables
             .get(key)
             .into_iter()
-            .flat_map(|table| table.grants.list(GrantObject::Relation));
+            .flat_map(|table| table.grants.list(GrantObject::Itself));
         grants
             .filter(|(_, operation)| *operation == "select")
             .map(|(role, _)| role.to_owned())

@@ -70,7 +70,7 @@ fn describe_relation_privileges(
     let revoked = held.list_service_revocations();
     let mut grants = grant_to_service(implied);
     grants.retain(|(_, privilege)| !revoked.contains(privilege));
-    grants.extend(held.list(GrantObject::Relation).map(|(role, it)| (role.to_owned(), it)));
+    grants.extend(held.list(GrantObject::Itself).map(|(role, it)| (role.to_owned(), it)));
     let target = format!("{keyword} {}", quote_key(key));
     let mut object = describe_privileges(key, &target, grants);
     if !revoked.is_empty() {
@@ -121,7 +121,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         let implied: &[Privilege] = if key.schema == "public" { &ROW_OPERATIONS } else { &[] };
         let mut object = describe_relation_privileges("table", key, implied, &table.grants);
         object.create.extend(table.grants.render_columns(key));
-        let on_columns = table.grants.iter().filter(|it| it.object != GrantObject::Relation);
+        let on_columns = table.grants.iter().filter(|it| it.object != GrantObject::Itself);
         revoke_from_custom_roles(&mut object, on_columns.map(|grant| &grant.role));
         objects.push(object);
     }

@@ -83,7 +83,7 @@ fn remove_incidental_parts(model: &mut DefinitionModel) {
         sequence.grants.remove_if(|_| true);
         sequence
             .grants
-            .grant(GrantObject::Relation, GrantSet::of_open_sequence().list(GrantObject::Relation));
+            .grant(GrantObject::Itself, GrantSet::of_open_sequence().list(GrantObject::Itself));
     }
     for table in model.tables.values_mut() {
         table.is_published = false;

@@ -17,7 +17,7 @@ impl ModelFunction {
     pub(crate) fn decode(record: SqlFunctionSource) -> Self {
         let SqlFunctionSource { source, grantees, owner } = record;
         let mut grants = GrantSet::EMPTY;
-        grants.grant(GrantObject::Relation, grantees.into_iter().map(|role| (role, "execute")));
+        grants.grant(GrantObject::Itself, grantees.into_iter().map(|role| (role, "execute")));
         Self { source, owner, grants }
     }
 

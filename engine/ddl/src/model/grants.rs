@@ -18,7 +18,7 @@ pub(crate) const SEQUENCE_PRIVILEGES: [Privilege; 3] = ["select", "update", "usa
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum GrantObject {
     /// The table, view, sequence or function that holds the set.
-    Relation,
+    Itself,
     /// A column of that table.
     Column(String),
     Schema(String),
@@ -123,7 +123,7 @@ impl GrantSet {
 
     /// The privileges that `service_role` has lost on the relation.
     pub(crate) fn list_service_revocations(&self) -> Vec<Privilege> {
-        self.list_revoked(GrantObject::Relation).map(|(_, privilege)| privilege).collect()
+        self.list_revoked(GrantObject::Itself).map(|(_, privilege)| privilege).collect()
     }
 
     /// The role of each grant.

@@ -31,7 +31,7 @@ impl GrantSet {
     /// Supabase's defaults for a sequence: `anon` and `authenticated` have all privileges.
     pub(crate) fn of_open_sequence() -> Self {
         let mut grants = Self::EMPTY;
-        grants.grant_to_clients(GrantObject::Relation, &SEQUENCE_PRIVILEGES);
+        grants.grant_to_clients(GrantObject::Itself, &SEQUENCE_PRIVILEGES);
         grants
     }
 }

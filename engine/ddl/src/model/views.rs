@@ -37,14 +37,14 @@ impl ModelView {
             service_revocations,
         } = record.clone();
         let mut grants = GrantSet::EMPTY;
-        grants.grant(GrantObject::Relation, grantees.into_iter().map(|role| (role, "select")));
+        grants.grant(GrantObject::Itself, grantees.into_iter().map(|role| (role, "select")));
         for operation in ROW_OPERATIONS {
             let writers = write_grants
                 .iter()
                 .filter_map(|entry| entry.strip_prefix(operation)?.strip_prefix(' '));
-            grants.grant(GrantObject::Relation, writers.map(|role| (role, operation)));
+            grants.grant(GrantObject::Itself, writers.map(|role| (role, operation)));
             if service_revocations.iter().any(|revoked| revoked == operation) {
-                grants.set(GrantObject::Relation, SERVICE_ROLE, operation, GrantState::Revoked);
+                grants.set(GrantObject::Itself, SERVICE_ROLE, operation, GrantState::Revoked);
             }
         }
         let view = Self { query, columns, is_invoker, has_check_option, is_check_local, grants };
@@ -54,7 +54,7 @@ impl ModelView {
     pub(crate) fn encode(&self, key: &FullName) -> SqlViewSource {
         let mut grantees = Vec::new();
         let mut write_grants = Vec::new();
-        for (role, privilege) in self.grants.list(GrantObject::Relation) {
+        for (role, privilege) in self.grants.list(GrantObject::Itself) {
             if privilege == "select" {
                 grantees.push(role.to_owned());
             } else {

@@ -80,7 +80,7 @@ impl CatalogExposure {
         };
         for (key, table) in &self.0.tables {
             if key.schema == "public" && !table.has_row_security {
-                let grants = table.grants.list(GrantObject::Relation);
+                let grants = table.grants.list(GrantObject::Itself);
                 add(format!("table {}", describe_key(key)), grants.collect());
             }
         }
@@ -89,7 +89,7 @@ impl CatalogExposure {
             if key.schema == "public" && !view.is_invoker {
                 add(
                     format!("view {}", describe_key(key)),
-                    view.grants.list(GrantObject::Relation).collect(),
+                    view.grants.list(GrantObject::Itself).collect(),
                 );
             }
         }

@@ -144,13 +144,13 @@ impl EarlyRestrictions {
     /// Withdraws each grant on a view or function, unless a bound has it on the same definition.
     fn restrict_code(&mut self, current: &AccessSnapshot, bounds: [&AccessSnapshot; 2]) {
         for (key, view) in &current.views {
-            for (role, privilege) in view.grants.list(GrantObject::Relation) {
+            for (role, privilege) in view.grants.list(GrantObject::Itself) {
                 let is_allowed = bounds.iter().filter_map(|it| it.views.get(key)).any(|it| {
                     it.query == view.query
                         && (view.is_invoker || !it.is_invoker)
                         && (view.has_check_option || !it.has_check_option)
                         && (!view.is_check_local || it.is_check_local || !it.has_check_option)
-                        && it.grants.has(GrantObject::Relation, role, privilege)
+                        && it.grants.has(GrantObject::Itself, role, privilege)
                 });
                 if !is_allowed {
                     self.withdraw(&format!("{privilege} on table {}", quote_key(key)), role);
@@ -164,7 +164,7 @@ impl EarlyRestrictions {
         for function in &current.functions {
             for role in function.grants.list_roles().filter(|role| *role != SERVICE_ROLE) {
                 let mut kept = known.iter().filter_map(|it| it.get(&function.source));
-                if !kept.any(|grants| grants.has(GrantObject::Relation, role, "execute")) {
+                if !kept.any(|grants| grants.has(GrantObject::Itself, role, "execute")) {
                     let signature = find_signature(&function.source);
                     self.withdraw(&format!("execute on function {signature}"), role);
                 }

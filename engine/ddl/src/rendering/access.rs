@@ -24,7 +24,7 @@ impl ModelSequence {
         let name = quote_key(key);
         let mut statements =
             vec![format!("revoke all on sequence {name} from public, anon, authenticated")];
-        statements.extend(self.grants.list(GrantObject::Relation).map(|(role, privilege)| {
+        statements.extend(self.grants.list(GrantObject::Itself).map(|(role, privilege)| {
             format!("grant {privilege} on sequence {name} to {}", quote_name(role))
         }));
         if !restored.is_empty() {
@@ -45,7 +45,7 @@ fn list_sequence_defaults(model: &DefinitionModel, schema: &str) -> GrantSet {
         it.kind == FutureKind::Sequences && it.applies_in(schema) && it.role != SERVICE_ROLE
     });
     let mut grants = GrantSet::EMPTY;
-    grants.grant(GrantObject::Relation, defaults.map(|it| (it.role, it.privilege)));
+    grants.grant(GrantObject::Itself, defaults.map(|it| (it.role, it.privilege)));
     grants
 }
 

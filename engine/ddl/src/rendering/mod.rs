@@ -244,7 +244,7 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
 /// Lists of privileges, each with the list of the roles that have exactly these.
 fn group_grants(grants: &GrantSet) -> impl Iterator<Item = (String, String)> {
     let mut by_role = BTreeMap::<_, BTreeSet<_>>::new();
-    for grant in grants.iter().filter(|grant| grant.object == GrantObject::Relation) {
+    for grant in grants.iter().filter(|grant| grant.object == GrantObject::Itself) {
         by_role.entry(&grant.role).or_default().insert(grant.privilege);
     }
     let mut by_privileges = BTreeMap::<_, Vec<_>>::new();

@@ -79,7 +79,7 @@ impl DefinitionReader {
         for key in &objects {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
             let entries = grants.iter().cloned().chain(change.list_service_grants(&key.schema));
-            table.grants.change(GrantObject::Relation, entries, change.is_granted);
+            table.grants.change(GrantObject::Itself, entries, change.is_granted);
             change.apply_to_columns(table, &column_roles)?;
         }
         Ok(())
@@ -95,7 +95,7 @@ impl DefinitionReader {
         let is_reset = self.is_reading_files && !change.is_granted && change.privileges == ["all"];
         let edit = |grants: &mut GrantSet| {
             grants.change_implied(
-                GrantObject::Relation,
+                GrantObject::Itself,
                 SERVICE_ROLE,
                 &operations,
                 change.is_granted,
@@ -125,13 +125,9 @@ impl DefinitionReader {
         };
         let mut changed = 0;
         for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
-            sequence.grants.change(
-                GrantObject::Relation,
-                entries.iter().cloned(),
-                change.is_granted,
-            );
+            sequence.grants.change(GrantObject::Itself, entries.iter().cloned(), change.is_granted);
             sequence.grants.change_implied(
-                GrantObject::Relation,
+                GrantObject::Itself,
                 SERVICE_ROLE,
                 &service_privileges,
                 change.is_granted,

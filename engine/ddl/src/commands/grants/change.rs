@@ -143,7 +143,7 @@ impl PrivilegeChange {
         if !self.is_granted {
             // Revoking a privilege on a table also revokes it on each column.
             table.grants.remove_if(|grant| {
-                grant.object != GrantObject::Relation
+                grant.object != GrantObject::Itself
                     && roles.contains(&grant.role)
                     && self.includes(grant.privilege)
             });

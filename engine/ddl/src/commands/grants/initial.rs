@@ -29,7 +29,7 @@ impl DefinitionReader {
         grants.remove_if(|grant| grant.role == SERVICE_ROLE);
         // Without the setting, every role could otherwise use the sequence.
         if !is_enforced {
-            grants.grant(GrantObject::Relation, ["update", "usage"].map(|it| (BACKEND_ROLE, it)));
+            grants.grant(GrantObject::Itself, ["update", "usage"].map(|it| (BACKEND_ROLE, it)));
         }
         grants
     }
@@ -45,9 +45,9 @@ impl DefinitionReader {
             let own = &self.model.roles.get(login).grants;
             let defaults =
                 own.list_defaults().filter(|it| it.kind == kind && it.applies_in(schema));
-            grants.grant(GrantObject::Relation, defaults.map(|it| (it.role, it.privilege)));
+            grants.grant(GrantObject::Itself, defaults.map(|it| (it.role, it.privilege)));
             if kind == FutureKind::Functions && !own.has_private_functions() {
-                grants.grant(GrantObject::Relation, [(BACKEND_ROLE, "execute")]);
+                grants.grant(GrantObject::Itself, [(BACKEND_ROLE, "execute")]);
             }
             return grants;
         }
@@ -62,14 +62,14 @@ impl DefinitionReader {
                 InitialGrants::Private => !["public", "anon", "authenticated"].contains(&role),
             };
             if applies {
-                grants.grant(GrantObject::Relation, [(role, privilege)]);
+                grants.grant(GrantObject::Itself, [(role, privilege)]);
             } else if role == "public" && privilege == "execute" {
                 // Read-only logins and an application's own roles rely on PostgreSQL's default.
-                grants.grant(GrantObject::Relation, [(BACKEND_ROLE, privilege)]);
+                grants.grant(GrantObject::Itself, [(BACKEND_ROLE, privilege)]);
             }
         }
         for privilege in self.model.list_default_revocations(kind, schema) {
-            grants.set(GrantObject::Relation, SERVICE_ROLE, privilege, GrantState::Revoked);
+            grants.set(GrantObject::Itself, SERVICE_ROLE, privilege, GrantState::Revoked);
         }
         grants
     }

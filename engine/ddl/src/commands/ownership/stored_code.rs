@@ -47,7 +47,7 @@ pub(super) fn require_select(
         return Ok(());
     };
     if grantees.iter().any(|role| model.grants.has_usage(&key.schema, role))
-        && grantees.iter().any(|role| grants.has(GrantObject::Relation, role, "select"))
+        && grantees.iter().any(|role| grants.has(GrantObject::Itself, role, "select"))
     {
         return Ok(());
     }

@@ -86,16 +86,16 @@ impl DefinitionReader {
         self.collect_routines();
         let model = &mut self.model;
         if let Some(table) = model.tables.get_mut(key) {
-            transfer(&mut table.grants, GrantObject::Relation, &ROW_OPERATIONS);
+            transfer(&mut table.grants, GrantObject::Itself, &ROW_OPERATIONS);
         }
         if let Some(view) = model.views.get_mut(key) {
-            transfer(&mut view.grants, GrantObject::Relation, &ROW_OPERATIONS);
+            transfer(&mut view.grants, GrantObject::Itself, &ROW_OPERATIONS);
         }
         for related in model.list_table_objects(key) {
             if let ObjectName::Relation(name) = &related
                 && let Some(sequence) = model.sequences.get_mut(name)
             {
-                transfer(&mut sequence.grants, GrantObject::Relation, &SEQUENCE_PRIVILEGES);
+                transfer(&mut sequence.grants, GrantObject::Itself, &SEQUENCE_PRIVILEGES);
             }
         }
         if let Some(query) = model.find_query_view(key) {

@@ -27,7 +27,7 @@ fn encode_grants(grants: &GrantSet) -> Vec<SqlGrantEntry> {
 fn encode_grant(grant: &Grant, state: GrantState) -> SqlGrantEntry {
     let Grant { object, role, privilege } = grant.clone();
     let (object, name) = match object {
-        GrantObject::Relation => (SqlGrantObject::Relation, String::new()),
+        GrantObject::Itself => (SqlGrantObject::Relation, String::new()),
         GrantObject::Column(name) => (SqlGrantObject::Column, name),
         GrantObject::Schema(name) => (SqlGrantObject::Schema, name),
         GrantObject::Files => (SqlGrantObject::Files, String::new()),
@@ -57,7 +57,7 @@ pub(super) fn decode_grants(records: &[SqlGrantEntry]) -> SqlResult<GrantSet> {
     let mut grants = GrantSet::EMPTY;
     for SqlGrantEntry { object, name, role, privilege, state } in records {
         let object = match SqlGrantObject::try_from(*object).map_err(|_| report_invalid("grant"))? {
-            SqlGrantObject::Relation => GrantObject::Relation,
+            SqlGrantObject::Relation => GrantObject::Itself,
             SqlGrantObject::Column => GrantObject::Column(name.clone()),
             SqlGrantObject::Schema => GrantObject::schema(name),
             SqlGrantObject::Files => GrantObject::Files,

@@ -134,7 +134,7 @@ impl CatalogSnapshot {
             if owner == OWNER { &[OWNER, SERVICE_ROLE] } else { &[SERVICE_ROLE] };
         if let Some(sequence) = self.model.sequences.get(key) {
             let mut grants = grant_all(implied, &SEQUENCE_PRIVILEGES);
-            apply_recorded(&mut grants, &sequence.grants, GrantObject::Relation);
+            apply_recorded(&mut grants, &sequence.grants, GrantObject::Itself);
             return grants;
         }
         let mut grants = grant_all(implied, &TABLE_PRIVILEGES);
@@ -144,9 +144,9 @@ impl CatalogSnapshot {
             if relation.schema() != "public" {
                 grants.retain(|(role, _)| role != SERVICE_ROLE);
             }
-            apply_recorded(&mut grants, &table.grants, GrantObject::Relation);
+            apply_recorded(&mut grants, &table.grants, GrantObject::Itself);
         } else if let Some(view) = self.find_view(relation) {
-            apply_recorded(&mut grants, &view.grants, GrantObject::Relation);
+            apply_recorded(&mut grants, &view.grants, GrantObject::Itself);
         } else if is_key(key, "realtime", "messages") {
             apply_recorded(&mut grants, &self.model.grants, GrantObject::Channels);
         } else if is_key(key, "storage", "objects") {

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_ddl::{
-    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, plan_files, render_definitions_file,
+    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, plan_restored_files,
+    render_definitions_file,
 };
 use aerodb_engine::snapshots::NamedSnapshot;
 use aerodb_engine::sql::RowLayout;
@@ -63,6 +64,7 @@ fn plan_definitions(
     returning: &[String],
 ) -> Result<DefinitionPlan, Problem> {
     let mut catalog = stored::read_catalog(after);
+    let in_force = catalog.definitions.clone();
     let saved = snapshot.read_sql();
     release_taken_ids(&mut catalog, returning);
     let mut scripts = stored::render_scripts(&catalog);
@@ -85,7 +87,8 @@ fn plan_definitions(
         shared.push_str(&statement);
     }
     let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
-    let mut plan = plan_files(&catalog, &files).map_err(|it| refuse(&it.error.message))?;
+    let mut plan =
+        plan_restored_files(&catalog, &files, &in_force).map_err(|it| refuse(&it.error.message))?;
     let planned = stored::apply_plan(&catalog, &plan);
     let is_new = |it: &&proto::SqlSequence| !catalog.definitions.sequences.contains(it);
     if let Some(sequence) = planned.definitions.sequences.iter().find(is_new)

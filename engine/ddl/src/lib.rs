@@ -83,7 +83,7 @@ pub use planning::upgrade::{
 };
 pub use planning::{
     CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection,
-    apply_plan, plan_earlier_files, plan_files, plan_statements,
+    apply_plan, plan_earlier_files, plan_files, plan_restored_files, plan_statements,
 };
 pub use rendering::settings::POSTGRES_RULES_ON;
 pub use rendering::{render_definitions_file, render_table_file};

@@ -3,6 +3,7 @@
 
 use aerodb_sql::FullName;
 
+use super::roles::RoleSet;
 use super::{AnnotationKind, DefinitionModel, ObjectName, ObjectPart};
 
 impl DefinitionModel {
@@ -66,16 +67,20 @@ impl DefinitionModel {
         }
     }
 
-    /// Copies from `stored` what project files do not say about roles. An owner that the files omit
-    /// is kept without its login, so that its code never becomes that of `postgres`.
-    pub(crate) fn inherit_logins(&mut self, stored: &Self) {
+    /// Keeps each owner that project files omit, without its login, so that its code never becomes
+    /// that of `postgres`.
+    pub(crate) fn inherit_owners(&mut self, stored: &Self) {
         for (object, owner) in stored.list_owners() {
             if self.has_object(object, None) && self.find_owner(object) == Some(owner) {
                 self.roles.edit(owner, |role| role.is_created = true);
             }
         }
-        for name in stored.roles.names() {
-            let known = stored.roles.get(name);
+    }
+
+    /// Copies from `stored` what project files do not say about roles.
+    pub(crate) fn inherit_logins(&mut self, stored: &RoleSet) {
+        for name in stored.names() {
+            let known = stored.get(name);
             if self.roles.contains(name) {
                 self.roles.edit(name, |role| {
                     role.password.clone_from(&known.password);

@@ -33,6 +33,7 @@ use aerodb_sql::{SessionZone, SqlError, contain_panics};
 use crate::commands::ownership::DefinitionAuthor;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
+use crate::derivation::codec::decode_roles;
 use crate::model::CopyOnWrite;
 use catalog_provider::install_system_catalog;
 use changes::plan_changes;
@@ -183,7 +184,17 @@ pub fn plan_files(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],
 ) -> Result<DefinitionPlan, DefinitionError> {
-    plan_replacement(stored, files, None)
+    plan_replacement(stored, files, None, &stored.definitions)
+}
+
+/// Like [`plan_files`], for a catalog whose shared definitions a restore has reduced to their
+/// `source`. That has no passwords, so logins come from `in_force`, the cluster's shared record.
+pub fn plan_restored_files(
+    stored: &StoredCatalog,
+    files: &[SqlFile<'_>],
+    in_force: &SqlDefinitions,
+) -> Result<DefinitionPlan, DefinitionError> {
+    plan_replacement(stored, files, None, in_force)
 }
 
 /// Like [`plan_files`], for reverting to earlier definitions. `origins` maps tables to the stored
@@ -194,7 +205,7 @@ pub fn plan_earlier_files(
     files: &[SqlFile<'_>],
     origins: &CollectionOrigins,
 ) -> Result<DefinitionPlan, DefinitionError> {
-    plan_replacement(stored, files, Some(origins))
+    plan_replacement(stored, files, Some(origins), &stored.definitions)
 }
 
 /// Implements [`plan_earlier_files`] if there are `revert_origins`, and otherwise [`plan_files`].
@@ -202,6 +213,7 @@ fn plan_replacement(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],
     revert_origins: Option<&CollectionOrigins>,
+    in_force: &SqlDefinitions,
 ) -> Result<DefinitionPlan, DefinitionError> {
     let no_origins = CollectionOrigins::new();
     let origins = revert_origins.unwrap_or(&no_origins);
@@ -234,7 +246,10 @@ fn plan_replacement(
                 reader.model.inherit_key_order(Some(&old.model));
                 reader.model.lenient_helpers.clone_from(&old.model.lenient_helpers);
                 reader.model.inherit_stored(&old.model, origins);
-                reader.model.inherit_logins(&old.model);
+                reader.model.inherit_owners(&old.model);
+                if let Some(shared) = &in_force.declaration {
+                    reader.model.inherit_logins(&decode_roles(&shared.read_access().roles)?);
+                }
                 if revert_origins.is_none() {
                     reader.model.record_new_sequence_types(&old.model);
                 }

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_proto::AccessForm;
+use aerodb_proto::{AccessForm, SqlPassword};
 use aerodb_sql::FullName;
 
 use super::*;
+use crate::commands::ownership::DefinitionAuthor;
 use crate::export::{diff_catalogs, plan_dump};
 use crate::model::{ObjectName, ObjectPart, PartKind};
 use crate::planning::load::load_stored;
@@ -150,6 +151,27 @@ fn both_forms_of_roles_and_grants_convert_into_each_other() {
             );
         }
     }
+}
+
+#[test]
+fn restoring_the_type_of_a_table_keeps_logins() {
+    let author = DefinitionAuthor::Owner(|_| SqlPassword::default());
+    let empty = StoredCatalog { author, ..StoredCatalog::default() };
+    let plan = try_plan(&empty, "create role app login password 'a long password'").unwrap();
+    let stored = crate::apply_plan(&empty, &plan);
+    let list_roles = |shared: &SqlDefinitions| {
+        shared.declaration.as_ref().unwrap().read_access().into_owned().roles
+    };
+    assert!(list_roles(&stored.definitions).iter().any(|role| role.password.is_some()));
+
+    let mut restored = stored.clone();
+    restored.definitions.source.push_str("\ncreate type public.mood as enum ('calm');\n");
+    restored.definitions.declaration = None;
+    let files = [SqlFile { name: "_sql", content: &restored.definitions.source }];
+    let plan = crate::plan_restored_files(&restored, &files, &stored.definitions).unwrap();
+    let planned = plan.definitions.unwrap();
+    assert_eq!(list_roles(&planned), list_roles(&stored.definitions));
+    assert_eq!(planned.login_access, stored.definitions.login_access);
 }
 
 #[test]

@@ -103,7 +103,7 @@ fn encode_role(name: &str, role: &Role) -> SqlRoleDeclaration {
     }
 }
 
-pub(super) fn decode_roles(records: &[SqlRoleDeclaration]) -> SqlResult<RoleSet> {
+pub(crate) fn decode_roles(records: &[SqlRoleDeclaration]) -> SqlResult<RoleSet> {
     let mut roles = RoleSet::default();
     for record in records {
         let SqlRoleDeclaration {

@@ -10,6 +10,7 @@ mod shared;
 mod tables;
 mod translations;
 
+pub(crate) use access::decode_roles;
 pub(crate) use elements::{decode_name, encode_policy};
 pub(crate) use identities::{decode_identities, decode_object, encode_identity};
 pub(crate) use shared::{decode_shared, encode_shared};

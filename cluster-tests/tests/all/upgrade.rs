@@ -290,13 +290,6 @@ async fn grants_of_0_3_0_are_converted_although_the_leader_is_killed() -> anyhow
     cluster.define_sql("alter database postgres set aerodb.postgres_rules = on").await?;
     cluster.define_sql(OLDER_TABLE).await?;
     cluster.define_sql(GRANTED_TABLES).await?;
-    // These fill the first command of the conversion, which takes tables in alphabetical order.
-    let columns: Vec<_> = (0..150).map(|number| format!("c{number:059} text")).collect();
-    for number in 0..8 {
-        cluster
-            .define_sql(&format!("create table padding_{number} ({})", columns.join(", ")))
-            .await?;
-    }
     let user = json!({ "email": "ann@example.com", "password": "a long password 7" });
     let session = cluster.client(1).with_token(None).post("/auth/v1/signup", &user).await?.ok()?;
     let token = session.body["access_token"].as_str().unwrap();

@@ -8,7 +8,7 @@ use aerodb_proto::{
     AccessForm, ChangeSql, ChangeSqlTable, Collection, FEATURE_LEVEL_11, SqlDefinitions,
 };
 
-use super::steps::{UpgradeCommand, UpgradeStep, append_step};
+use super::steps::{UpgradeCommand, UpgradeStep};
 use aerodb_api_core::state::ApiState;
 
 /// Whether there are records to convert, and every node can read the result.
@@ -30,7 +30,8 @@ fn is_table_released(collection: &Collection) -> bool {
         && declaration.is_some_and(|it| it.access_form() == AccessForm::Released)
 }
 
-/// Plans the steps for the tables, and then one for the definitions outside tables.
+/// Plans a step for each table, and then one for the definitions outside tables. A command that
+/// locked several tables could deadlock with a client's transaction, which would be the victim.
 pub(super) fn plan_steps(view: &StateView) -> Vec<UpgradeStep> {
     let build_step = |records| UpgradeStep {
         command: UpgradeCommand { records, ..UpgradeCommand::default() },
@@ -44,10 +45,7 @@ pub(super) fn plan_steps(view: &StateView) -> Vec<UpgradeStep> {
         }
         let change =
             ChangeSqlTable { collection: collection.name.clone(), table, requires_empty: false };
-        append_step(
-            &mut steps,
-            build_step(ChangeSql { tables: vec![change], ..ChangeSql::default() }),
-        );
+        steps.push(build_step(ChangeSql { tables: vec![change], ..ChangeSql::default() }));
     }
     let mut definitions = view.sql_definitions();
     if are_definitions_released(&definitions)

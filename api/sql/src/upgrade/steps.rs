@@ -99,7 +99,7 @@ impl UpgradeStep {
 }
 
 /// Adds the step for a table to the last of `steps` if possible, and otherwise after it.
-pub(super) fn append_step(steps: &mut Vec<UpgradeStep>, step: UpgradeStep) {
+fn append_step(steps: &mut Vec<UpgradeStep>, step: UpgradeStep) {
     match steps.last_mut() {
         Some(last) if last.can_join(&step) => {
             last.command.records.tables.extend(step.command.records.tables);

@@ -336,7 +336,7 @@ impl SqlSession<'_> {
             ("old_record".into(), change.old.to_json()?),
         ]);
         let argument_bytes: usize = arguments.iter().map(String::len).sum();
-        self.meter.count_request(argument_bytes + body.measure().0)?;
+        self.meter.count_message(argument_bytes + body.measure().0)?;
         self.host.enqueue_request(HttpRequest {
             url: argument(0, "").to_owned(),
             method: argument(1, "POST").to_owned(),

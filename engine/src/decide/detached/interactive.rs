@@ -214,14 +214,20 @@ impl OpenTransaction {
     pub fn needs_hidden_steps(&self) -> bool {
         let Some(active) = &self.0 else { return false };
         let overlay = &active.run.context.decider.overlay;
-        !overlay.hidden.is_empty() || overlay.measure_large_commit().is_some()
+        // Messages are staged only then, and can make the commit a large one.
+        !overlay.hidden.is_empty()
+            || !overlay.messages.is_empty()
+            || overlay.measure_large_commit().is_some()
     }
 
     /// Whether the transaction has changes to rows or definitions that are not rolled back.
     pub fn has_writes(&self) -> bool {
         let Some(active) = &self.0 else { return false };
         let overlay = &active.run.context.decider.overlay;
-        overlay.staged_count() > 0 || !overlay.hidden.is_empty() || overlay.has_staged_catalog()
+        overlay.staged_count() > 0
+            || !overlay.hidden.is_empty()
+            || !overlay.messages.is_empty()
+            || overlay.has_staged_catalog()
     }
 
     /// Whether the latest statement has asked for an advisory lock, even without getting it.

@@ -45,7 +45,8 @@ impl Overlay {
         // Until rows are spilled, deferred checks share them with the overlay.
         let deferred_bytes =
             if self.hidden.is_empty() { 0 } else { self.sql.deferred.measure_memory() };
-        self.staged_bytes + loaded_bytes + records * RECORD_BYTES + deferred_bytes
+        let queued_bytes = deferred_bytes + self.messages.measure_memory();
+        self.staged_bytes + loaded_bytes + records * RECORD_BYTES + queued_bytes
     }
 
     /// Copies the documents and the undo log. A savepoint must have started the log already.

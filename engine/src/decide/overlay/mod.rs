@@ -15,6 +15,7 @@ pub(super) mod earlier_keys;
 mod effects;
 pub(super) mod index_entries;
 mod lock_targets;
+mod messages;
 mod outcomes;
 mod own_marks;
 mod pending_columns;
@@ -57,6 +58,8 @@ use crate::storage::state::{INDEX, META, keys};
 use changed_keys::ChangedKeys;
 pub(super) use checkpoint::{CatalogSavepoint, OverlayCheckpoint};
 pub(super) use cursor_snapshots::CursorSnapshot;
+use messages::HeldMessages;
+pub(super) use messages::{HeldMessage, MessageQueue, MessageTotals};
 pub(super) use own_marks::{OwnSteps, StepSummary};
 use quota::{CollectionSizes, StagedVersions};
 pub(super) use spill::{LOCKED_MEMORY_DIVISOR, SpillState};
@@ -96,6 +99,7 @@ pub(super) struct Overlay {
     /// The hidden steps of the transaction that is running or committing.
     pub(super) hidden: OwnSteps,
     pub(super) spill: SpillState,
+    pub(super) messages: HeldMessages,
     catalog: Arc<Catalog>,
     staged_catalog: Option<Catalog>,
     /// The bodies that pending documents had before the staged column changes.
@@ -185,6 +189,7 @@ impl Overlay {
             sql: OverlaySql::default(),
             hidden: OwnSteps::default(),
             spill: SpillState::default(),
+            messages: HeldMessages::default(),
             locks: CommandLocks::new(LockTable::new(meta.revision)),
             next_collection_id,
             decided_collection_id: next_collection_id,

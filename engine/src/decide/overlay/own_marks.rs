@@ -8,9 +8,9 @@ use aerodb_proto::Effect;
 use aerodb_sql::LockMode;
 use prost::Message;
 
-use super::Overlay;
 use super::transfer::{indexes_stamps, needs_reindexing_at_commit};
 use super::truncation::ClearedBase;
+use super::{MessageQueue, Overlay};
 use crate::catalog::Catalog;
 use crate::catalog::marks::RevisionMarks;
 use crate::catalog::sql::stores_messages;
@@ -27,9 +27,6 @@ use crate::storage::state::{META, collection_counts};
 
 /// A table is marked if it has at least this fraction of the changes in memory.
 const MARKED_SHARE_DIVISOR: usize = 100;
-/// A commit carries the messages of a queue itself, up to this fraction of a large write. A mark
-/// delays all other senders until the steps of every table are applied.
-const MARKED_QUEUE_DIVISOR: usize = 4;
 
 /// What a step has done.
 #[derive(Clone, Copy, Default)]
@@ -190,9 +187,7 @@ impl Overlay {
         let Some(mut sizes) = self.measure_large_commit() else { return Vec::new() };
         sizes.retain(|id, _| !self.hidden.has_marked(*id));
         let bytes_min = self.choose_remainder_bytes() / sizes.len().max(1);
-        sizes.retain(|id, bytes| *bytes >= bytes_min && self.can_mark_for_commit(*id));
-        let queue_bytes_min = self.limits().large_bytes_max / MARKED_QUEUE_DIVISOR;
-        sizes.retain(|id, bytes| !self.is_message_queue(*id) || *bytes >= queue_bytes_min);
+        sizes.retain(|id, bytes| *bytes >= bytes_min && self.can_mark(*id));
         sizes.into_keys().collect()
     }
 
@@ -228,8 +223,9 @@ impl Overlay {
     /// Waits for the marks of others on everything that the commit changes, and keeps new ones
     /// away. If the rows are too large for one log entry, marks their tables.
     pub(in crate::decide) fn lock_for_commit(&mut self) -> Result<(), DecideError> {
-        let large = self.choose_tables_for_commit();
-        let mut changed = BTreeSet::new();
+        let mut large = self.choose_tables_for_commit();
+        large.extend(MessageQueue::ALL.into_iter().filter_map(|it| self.find_stepped_queue(it)));
+        let mut changed: BTreeSet<u32> = large.iter().copied().collect();
         changed.extend(self.staged.keys().map(|(collection, _)| *collection));
         if let Some(staged) = &self.staged_catalog {
             let redefined = self.catalog.iter().filter(|it| staged.by_id(it.id) != Some(*it));

@@ -18,7 +18,7 @@ use super::checkpoint::RECORD_BYTES;
 use super::effects::describe_write;
 use super::own_marks::StepSummary;
 use super::write_log::{LogPosition, LoggedWrite};
-use super::{Overlay, StagedDocument};
+use super::{MessageQueue, Overlay, StagedDocument};
 use crate::base::hash_maps::DocKey;
 use crate::decide::base::error::DecideError;
 use crate::decide::hidden::{ENTRY_BYTES_MAX, MEASURED_BYTES_MIN, STEP_BYTES, STEP_ROWS_MAX};
@@ -47,7 +47,7 @@ pub(in crate::decide) struct SpillState {
     pub(in crate::decide) disk: Option<Arc<dyn SpoolDisk>>,
     /// The term, revision and time at which the transaction began.
     pub(super) term: u64,
-    pub(super) first_revision: u64,
+    pub(in crate::decide) first_revision: u64,
     pub(super) provisional_ms: u64,
     /// The statement's snapshot without the transaction's steps, if they have been added to it.
     pub(super) committed_view: Option<Arc<StateView>>,
@@ -101,7 +101,7 @@ impl StagedDocument {
 }
 
 impl Overlay {
-    fn choose_spill_bytes(&self) -> usize {
+    pub(super) fn choose_spill_bytes(&self) -> usize {
         SPILL_BYTES.min(self.limits().transaction_memory_rows_max.saturating_mul(TYPICAL_ROW_BYTES))
     }
 
@@ -212,6 +212,7 @@ impl Overlay {
         }
         self.start_log();
         self.spill_rows(0, SpilledRows::All);
+        MessageQueue::ALL.into_iter().try_for_each(|queue| self.spill_messages(queue))?;
         self.read_own_steps()?;
         self.hidden.audited = audit::count_hidden_writes(self)?;
         Ok(())
@@ -268,7 +269,7 @@ impl Overlay {
     }
 
     /// The effect that stores a row, or `None` if the row was inserted and deleted again.
-    fn describe_row(
+    pub(super) fn describe_row(
         &self,
         (collection, id): &DocKey,
         staged: &StagedDocument,

@@ -12,6 +12,7 @@ use aerodb_sql::{AccessedObject, RowVisibility};
 use super::Overlay;
 use super::checkpoint::RECORD_BYTES;
 use super::earlier_keys::EarlierKeyCache;
+use super::messages::MessageTotals;
 use super::spill::measure_body;
 use crate::base::hash_maps::DocRef;
 use crate::query::view::StateView;
@@ -77,11 +78,12 @@ pub(in crate::decide) struct LogPosition {
     pub(in crate::decide) writes: usize,
 }
 
-/// A savepoint: the extent of the undo log, the hidden steps and the staged documents.
+/// A savepoint: the extent of the undo log, the hidden steps, the messages and the staged documents.
 #[derive(Clone, Copy)]
 pub(in crate::decide) struct OverlaySavepoint {
     pub(in crate::decide) position: LogPosition,
     hidden_steps: usize,
+    messages: [MessageTotals; 2],
     documents: usize,
     bytes: usize,
 }
@@ -210,6 +212,7 @@ impl Overlay {
                 writes: self.log.writes.len(),
             },
             hidden_steps: self.hidden.steps.len(),
+            messages: self.messages.totals,
             documents: self.staged.len(),
             bytes: self.staged_bytes,
         }
@@ -218,6 +221,7 @@ impl Overlay {
     /// Undoes what the command has staged since `savepoint`. Later savepoints become invalid.
     pub(in crate::decide) fn roll_back_to(&mut self, savepoint: OverlaySavepoint) {
         self.roll_back_steps(savepoint.hidden_steps);
+        self.messages.roll_back_to(savepoint.messages);
         if savepoint.position.writes < self.log.writes.len() {
             self.log.earlier_keys.get_mut().clear();
         }

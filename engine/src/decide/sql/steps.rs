@@ -6,11 +6,13 @@ use aerodb_proto::{
 use aerodb_sql::{SessionState, SqlError, SqlMeter, SqlState, TriggerMode};
 use prost::Message;
 
+use super::host::stage_system_document;
 use super::{run_request, stage_system_write, with_host};
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
-use crate::decide::overlay::Overlay;
+use crate::decide::overlay::{HeldMessage, MessageQueue, Overlay};
+use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
 use crate::query::sql::{NoticeLog, SqlOrigin, read_result_part, transfer_segment};
 
@@ -190,13 +192,28 @@ fn report_statistics(overlay: &mut Overlay, request: &RunSql, results: &[SqlResu
     }
 }
 
-/// Checks the deferred constraints and stages `audit`. Both can wait for locks, so an interactive
-/// transaction does this in a step before its commit.
+/// Stages the messages that the transaction holds for `queue`, unless they need hidden steps.
+fn stage_messages(writer: &mut OverlayWriter<'_>, queue: MessageQueue) -> Result<(), DecideError> {
+    let count = writer.overlay.messages.measure(queue).count;
+    if count == 0 || writer.overlay.find_stepped_queue(queue).is_some() {
+        return Ok(());
+    }
+    let target = TargetCollection::find_any(writer.overlay, queue.name(), "retry")?;
+    for position in 0..count {
+        let HeldMessage { id, fields } = writer.overlay.messages.read(queue, position)?;
+        stage_system_document(writer, &target, (id, fields), None)?;
+    }
+    Ok(())
+}
+
+/// Checks the deferred constraints, and stages messages and `audit`. All can wait for locks, so an
+/// interactive transaction does this in a step before its commit.
 pub(in crate::decide) fn run_last_step(
     writer: &mut OverlayWriter<'_>,
     audit: Option<&SystemWrite>,
 ) -> Result<(), DecideError> {
     writer.check_deferred_constraints()?;
+    MessageQueue::ALL.into_iter().try_for_each(|queue| stage_messages(writer, queue))?;
     audit.map_or(Ok(()), |write| stage_system_write(writer, write).map(drop))
 }
 

@@ -1,9 +1,10 @@
-//! Triggers, foreign key actions, deferred checks and results that overflow to files.
+//! Triggers, foreign key actions, deferred checks, messages and results that overflow to files.
 
 use anyhow::{Result, ensure};
 use futures::TryStreamExt;
 
-use super::{OK, SpillFixture, expect};
+use super::super::messages::listen;
+use super::{OK, SOON, SpillFixture, expect};
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
@@ -74,4 +75,23 @@ async fn copy_to_after_a_write_exceeds_one_response() -> Result<()> {
     // The spool of the result is free for parameters again.
     ensure!(client.execute("delete from notes where id > $1", &[&50_i32]).await? == 150);
     expect(&client, "commit; select count(*) from notes", "50").await
+}
+
+#[tokio::test]
+async fn notifications_arrive_in_order_after_a_commit_in_steps() -> Result<()> {
+    let fixture = SpillFixture::start(1).await?;
+    let (_listener, mut payloads) = listen(&fixture.login.url(fixture.cluster.node(1))).await?;
+    let client = fixture.connect().await?;
+    // Together they exceed the 12 MiB that a commit carries itself.
+    let send = "select pg_notify('jobs', rpad(n::text, 7900)) from generate_series(1, 1600) n";
+    let undone = "savepoint s; select pg_notify('jobs', repeat('x', 7900)); rollback to s";
+    for script in ["begin; insert into notes values (1)", undone, send] {
+        client.batch_execute(script).await?;
+    }
+    fixture.spill(&client, "commit").await?;
+    for number in 1..=1600 {
+        let payload = tokio::time::timeout(SOON, payloads.recv()).await?.unwrap_or_default();
+        ensure!(payload.trim_end().parse() == Ok(number), "notification {number} differs");
+    }
+    Ok(())
 }

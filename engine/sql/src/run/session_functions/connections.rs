@@ -36,7 +36,7 @@ fn notify(context: &mut SessionCall<'_, '_>, arguments: &[SqlValue]) -> SqlResul
         session.refuse_other_authors("notify")?;
     }
     if session.host.send_notification(channel, payload)? {
-        session.meter.count_request(channel.len() + payload.len())?;
+        session.meter.count_message(channel.len() + payload.len())?;
     } else {
         session.meter.spend(channel.len() + payload.len())?;
     }

@@ -45,7 +45,7 @@ fn enqueue(
         bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "the URL and the timeout must not be null")
     };
     let (body, parameters, headers) = (body.to_json()?, rest[0].to_json()?, rest[1].to_json()?);
-    context.meter().count_request(url.len() + body.measure().0 + SqlValue::count_bytes(rest))?;
+    context.meter().count_message(url.len() + body.measure().0 + SqlValue::count_bytes(rest))?;
     let request = HttpRequest {
         method: method.to_owned(),
         url: url.to_string(),

@@ -24,7 +24,7 @@ fn send_message(context: &mut SessionCall<'_, '_>, a: &[SqlValue]) -> SqlResult<
             if (1..=EVENT_BYTES_MAX).contains(&event.len())
                 && (1..=TOPIC_BYTES_MAX).contains(&topic.len()) =>
         {
-            session.meter.count_request(SqlValue::count_bytes(a))?;
+            session.meter.count_message(SqlValue::count_bytes(a))?;
             let (payload, is_private) = (a[0].to_json()?, a[3] != Bool(false));
             let message = ChannelMessage { topic, event, payload, is_private };
             return session.host.enqueue_broadcast(&message).map(|()| Null);

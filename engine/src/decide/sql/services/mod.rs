@@ -1,5 +1,6 @@
 //! Stages what SQL asks of other services: jobs, notifications, HTTP requests, users and secrets.
 
+mod backlog;
 pub(super) mod cron;
 pub(super) mod delayed_jobs;
 pub(super) mod notifications;

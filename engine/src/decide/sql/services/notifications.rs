@@ -5,6 +5,7 @@ use aerodb_sql::{SqlHost, TransactionHost};
 
 use crate::base::time::rfc3339;
 use crate::catalog::sql::SQL_NOTIFICATIONS;
+use crate::decide::overlay::{HeldMessage, MessageQueue};
 use crate::decide::sql::host::{HostError, OverlayHost, stage_system_document};
 use crate::decide::sql::staging::check_unspilled_memory;
 use crate::decide::write::target::TargetCollection;
@@ -48,11 +49,14 @@ impl OverlayHost<'_, '_> {
         let elapsed_micros = 0;
         let clock_micros = self.advance_clock(self.now_micros() + elapsed_micros);
         let id = format!("{clock_micros:017}-{:016x}", u64::from_be_bytes(suffix));
-        let existing = None;
-        stage_system_document(self.writer, &target, (id, fields.to_bytes()), existing)?;
-        // No limit on written rows bounds the notifications of such a transaction.
-        if self.writer.overlay.spill.is_allowed {
-            check_unspilled_memory(self.writer.overlay.measure_memory())?;
+        let fields = fields.to_bytes();
+        let overlay = &mut *self.writer.overlay;
+        if overlay.spill.is_allowed {
+            overlay.hold_message(MessageQueue::Notifications, HeldMessage { id, fields })?;
+            check_unspilled_memory(overlay.measure_memory())?;
+        } else {
+            let existing = None;
+            stage_system_document(self.writer, &target, (id, fields), existing)?;
         }
         Ok(())
     }

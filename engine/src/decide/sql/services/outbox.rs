@@ -4,16 +4,16 @@
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
 
-use crate::catalog::sql::{OUTBOX_COLLECTION, to_refusal};
+use super::backlog::REQUEST_BYTES_MAX;
+use crate::catalog::sql::OUTBOX_COLLECTION;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
-use crate::decide::overlay::Overlay;
+use crate::decide::overlay::{HeldMessage, MessageQueue, Overlay};
 use crate::decide::sql::host::{HostError, OverlayHost, stage_system_document};
 use crate::decide::sql::staging::check_unspilled_memory;
 use crate::document::json;
 use crate::planted;
 use crate::prepare::{self, SystemCollection};
-use crate::storage::state;
 
 /// The jobs of HTTP requests from SQL. They have their own outbox, so that a backlog does not delay
 /// authentication emails.
@@ -32,15 +32,8 @@ pub const SQL_HTTP_JOB: &str = "sql_http";
 pub const SQL_BROADCAST_JOB: &str = "sql_broadcast";
 
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
-/// The maximum size of one job.
-const REQUEST_BYTES_MAX: usize = 256 << 10;
 /// Each row of a native write raises its command's limit on requests by this much.
 const ROW_REQUESTS_MAX: u64 = 2;
-/// The permanently failed jobs that the API's worker retains. They do not count as backlog.
-const FAILED_JOBS_MAX: u64 = 1_000;
-/// The maximum number and total size of queued jobs, including an allowance for failed ones.
-const BACKLOG_JOBS_MAX: u64 = 100_000 + FAILED_JOBS_MAX;
-const BACKLOG_BYTES_MAX: u64 = (1 << 30) + FAILED_JOBS_MAX * REQUEST_BYTES_MAX as u64;
 const TIMEOUT_MS_MAX: i64 = 30_000;
 /// The ID that SQL gets for a request is the revision times this, plus the request's position.
 const IDS_PER_REVISION: u64 = 100_000;
@@ -139,7 +132,7 @@ impl OverlayHost<'_, '_> {
                 "the transaction queues more than {requests_max} HTTP requests or messages: split it"
             )));
         }
-        if position == 0 {
+        if position == 0 && !self.has_held_jobs() {
             self.check_backlog()?;
         }
         let now_ms = self.writer.stamp.time_ms;
@@ -159,7 +152,12 @@ impl OverlayHost<'_, '_> {
                 format!("invalid HTTP request: {error}"),
             )
         };
-        self.requests.push(job.map_err(invalid)?.to_bytes());
+        let fields = job.map_err(invalid)?.to_bytes();
+        if self.writer.overlay.spill.is_allowed {
+            self.hold_job(fields)?;
+        } else {
+            self.requests.push(fields);
+        }
         let locks = &self.writer.overlay.locks;
         if locks.is_transaction() {
             return Ok((INTERACTIVE_ID_BASE + locks.table.allocate_number()).cast_signed());
@@ -169,12 +167,27 @@ impl OverlayHost<'_, '_> {
         Ok(id.wrapping_add(base) as i64)
     }
 
+    fn has_held_jobs(&self) -> bool {
+        self.writer.overlay.messages.measure(MessageQueue::Outbox).count > 0
+    }
+
+    /// Keeps a job until the commit, in a transaction that can queue any number of them.
+    fn hold_job(&mut self, fields: Vec<u8>) -> Result<(), HostError> {
+        let revision = self.writer.stamp.revision;
+        let overlay = &mut *self.writer.overlay;
+        let earlier = overlay.messages.measure(MessageQueue::Outbox);
+        let id = if overlay.has_bulk_messages(MessageQueue::Outbox) {
+            overlay.format_bulk_id(earlier)
+        } else {
+            format!("{revision:016}{}{:08}", overlay.describe_origin(), earlier.count)
+        };
+        let fields = overlay.seal_job(&id, fields)?;
+        overlay.hold_message(MessageQueue::Outbox, HeldMessage { id, fields })?;
+        Ok(check_unspilled_memory(overlay.measure_memory())?)
+    }
+
     fn check_backlog(&self) -> Result<(), HostError> {
-        let overlay = &*self.writer.overlay;
-        let Some(outbox) = overlay.catalog().get(SQL_OUTBOX.name) else { return Ok(()) };
-        let snapshot = overlay.snapshot();
-        let counts = state::collection_counts(&|key| snapshot.get(state::META, key), outbox.id)?;
-        if counts.documents < BACKLOG_JOBS_MAX && counts.bytes < BACKLOG_BYTES_MAX {
+        if !self.writer.overlay.is_outbox_full()? {
             return Ok(());
         }
         // `WHEN OTHERS` can catch this, so that an application can write without its webhook.
@@ -182,8 +195,11 @@ impl OverlayHost<'_, '_> {
         Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).into())
     }
 
-    /// Stages the jobs that the run has queued.
+    /// Stages the jobs that the run has queued. Held jobs only need their collection to exist.
     pub(in crate::decide::sql) fn stage_requests(&mut self) -> Result<(), DecideError> {
+        if self.has_held_jobs() {
+            self.ensure_collection(&SQL_OUTBOX)?;
+        }
         if self.requests.is_empty() {
             return Ok(());
         }
@@ -197,10 +213,6 @@ impl OverlayHost<'_, '_> {
             state.request_count += 1;
             let fields = self.writer.overlay.seal_job(&id, fields)?;
             stage_system_document(self.writer, &target, (id, fields), None)?;
-        }
-        if self.writer.overlay.spill.is_allowed {
-            let checked = check_unspilled_memory(self.writer.overlay.measure_memory());
-            return checked.map_err(|error| to_refusal(&error).into());
         }
         // Limit the total here, because the triggers of one command run in many sessions, each with
         // its own memory limit. The factor of 2 allows for the old versions of staged rows.

@@ -201,6 +201,9 @@ fn messages_beyond_a_large_write_commit_in_steps_and_block_no_sender_before() {
         clients.leader.submit(&creation.command(None));
         clients.play(&format!(
             "a select {send} from generate_series(1, 200) g
+             a savepoint
+             a select {send} from generate_series(1, 50) g
+             a undo
              a insert into c select g::text, g, g from generate_series(3, 200) g
              b select {send} from generate_series(1, 1) g
              b commit
@@ -230,5 +233,31 @@ fn rows_with_an_indexed_system_field_leave_memory_beyond_a_large_write() {
          a commit
          http select count(*) from c where n = 0 => [[199]]",
     );
+    clients.finish();
+}
+
+#[test]
+fn bulk_jobs_keep_their_order_and_do_not_count_as_backlog() {
+    use crate::storage::state::{DOC, keys};
+
+    let mut clients = TestClients::with_small_large_writes();
+    let creation = crate::prepare::SystemWrite::new().create(&crate::decide::SQL_OUTBOX).unwrap();
+    clients.leader.submit(&creation.command(None));
+    let send = "a select net.http_post('https://example.invalid/' || g || '/') \
+                from generate_series(1, 120) g \n a commit";
+    clients.play(send);
+    let overlay = &clients.leader.decider.overlay;
+    let outbox = overlay.catalog().get(crate::decide::SQL_OUTBOX.name).unwrap().id;
+    {
+        let stored = overlay.snapshot();
+        let from = keys::collection_prefix(outbox);
+        let mut jobs = stored.scan(DOC, &from, &keys::collection_end(outbox), false);
+        for number in 1..=120 {
+            let (_, job) = jobs.next().unwrap().unwrap();
+            assert!(String::from_utf8_lossy(job).contains(&format!("invalid/{number}/")));
+        }
+    }
+    clients.play(send);
+    assert_eq!(clients.leader.decider.overlay.measure_bulk_jobs(outbox).unwrap().count, 2 * 119);
     clients.finish();
 }

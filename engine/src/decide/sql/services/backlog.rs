@@ -1,0 +1,76 @@
+//! Limits the jobs that wait in the SQL outbox.
+//!
+//! One backfill can commit more jobs than the limit, which must not fail the writes of others. Its
+//! later jobs therefore have *bulk IDs*, which state how much it had queued before them. Jobs run
+//! in order, so its last ID remains, and raises the limit, until its backlog is gone.
+
+use crate::catalog::sql::OUTBOX_COLLECTION;
+use crate::decide::overlay::{MessageTotals, Overlay};
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::{self, DOC, META, keys};
+
+/// The maximum size of one job.
+pub(super) const REQUEST_BYTES_MAX: usize = 256 << 10;
+/// The permanently failed jobs that the API's worker retains. They do not count as backlog.
+const FAILED_JOBS_MAX: u64 = 1_000;
+/// The maximum number and total size of queued jobs, including an allowance for failed ones.
+const BACKLOG_JOBS_MAX: u64 = 100_000 + FAILED_JOBS_MAX;
+const BACKLOG_BYTES_MAX: u64 = (1 << 30) + FAILED_JOBS_MAX * REQUEST_BYTES_MAX as u64;
+/// It sorts after the other IDs, which start with a digit.
+const BULK_PREFIX: &str = "bulk-";
+/// The maximum number of transactions that raise the limit. Each costs a seek.
+const BULK_TRANSACTIONS_MAX: usize = 16;
+
+/// Returns the prefix that the bulk IDs of one transaction share, and the totals in `id`.
+fn parse_bulk_id(id: &[u8]) -> Option<(&str, MessageTotals)> {
+    let (rest, bytes) = str::from_utf8(id).ok()?.rsplit_once('-')?;
+    let (transaction, count) = rest.rsplit_once('-')?;
+    Some((transaction, MessageTotals { count: count.parse().ok()?, bytes: bytes.parse().ok()? }))
+}
+
+fn sum_bulk_jobs(stored: &dyn KvSnapshot, outbox: u32) -> Result<MessageTotals, Error> {
+    let from = keys::doc(outbox, BULK_PREFIX.as_bytes());
+    let mut end = keys::collection_end(outbox);
+    let mut sum = MessageTotals::default();
+    let is_reversed = true;
+    for _ in 0..BULK_TRANSACTIONS_MAX {
+        let mut jobs = stored.scan(DOC, &from, &end, is_reversed);
+        let Some((key, _)) = jobs.next()? else { break };
+        let Some((transaction, totals)) = parse_bulk_id(keys::doc_id(key)) else { break };
+        sum.count += totals.count;
+        sum.bytes += totals.bytes;
+        end = keys::doc(outbox, transaction.as_bytes());
+    }
+    Ok(sum)
+}
+
+impl Overlay {
+    /// The bulk ID of the job that follows the transaction's `earlier` ones.
+    pub(super) fn format_bulk_id(&self, earlier: MessageTotals) -> String {
+        let MessageTotals { count, bytes } = earlier;
+        let revision = self.spill.first_revision;
+        format!("{BULK_PREFIX}{revision:016}{}{count:012}-{bytes}", self.describe_origin())
+    }
+
+    /// By how much large transactions currently raise the limit.
+    pub(in crate::decide) fn measure_bulk_jobs(&self, outbox: u32) -> Result<MessageTotals, Error> {
+        let sum = || sum_bulk_jobs(&*self.snapshot(), outbox);
+        match &self.detached {
+            // Deliveries must not conflict with the sender.
+            Some(run) => run.snapshot.read_unrecorded(sum),
+            None => sum(),
+        }
+    }
+
+    pub(super) fn is_outbox_full(&self) -> Result<bool, Error> {
+        let Some(outbox) = self.catalog().get(OUTBOX_COLLECTION) else { return Ok(false) };
+        let stored = self.snapshot();
+        let counts = state::collection_counts(&|key| stored.get(META, key), outbox.id)?;
+        let exceeds = |exempt: MessageTotals| {
+            counts.documents >= BACKLOG_JOBS_MAX + exempt.count as u64
+                || counts.bytes >= BACKLOG_BYTES_MAX + exempt.bytes as u64
+        };
+        Ok(exceeds(MessageTotals::default()) && exceeds(self.measure_bulk_jobs(outbox.id)?))
+    }
+}

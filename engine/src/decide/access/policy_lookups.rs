@@ -51,6 +51,8 @@ pub(in crate::decide) struct LookupCache {
     position: Cell<usize>,
     /// The revision of the results, if they come from the earlier snapshot of a cursor.
     earlier_revision: Cell<Option<u64>>,
+    /// The `SpillState::change_count` at which the results were computed.
+    spill_count: Cell<u64>,
     /// Whether a policy's SQL predicate was prepared at `position`. Its reads are not tracked, so
     /// any write may invalidate it.
     has_predicates: Cell<bool>,
@@ -65,10 +67,13 @@ struct CachedLookup {
 
 impl LookupCache {
     /// Discards the results, and returns true, if the current statement enters or leaves the
-    /// snapshot of a cursor. The write log does not have the commits in between.
+    /// snapshot of a cursor, or if rows have left memory. The write log does not have these changes.
     pub(in crate::decide) fn follow_snapshot(&self, overlay: &Overlay) -> bool {
         let revision = overlay.earlier_revision();
+        let spill_count = overlay.spill.change_count;
+        let has_spilled = self.spill_count.replace(spill_count) != spill_count;
         let has_changed = self.earlier_revision.replace(revision) != revision
+            || has_spilled
             || (revision.is_some() && self.position.get() != overlay.statement_start());
         if has_changed {
             self.lookups.borrow_mut().clear();

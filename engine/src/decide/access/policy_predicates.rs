@@ -43,8 +43,10 @@ impl StatementLookup<'_> {
         };
         let earlier =
             OverlaySource { visibility: WriteVisibility::BeforeStatement(self.meter), ..scans };
-        let is_written =
-            |collection: u32| self.overlay.list_staged_ids(collection).next().is_some();
+        let is_written = |collection: u32| {
+            self.overlay.hidden.has_marked(collection)
+                || self.overlay.list_staged_ids(collection).next().is_some()
+        };
         let limits = SqlLimits { steps_max, ..SqlLimits::WRITING };
         let session = self.overlay.sql.policy_session.clone();
         let mut run = PredicateRun::new(&earlier, &members, limits, session);

@@ -314,6 +314,7 @@ impl Overlay {
     pub(super) fn queue_step(&mut self, action: StepAction, summary: StepSummary) {
         self.locks.queue_hidden_step(PlannedStep { collection: summary.collection, action });
         self.hidden.steps.push(summary);
+        self.spill.change_count += 1;
         self.spill.is_view_outdated = true;
     }
 
@@ -325,6 +326,7 @@ impl Overlay {
             self.hidden.marks.retain(|_, mark| mark.step < kept_count);
             self.restore_cleared_bases(kept_count);
             self.locks.roll_back_hidden_steps(kept_count);
+            self.spill.change_count += 1;
             self.spill.is_view_outdated = true;
         }
     }

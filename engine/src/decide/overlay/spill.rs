@@ -57,6 +57,8 @@ pub(in crate::decide) struct SpillState {
     pub(in crate::decide) last_revision: Option<u64>,
     /// The number of rows that have left memory.
     pub(in crate::decide) row_count: usize,
+    /// Counts the spills, steps and reverts. Caches that follow the undo log cannot cross one.
+    pub(in crate::decide) change_count: u64,
     /// The size of the effects of all steps so far.
     pub(super) effect_bytes: usize,
     /// The position of the connection's innermost savepoint.
@@ -220,6 +222,7 @@ impl Overlay {
 
     fn spill_rows(&mut self, protected: usize, selection: SpilledRows) -> Vec<DocKey> {
         self.log.earlier_keys.get_mut().clear();
+        self.spill.change_count += 1;
         let writes = self.log.writes.split_off(protected);
         let total_bytes = self.log.measure(protected);
         // Documents are in the order of their first writes.

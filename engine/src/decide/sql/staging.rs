@@ -55,8 +55,8 @@ pub(super) fn check_unspilled_memory(bytes: usize) -> Result<(), SqlError> {
     let message =
         format!("the transaction keeps more than {TRANSACTIONS_BYTES_MAX} bytes in memory");
     let mut error = SqlError::new(sqlstate::OUT_OF_MEMORY, message).with_kind(ErrorKind::Limit);
-    let hint = "Commit more often. Rows stay in memory under row-level security, for deferred \
-                checks, in most system collections, and in tables with an unfinished index.";
+    let hint = "Commit more often. Rows stay in memory before an open savepoint, in most \
+                system collections, and in tables with an unfinished index.";
     error.hint = Some(hint.to_owned());
     Err(error)
 }

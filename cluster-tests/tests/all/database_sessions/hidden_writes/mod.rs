@@ -3,6 +3,7 @@
 
 mod definitions;
 mod differential;
+mod policies;
 mod queues;
 mod readers;
 mod recovery;

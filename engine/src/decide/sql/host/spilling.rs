@@ -13,7 +13,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Whether the stored rows can change now. A row that is being written holds on to its old
-    /// version, and the cached lookups of policies follow the undo log.
+    /// version.
     pub(super) fn can_queue_steps(&self) -> bool {
         let statement = &self.statement;
         self.request.is_some()
@@ -21,8 +21,6 @@ impl OverlayHost<'_, '_> {
             && statement.proposed.is_none()
             && statement.service_row.is_none()
             && !statement.constraints.is_native
-            && self.guard().is_none()
-            && self.assumed.is_none_or(|it| it.guards.iter().all(|guard| guard.get().is_none()))
     }
 
     /// Frees what the transaction no longer needs in memory after it has written a row.

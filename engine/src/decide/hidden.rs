@@ -19,6 +19,7 @@ use super::Decider;
 use super::base::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
 use super::base::{CommitStamp, OperationDecision};
 use super::overlay::index_entries::{IndexFieldReader, compute_changes};
+use super::overlay::{Overlay, has_stamps};
 use crate::base::packed_keys::PackedKeys;
 use crate::catalog::Catalog;
 use crate::document::body;
@@ -56,11 +57,12 @@ pub(super) enum StepAction {
 }
 
 /// The state of the index changes in a step.
-#[derive(Clone, Copy, PartialEq)]
 pub(super) enum StepIndexes {
     Final,
     /// They depend on the step's revision or time.
     Provisional,
+    /// Likewise, in a collection that only this catalog of the transaction defines correctly.
+    Redefined(Arc<Catalog>),
 }
 
 /// How much a transaction has written, up to and including a step.
@@ -175,10 +177,9 @@ impl Decider {
             StepAction::Write { mut effects, provisional_ms, indexes, .. } => {
                 let stamp = CommitStamp { revision, time_ms };
                 stamp_rows(&mut effects, provisional_ms, stamp)?;
-                let mut checked = self.check_hidden_writes(step.collection, &effects);
-                if checked.is_ok() && indexes == StepIndexes::Provisional {
-                    checked = self.reindex_rows(&mut effects, revision);
-                }
+                let checked = self
+                    .check_hidden_writes(step.collection, &effects)
+                    .and_then(|()| self.reindex_rows(&mut effects, revision, &indexes));
                 match checked {
                     Ok(()) => {}
                     Err(DecideError::Failed(error)) => return Err(error),
@@ -256,7 +257,22 @@ impl Decider {
     }
 
     /// Computes the index changes of a step again, now that its rows have `revision` and a time.
-    fn reindex_rows(&self, effects: &mut [Effect], revision: u64) -> Result<(), DecideError> {
+    fn reindex_rows(
+        &self,
+        effects: &mut [Effect],
+        revision: u64,
+        indexes: &StepIndexes,
+    ) -> Result<(), DecideError> {
+        let redefined;
+        let overlay = match indexes {
+            StepIndexes::Final => return Ok(()),
+            StepIndexes::Provisional => &self.overlay,
+            StepIndexes::Redefined(catalog) => {
+                let current = self.engine.current();
+                redefined = Overlay::new(self.engine.clone(), &current.meta, catalog.clone());
+                &redefined
+            }
+        };
         let stored = self.engine.current().store.snapshot();
         let mut reader = IndexFieldReader::default();
         for effect in effects {
@@ -265,13 +281,22 @@ impl Decider {
             let base = stored.get(DOC, &keys::doc(collection, &put.id)).map_err(Error::from)?;
             let base = base.map(|bytes| DocumentRecord::decode(&put.id, bytes));
             let base = base.transpose().map_err(Error::from)?;
-            let base = self.overlay.catalog().upgrade_record(collection, base)?;
+            let base = overlay.catalog().upgrade_record(collection, base)?;
             let now = DocumentRecord::from_put(put, revision).map_err(Error::from)?;
             let id = String::from_utf8_lossy(&put.id);
-            let overlay = &self.overlay;
             let changes =
                 compute_changes(overlay, &mut reader, collection, &id, base.as_ref(), Some(&now))?;
-            put.indexes = changes.indexes;
+            if matches!(indexes, StepIndexes::Provisional) {
+                put.indexes = changes.indexes;
+                continue;
+            }
+            // Only the transaction knows which rows have entries in its new indexes.
+            let all = overlay.catalog().indexes(collection);
+            let is_stamped =
+                |id: u32| all.iter().any(|it| it.definition.id == id && has_stamps(it));
+            put.indexes.retain(|change| !is_stamped(change.index_id));
+            put.indexes.extend(changes.indexes.into_iter().filter(|it| is_stamped(it.index_id)));
+            put.indexes.sort_by_key(|change| change.index_id);
         }
         Ok(())
     }

@@ -197,15 +197,9 @@ impl SqlMeter {
         self.spend(bytes / BYTES_PER_STEP)
     }
 
-    /// Counts an HTTP request, broadcast or notification. A streaming host limits their memory.
+    /// Counts a request, broadcast, notification or job. A streaming host limits their memory.
     pub(crate) fn count_message(&mut self, bytes: usize) -> SqlResult<()> {
         self.count_row_write(bytes)?;
-        self.spend(bytes / BYTES_PER_STEP)
-    }
-
-    /// Counts a request for a delayed job, which the host has to serialize.
-    pub(crate) fn count_request(&mut self, bytes: usize) -> SqlResult<()> {
-        self.count_write(bytes)?;
         self.spend(bytes / BYTES_PER_STEP)
     }
 

@@ -63,7 +63,7 @@ pub(super) use messages::{HeldMessage, MessageQueue, MessageTotals};
 pub(super) use own_marks::{OwnSteps, StepSummary};
 use quota::{CollectionSizes, StagedVersions};
 pub(super) use spill::{LOCKED_MEMORY_DIVISOR, SpillState};
-pub(super) use transfer::StagedWrites;
+pub(super) use transfer::{StagedWrites, has_stamps};
 pub(super) use write_log::OverlaySavepoint;
 use write_log::WriteLog;
 

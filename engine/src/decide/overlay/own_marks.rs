@@ -8,7 +8,7 @@ use aerodb_proto::Effect;
 use aerodb_sql::LockMode;
 use prost::Message;
 
-use super::transfer::{indexes_stamps, needs_reindexing_at_commit};
+use super::transfer::indexes_stamps;
 use super::truncation::ClearedBase;
 use super::{MessageQueue, Overlay};
 use crate::catalog::Catalog;
@@ -120,8 +120,8 @@ impl Overlay {
     }
 
     /// Whether `collection` is marked only when a large write could not hold its rows. Statements
-    /// then read the revisions and times of the steps, and cannot redefine a table that indexes
-    /// those. A mark on accounts also delays sign-ins.
+    /// then read the revisions and times of the steps, and cannot add an index on those.
+    /// A mark on accounts also delays sign-ins.
     pub(in crate::decide) fn prefers_memory(&self, collection: u32) -> bool {
         self.catalog().by_id(collection).is_none_or(|table| table.sql_table.is_none())
             || indexes_stamps(self.catalog(), collection)
@@ -129,9 +129,7 @@ impl Overlay {
 
     /// Whether steps can store the rows of `collection` with correct index entries.
     pub(super) fn can_mark_for_commit(&self, collection: u32) -> bool {
-        self.can_hide_rows(collection)
-            && (!needs_reindexing_at_commit(self.catalog(), collection)
-                || self.can_reindex_steps(collection))
+        self.can_hide_rows(collection) && self.can_index_steps(collection)
     }
 
     /// Refuses definitions after which the steps of a marked table would index provisional
@@ -139,7 +137,7 @@ impl Overlay {
     pub(in crate::decide) fn check_marked_definitions(&self) -> Result<(), DecideError> {
         let catalog = self.catalog();
         for table in self.hidden.list_marked().filter_map(|id| catalog.by_id(id)) {
-            if indexes_stamps(catalog, table.id) && !self.can_reindex_steps(table.id) {
+            if indexes_stamps(catalog, table.id) && !self.can_index_steps(table.id) {
                 let detail = format!(
                     "the transaction has changed too many rows of {:?} to index a system field: \
                      commit the rows first",
@@ -251,6 +249,10 @@ impl Overlay {
         if self.is_inline() {
             return Err(refuse_lost_transaction().into());
         }
+        if self.catalog.by_id(collection).is_none() {
+            // Only this lock reserves the ID of a system collection that the statement has created.
+            self.request_catalog_lock();
+        }
         self.locks.acquire_requested();
         if self.locks.conflict.is_some() {
             return Err(self.locks.stop().into());
@@ -295,6 +297,8 @@ impl Overlay {
         let size = self.count_step_bytes(effects.iter().map(Message::encoded_len).sum());
         let indexes = if self.can_reindex_steps(summary.collection) {
             StepIndexes::Provisional
+        } else if indexes_stamps(self.catalog(), summary.collection) {
+            StepIndexes::Redefined(Arc::new(self.catalog().clone()))
         } else {
             StepIndexes::Final
         };

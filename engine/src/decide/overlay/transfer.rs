@@ -10,11 +10,13 @@ use aerodb_proto::{Effect, IndexChange};
 use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::{DocKey, DocRef, HashMap, IndexMap};
 use crate::catalog::credential::stores_accounts;
+use crate::catalog::delayed_jobs::PENDING_JOBS;
 use crate::catalog::sql::stores_messages;
 use crate::catalog::{Catalog, is_system};
 use crate::decide::base::CommitStamp;
 use crate::decide::write::references::ReferenceEntry;
 use crate::document::body;
+use crate::document::index::CompiledIndex;
 use crate::prepare::SYSTEM_FIELDS;
 use crate::storage::error::Error;
 use crate::storage::state::body::RowStamp;
@@ -53,6 +55,17 @@ fn is_stamp(field: &str) -> bool {
     SYSTEM_FIELDS.contains(&field)
 }
 
+/// Whether `index` contains the revision or a time of its documents.
+pub(in crate::decide) fn has_stamps(index: &CompiledIndex) -> bool {
+    index.members.names().any(is_stamp)
+}
+
+/// Whether steps can write the collection `name`. Of the system collections, only accounts, messages
+/// and delayed jobs qualify: SQL checks their keys, and no commit writes them itself.
+fn accepts_steps(name: &str) -> bool {
+    !is_system(name) || stores_accounts(name) || stores_messages(name) || name == PENDING_JOBS.name
+}
+
 /// Whether the index entries of a collection's documents can change at the commit: they contain the
 /// revision or a time, or the commit itself may write the documents again.
 pub(super) fn needs_reindexing_at_commit(catalog: &Catalog, collection: u32) -> bool {
@@ -66,18 +79,27 @@ pub(super) fn indexes_stamps(catalog: &Catalog, collection: u32) -> bool {
 }
 
 impl Overlay {
-    /// Whether `collection` needs reindexing, and the decide task can do that for a hidden step. It
-    /// knows only committed definitions, and checks no unique values. Of the system collections,
-    /// only accounts and messages qualify: SQL checks their keys, and no commit writes them itself.
-    pub(super) fn can_reindex_steps(&self, collection: u32) -> bool {
-        let record = self.catalog.by_id(collection);
-        let mut indexes = self.catalog.indexes(collection).iter();
-        needs_reindexing_at_commit(&self.catalog, collection)
-            && record.is_some_and(|it| {
-                !is_system(&it.name) || stores_accounts(&it.name) || stores_messages(&it.name)
+    /// Whether the steps of a transaction can give the rows of `collection` correct index entries.
+    /// The decide task recomputes those with stamps, but checks no unique values, and assumes that
+    /// all stored rows have theirs.
+    pub(super) fn can_index_steps(&self, collection: u32) -> bool {
+        let Some(record) = self.catalog().by_id(collection) else { return false };
+        // A system collection is created together with its indexes.
+        let is_new_service = is_system(&record.name) && self.catalog.by_id(collection).is_none();
+        let mut stamped = self.catalog().indexes(collection).iter().filter(|it| has_stamps(it));
+        accepts_steps(&record.name)
+            && stamped.all(|index| {
+                !index.definition.unique
+                    && (is_new_service || !self.is_new_index(collection, index))
             })
-            && record == self.catalog().by_id(collection)
-            && !indexes.any(|it| it.definition.unique && it.members.names().any(is_stamp))
+    }
+
+    /// Whether `collection` needs reindexing, and the decide task can do that for a hidden step with
+    /// the committed definitions.
+    pub(super) fn can_reindex_steps(&self, collection: u32) -> bool {
+        needs_reindexing_at_commit(&self.catalog, collection)
+            && self.catalog.by_id(collection) == self.catalog().by_id(collection)
+            && self.can_index_steps(collection)
     }
 
     /// Saves the index changes from `effects`, so that the commit does not recompute them.

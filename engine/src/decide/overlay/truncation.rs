@@ -117,7 +117,7 @@ impl Overlay {
     }
 
     /// Whether later statements could notice a mark on `table`: they would read the revisions of
-    /// steps, or could not redefine it. It is then cleared only if it does not fit into memory.
+    /// steps, or could not index them. It is then cleared only if it does not fit into memory.
     fn is_mark_observable(&self, table: u32) -> bool {
         if self.spill.can_plan_clears {
             // A detached run that clears tables has no definitions.

@@ -45,7 +45,7 @@ fn schedule_job(context: &mut SessionCall<'_, '_>, a: &[SqlValue]) -> SqlResult<
     } else {
         bail!(sqlstate::INVALID_PARAMETER_VALUE, "a job can have run_at or delay, but not both")
     };
-    session.meter.count_request(SqlValue::count_bytes(a))?;
+    session.meter.count_message(SqlValue::count_bytes(a))?;
     let key = if a[4].is_null() {
         let mut bytes = [0; 16];
         session.host.fill_random(&mut bytes);

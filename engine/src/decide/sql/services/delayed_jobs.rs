@@ -9,6 +9,7 @@ use crate::catalog::delayed_jobs::{
     compute_job_id,
 };
 use crate::decide::sql::host::{HostError, OverlayHost, stage_system_document};
+use crate::decide::sql::staging::check_unspilled_memory;
 use crate::storage::error::Error;
 use crate::storage::state;
 use crate::storage::state::record::DocumentRecord;
@@ -39,6 +40,9 @@ impl OverlayHost<'_, '_> {
             self.check_queue_capacity()?;
         } else if !new.replaces {
             return Ok(());
+        }
+        if self.writer.overlay.spill.is_allowed {
+            check_unspilled_memory(self.writer.overlay.measure_memory())?;
         }
         let jobs = self.ensure_collection(&PENDING_JOBS)?;
         let fields = serde_json::to_vec(&job).map_err(|error| Error::malformed("a job", error))?;

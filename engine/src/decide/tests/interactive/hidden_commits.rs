@@ -13,17 +13,22 @@ const INSERT_USERS: &str = "a insert into auth.users (id, email, encrypted_passw
 impl TestClients {
     /// Has one user, and limits under which 200 rows exceed a large write.
     fn with_small_large_writes() -> Self {
-        let limits = Limits {
-            transaction_memory_rows_max: 3,
-            large_bytes_max: 16 << 10,
-            ..Limits::default()
-        };
-        let mut clients = Self::with_limits(IsolationLevel::ReadCommitted, limits);
+        let mut clients = Self::without_users();
         let id = "00000000-0000-4000-8000-000000000001";
         clients.leader.submit(&sign_in(id, "authenticated", "{}"));
         // This creates the collection of secrets.
         clients.play("http update auth.users set encrypted_password = ''");
         clients
+    }
+
+    /// Has the same limits, and none of the collections of accounts.
+    fn without_users() -> Self {
+        let limits = Limits {
+            transaction_memory_rows_max: 3,
+            large_bytes_max: 16 << 10,
+            ..Limits::default()
+        };
+        Self::with_limits(IsolationLevel::ReadCommitted, limits)
     }
 
     fn is_marked(&self, table: &str) -> bool {
@@ -259,5 +264,55 @@ fn bulk_jobs_keep_their_order_and_do_not_count_as_backlog() {
     }
     clients.play(send);
     assert_eq!(clients.leader.decider.overlay.measure_bulk_jobs(outbox).unwrap().count, 2 * 119);
+    clients.finish();
+}
+
+#[test]
+fn a_sign_in_waits_while_the_users_are_marked() {
+    let mut clients = TestClients::with_small_large_writes();
+    clients.play(INSERT_USERS);
+    let session = sign_in("00000000-0000-4000-8000-000000000001", "editor", "{}");
+    assert_eq!(clients.submit(session, WorkGrant::Whole), "waits");
+    clients.play("a commit \n http resume \n http select count(*) from auth.users => [[201]]");
+    clients.finish();
+}
+
+#[test]
+fn system_collections_that_the_transaction_creates_get_steps() {
+    let mut clients = TestClients::without_users();
+    clients.play("a select net.http_post('https://example.invalid') from generate_series(1, 200)");
+    clients.leader.clock_ms += 1_000;
+    clients.play(INSERT_USERS);
+    clients.play(
+        "a savepoint
+         a insert into auth.users (id, email) values (gen_random_uuid(), 'u1@example.com') \
+           => error 23505
+         a undo
+         a commit",
+    );
+    let view = clients.leader.node.view();
+    for name in ["_users", crate::decide::SQL_OUTBOX.name] {
+        let stored = view.system_collection(name).unwrap();
+        assert_eq!(clients.count_hidden_commits(name), 1, "{name}");
+        assert_eq!(view.stats(&stored).unwrap().documents, 200, "{name}");
+        assert_eq!(view.index_problems(&stored).unwrap(), [""; 0]);
+    }
+    clients.finish();
+}
+
+#[test]
+fn a_marked_table_with_an_indexed_system_field_can_be_redefined() {
+    let mut clients = TestClients::with_small_large_writes();
+    clients.leader.submit(&create_index("c", r#"{"name":"by_time","fields":["_updated_at"]}"#));
+    clients.leader.build(usize::MAX);
+    clients.play("a insert into c select g::text, g, g from generate_series(3, 200) g");
+    let index = create_index("c", r#"{"name":"by_n","fields":["n"]}"#);
+    assert_eq!(clients.define(b'a', &[index]), "ok");
+    clients.leader.clock_ms += 1_000;
+    clients.play(
+        "a update c set n = 0
+         a commit
+         http select count(*) from c where n = 0 => [[200]]",
+    );
     clients.finish();
 }

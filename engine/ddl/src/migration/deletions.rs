@@ -1,4 +1,5 @@
-//! Plans `TRUNCATE` as `DELETE` statements, for leaders below feature level 11.
+//! Plans `TRUNCATE` as `DELETE` statements, for leaders below feature level 11, and for online
+//! migrations that cannot empty their tables in one transaction.
 
 use aerodb_sql::{FullName, SourcePosition};
 

@@ -14,9 +14,11 @@ use super::super::transaction::PlannedTransaction;
 use super::super::{builds, run_planner};
 use super::below_level_11::{self, SimpleFile};
 use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState};
-use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow};
+use super::runner::{
+    BUILD_POLL_INTERVAL, MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow,
+};
 use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::{Code, Problem};
 
 /// A file with this line runs in steps, without an attempt as one transaction.
 pub(super) const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
@@ -84,6 +86,12 @@ pub(super) fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<()
     }
 }
 
+/// Whether a table whose rows the file can change has a running index build or validation.
+fn has_running_build(view: &StateView, plan: &MigrationPlan) -> bool {
+    let mut tables = plan.affected.iter().filter_map(|name| view.collection(name));
+    tables.any(|table| matches!(builds::is_building(&table), Ok(true)))
+}
+
 /// Refuses a file that would run in steps for `reason`, if it is safe only as one transaction.
 pub(super) fn check_allows_steps(plan: &MigrationPlan, reason: &str) -> Result<(), Problem> {
     if !plan.script.restarts_identity {
@@ -139,6 +147,17 @@ impl MigrationRunner<'_> {
             self.apply_simple_file(view, file, record, progress).await
         };
         match result {
+            // Rows cannot leave memory while a constraint on them is built. A conflict is retried.
+            Err(problem)
+                if view.feature_level() >= proto::FEATURE_LEVEL_11
+                    && exceeds_limit(&problem)
+                    && has_running_build(view, plan) =>
+            {
+                while has_running_build(&*self.state.local()?, plan) {
+                    tokio::time::sleep(BUILD_POLL_INTERVAL).await;
+                }
+                Err(Problem::new(Code::Conflict, "an index was being built: retry the request"))
+            }
             Err(problem) if plan.script.restarts_identity => Err(problem),
             // An attempt that timed out cannot commit once the steps have started, because that
             // changes the ledger.

@@ -31,7 +31,7 @@ use aerodb_api_http::error::{Code, Problem};
 /// A request starts no further step after this time.
 const ADVANCE_TIME_MAX: Duration = Duration::from_secs(2);
 /// How often a step that waits for an index build or a validation looks again.
-const BUILD_POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const BUILD_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The rows of a batch that writes. A batch that exceeds a limit is halved.
 const WRITE_BATCH_ROWS_MAX: u64 = 256;
 /// The size of statements above which a timeout is attributed to them, and not to other load.

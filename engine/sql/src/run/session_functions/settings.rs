@@ -16,6 +16,10 @@ use crate::value::{JsonValue, SessionZone, SqlValue};
 /// The maximum number of parameters that one session can set.
 const SETTINGS_MAX: usize = 64;
 
+/// A value up to this size that replaces another counts as no memory, so that a trigger can set one
+/// for any number of rows.
+const UNCOUNTED_VALUE_BYTES_MAX: usize = 256;
+
 /// The parameters that let a function called through `rpc()` change the HTTP response.
 const RESPONSE_SETTINGS: [&str; 2] = ["response.headers", "response.status"];
 
@@ -161,7 +165,9 @@ fn change_setting(context: &mut SessionCall<'_, '_>, a: &[SqlValue]) -> SqlResul
         ));
     }
     session.meter.spend(session.settings.len())?;
-    session.meter.hold_for_session(name.len() + value.len())?;
+    if value.len() > UNCOUNTED_VALUE_BYTES_MAX || !session.settings.contains_key(&*name) {
+        session.meter.hold_for_session(name.len() + value.len())?;
+    }
     Arc::make_mut(&mut session.settings).insert(name.into(), value.clone());
     Ok(Text(value))
 }

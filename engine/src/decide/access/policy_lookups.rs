@@ -67,7 +67,7 @@ struct CachedLookup {
 
 impl LookupCache {
     /// Discards the results, and returns true, if the current statement enters or leaves the
-    /// snapshot of a cursor, or if rows have left memory. The write log does not have these changes.
+    /// snapshot of a cursor, or if rows have left memory. The write log lacks these changes.
     pub(in crate::decide) fn follow_snapshot(&self, overlay: &Overlay) -> bool {
         let revision = overlay.earlier_revision();
         let spill_count = overlay.spill.change_count;

@@ -60,8 +60,8 @@ pub(in crate::decide) fn has_stamps(index: &CompiledIndex) -> bool {
     index.members.names().any(is_stamp)
 }
 
-/// Whether steps can write the collection `name`. Of the system collections, only accounts, messages
-/// and delayed jobs qualify: SQL checks their keys, and no commit writes them itself.
+/// Whether steps can write the collection `name`. Of the system collections, only accounts,
+/// messages and delayed jobs qualify: SQL checks their keys, and no commit writes them itself.
 fn accepts_steps(name: &str) -> bool {
     !is_system(name) || stores_accounts(name) || stores_messages(name) || name == PENDING_JOBS.name
 }
@@ -94,8 +94,8 @@ impl Overlay {
             })
     }
 
-    /// Whether `collection` needs reindexing, and the decide task can do that for a hidden step with
-    /// the committed definitions.
+    /// Whether `collection` needs reindexing, and the decide task can do that for a hidden step
+    /// with the committed definitions.
     pub(super) fn can_reindex_steps(&self, collection: u32) -> bool {
         needs_reindexing_at_commit(&self.catalog, collection)
             && self.catalog.by_id(collection) == self.catalog().by_id(collection)

@@ -78,7 +78,7 @@ pub(in crate::decide) struct LogPosition {
     pub(in crate::decide) writes: usize,
 }
 
-/// A savepoint: the extent of the undo log, the hidden steps, the messages and the staged documents.
+/// A savepoint: the extent of the undo log, hidden steps, messages and staged documents.
 #[derive(Clone, Copy)]
 pub(in crate::decide) struct OverlaySavepoint {
     pub(in crate::decide) position: LogPosition,

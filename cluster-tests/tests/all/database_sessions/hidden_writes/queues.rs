@@ -91,7 +91,7 @@ async fn notifications_arrive_in_order_after_a_commit_in_steps() -> Result<()> {
     fixture.spill(&client, "commit").await?;
     for number in 1..=1600 {
         let payload = tokio::time::timeout(SOON, payloads.recv()).await?.unwrap_or_default();
-        ensure!(payload.trim_end().parse() == Ok(number), "notification {number} differs");
+        ensure!(payload.trim_end().parse::<u32>() == Ok(number), "notification {number} differs");
     }
     Ok(())
 }

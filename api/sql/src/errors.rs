@@ -8,7 +8,6 @@ use aerodb_engine::sql::to_failure;
 use aerodb_proto as proto;
 use serde_json::Value;
 
-use super::migrations::exceeds_limit;
 use super::script::{OwnedStatement, ScriptTransaction};
 use aerodb_api_http::error::{Code, Problem};
 
@@ -53,7 +52,7 @@ pub(super) fn refer_to_migration(problem: Problem) -> Problem {
         sqlstate::LOCK_NOT_AVAILABLE,
         sqlstate::DEADLOCK_DETECTED,
     ];
-    if !exceeds_limit(&problem) && !causes.into_iter().any(|it| has_sqlstate(&problem, it)) {
+    if !causes.into_iter().any(|it| has_sqlstate(&problem, it)) {
         return problem;
     }
     let message = format!(

@@ -516,17 +516,19 @@ async fn a_retried_block_returns_the_results_of_its_only_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_runs_in_steps_on_request_or_beyond_a_memory_limit() {
-    let beyond_limit = "do $$ begin insert into notes values (1, 1);
-                        raise exception 'too large' using errcode = '54000'; end $$";
-    for sql in ["create unique index concurrently on notes (n)", beyond_limit] {
-        let api = TestApi::start().await;
-        api.run_sql("create table notes (id int primary key, n int)").await;
+async fn a_file_runs_in_steps_on_request_but_not_because_of_a_limit() {
+    let api = TestApi::start().await;
+    api.run_sql("create table notes (id int primary key, n int)").await;
+    let start = async |sql: &str| {
         let file = json!({ "version": "1", "name": "notes", "sql": sql });
         let request = json!({ "action": "start", "file": file, "snapshot": "none" }).to_string();
-        let started =
-            api.send(Method::POST, "/admin/sql/migrations", &[JSON], request).await.json();
-        assert_eq!(started["current"]["version"], "1", "{sql}: {started}");
-        api.end().await;
-    }
+        api.send(Method::POST, "/admin/sql/migrations", &[JSON], request).await.json()
+    };
+    let beyond_limit = "do $$ begin insert into notes values (1, 1);
+                        raise exception 'too large' using errcode = '54000'; end $$";
+    let failed = start(beyond_limit).await;
+    assert!(failed["detail"].to_string().contains("aerodb:no-transaction"), "{failed}");
+    let started = start("create unique index concurrently on notes (n)").await;
+    assert_eq!(started["current"]["version"], "1", "{started}");
+    api.end().await;
 }

@@ -104,6 +104,15 @@ pub(super) fn check_allows_steps(plan: &MigrationPlan, reason: &str) -> Result<(
     Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message))
 }
 
+/// Adds the remedy to the failure of a file that has too much work that stays in memory.
+pub(super) fn recommend_steps(problem: Problem) -> Problem {
+    if exceeds_limit(&problem) {
+        problem.advising(&format!("the line `{NO_TRANSACTION}` runs the file in steps"))
+    } else {
+        problem
+    }
+}
+
 pub(super) fn describe_atomicity(
     version: &str,
     plan: &MigrationPlan,
@@ -166,13 +175,10 @@ impl MigrationRunner<'_> {
             {
                 Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
             }
-            // From feature level 11, only work that stays in memory has such a limit, for example
-            // queued HTTP requests. Version 0.3.0 applied these files, so they cannot be refused.
-            Err(problem) if exceeds_limit(&problem) => {
-                let reason = format!("it does not fit into one transaction ({})", problem.detail());
-                Ok(AtomicOutcome::Prevented(reason))
+            Err(problem) if view.feature_level() < proto::FEATURE_LEVEL_11 => {
+                below_level_11::fall_back_to_steps(problem)
             }
-            other => other,
+            other => other.map_err(recommend_steps),
         }
     }
 

@@ -18,7 +18,7 @@ use super::super::{changes, run_planner, stored};
 use super::DefinitionStep;
 use super::atomic::AtomicOutcome;
 use super::records::{MigrationPlan, MigrationProgress};
-use super::runner::{MigrationRunner, describe_for_audit};
+use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
@@ -68,6 +68,15 @@ pub(super) fn check_file_size(steps: &[MigrationStep]) -> Result<(), String> {
         return Err(format!("its data statements exceed {STATEMENTS_BYTES_MAX} bytes"));
     }
     Ok(())
+}
+
+/// Runs a file in steps if `problem` means that it is too large for one command.
+pub(super) fn fall_back_to_steps(problem: Problem) -> Result<AtomicOutcome, Problem> {
+    if !exceeds_limit(&problem) {
+        return Err(problem);
+    }
+    let reason = format!("it does not fit into one transaction ({})", problem.detail());
+    Ok(AtomicOutcome::Prevented(reason))
 }
 
 /// Commits `operation` together with `record`, and returns the revision and the results.

@@ -19,10 +19,10 @@ use super::super::errors::{STEP_LINE, has_sqlstate};
 use super::super::spool::RecordSpool;
 use super::super::transaction::PlannedTransaction;
 use super::super::{retries, run_planner};
-use super::atomic::{check_contents, check_settled};
+use super::atomic::{check_contents, check_settled, recommend_steps};
 use super::planning::SimulatedCluster;
 use super::records::{MigrationLedger, MigrationProgress, PART_PREFIX, RunState, compute_checksum};
-use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_started};
+use super::runner::{MigrationRunner, describe_for_audit, is_started};
 use super::{BODY_BYTES_MAX, SqlMigrationFile};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
@@ -183,11 +183,11 @@ impl MigrationRunner<'_> {
             if let Some(problem) = failure.take() {
                 let is_blocked = has_sqlstate(&problem, sqlstate::LOCK_NOT_AVAILABLE)
                     || has_sqlstate(&problem, sqlstate::DEADLOCK_DETECTED);
-                if exceeds_limit(&problem) || is_blocked {
+                if is_blocked {
                     return Err(LargeFileFailure::NeedsParts(problem.detail().to_owned()));
                 }
                 if problem.code() != Code::Conflict || attempts == retries::ATTEMPTS_MAX {
-                    return Err(problem.into());
+                    return Err(recommend_steps(problem).into());
                 }
             }
             match self.commit_large_file(view, file, &progress).await {

@@ -38,7 +38,7 @@ pub fn set_memory_contended(is_contended: bool) {
     IS_CONTENDED.set(is_contended);
 }
 
-pub(super) fn is_memory_contended() -> bool {
+pub(crate) fn is_memory_contended() -> bool {
     IS_CONTENDED.get()
 }
 

@@ -214,9 +214,8 @@ impl OpenTransaction {
     pub fn needs_hidden_steps(&self) -> bool {
         let Some(active) = &self.0 else { return false };
         let overlay = &active.run.context.decider.overlay;
-        // Messages are staged only then, and can make the commit a large one.
         !overlay.hidden.is_empty()
-            || !overlay.messages.is_empty()
+            || overlay.may_need_steps_for_messages()
             || overlay.measure_large_commit().is_some()
     }
 

@@ -16,6 +16,7 @@ use super::spill::StepBuilder;
 use super::{Overlay, StagedDocument};
 use crate::catalog::sql::{OUTBOX_COLLECTION, SQL_NOTIFICATIONS, to_refusal};
 use crate::decide::base::error::DecideError;
+use crate::decide::hidden::MEASURED_BYTES_MIN;
 use crate::document::body;
 use crate::storage::state::record::DocumentRecord;
 
@@ -130,6 +131,18 @@ impl Overlay {
     /// Whether the messages of `queue` are too large for the commit's own log entry.
     pub(in crate::decide) fn has_bulk_messages(&self, queue: MessageQueue) -> bool {
         self.messages.measure(queue).bytes > self.limits().large_bytes_max / MARKED_QUEUE_DIVISOR
+    }
+
+    /// Whether the commit can become a large one when it stages the messages.
+    pub(in crate::decide) fn may_need_steps_for_messages(&self) -> bool {
+        if self.messages.is_empty() {
+            return false;
+        }
+        let held_bytes: usize = self.messages.totals.iter().map(|totals| totals.bytes).sum();
+        // Staging adds the system fields, which are smaller than any held message.
+        let bytes_max = self.staged_bytes + self.staged.len() * RECORD_BYTES + 2 * held_bytes;
+        bytes_max >= self.choose_spill_bytes().min(MEASURED_BYTES_MIN)
+            || MessageQueue::ALL.into_iter().any(|queue| self.has_bulk_messages(queue))
     }
 
     /// The collection of `queue`, if the commit marks it and writes its messages in steps.

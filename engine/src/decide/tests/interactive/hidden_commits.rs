@@ -316,3 +316,17 @@ fn a_marked_table_with_an_indexed_system_field_can_be_redefined() {
     );
     clients.finish();
 }
+
+#[test]
+fn only_many_messages_move_a_commit_to_a_thread() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    let creation = crate::prepare::SystemWrite::new().create(&SQL_NOTIFICATIONS).unwrap();
+    clients.leader.submit(&creation.command(None));
+    let owner = u64::from(b'a');
+    clients.play("a update c set n = 0 \n a select pg_notify('changes', 'c')");
+    assert!(!clients.transactions[&owner].needs_hidden_steps());
+    clients.play("a select pg_notify('changes', g::text) from generate_series(1, 600) g");
+    assert!(clients.transactions[&owner].needs_hidden_steps());
+    clients.play("a commit");
+    clients.finish();
+}

@@ -33,7 +33,7 @@ use uuid::Uuid;
 
 use crate::access::TypedCollection;
 use crate::state::ApiState;
-use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 pub use watch::QueueWatch;
 
@@ -60,6 +60,8 @@ const DELAYED_RUNNING_MAX: usize = 16;
 /// The delay after the first failure. It doubles with each further failure.
 const RETRY_MS_MIN: u64 = 2_000;
 const RETRY_MS_MAX: u64 = 3_600_000;
+/// The delay before a result is written again to a locked queue.
+const BLOCKED_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// A job is abandoned if it has not succeeded within this time.
 const GIVEN_UP_AFTER_MS: u64 = 2 * 86_400_000;
 /// How long a permanently failed job is retained.
@@ -379,6 +381,22 @@ async fn call_handler(state: &ApiState, work: JobHandler, job: &OutboxJob) -> Jo
     }
 }
 
+/// Repeats `write` for up to the duration of a lease. A large commit can lock the queue for longer
+/// than one request waits, and a job whose result is lost counts as interrupted.
+async fn retry_while_blocked<T, F>(mut write: impl FnMut() -> F) -> Result<T, Problem>
+where
+    F: Future<Output = Result<T, Problem>>,
+{
+    let deadline = Instant::now() + Duration::from_millis(LEASE_MS);
+    loop {
+        match write().await {
+            Err(problem) if problem.code() == Code::RateLimited && Instant::now() < deadline => {}
+            result => return result,
+        }
+        tokio::time::sleep(BLOCKED_RETRY_DELAY).await;
+    }
+}
+
 async fn run_attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
     let result = call_handler(state, work, &job).await;
     let (now_ms, id, queue) = (state.now_ms(), job.id.clone(), find_queue(&job.kind));
@@ -399,7 +417,10 @@ async fn run_attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
         }
     };
     let written = match write {
-        Ok(write) => state.write_as_service(write.when(unchanged), None).await.map(drop),
+        Ok(write) => {
+            let write = write.when(unchanged);
+            retry_while_blocked(|| state.write_as_service(write.clone(), None)).await.map(drop)
+        }
         Err(error) => Err(error.into()),
     };
     if let Err(problem) = written {
@@ -465,6 +486,14 @@ fn list_jobs(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_result_is_written_again_only_while_it_is_blocked() {
+        let mut codes = [Code::RateLimited, Code::Conflict].into_iter();
+        let write = || std::future::ready(Err(Problem::new(codes.next().unwrap(), "refused")));
+        let result: Result<(), Problem> = retry_while_blocked(write).await;
+        assert!(result.is_err_and(|problem| problem.code() == Code::Conflict));
+    }
 
     #[test]
     fn outbox_jobs_retry_with_backoff_until_given_up() {

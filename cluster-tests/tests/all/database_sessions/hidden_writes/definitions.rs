@@ -80,3 +80,29 @@ async fn column_changes_apply_to_rows_spilled_before_and_after_them() -> Result<
     expect(&reader, "select count(*) from items where total = 2", "18").await?;
     fixture.cluster.wait_converged(SOON).await.map(drop)
 }
+
+#[tokio::test]
+async fn users_commit_in_steps_with_a_new_trigger_and_foreign_key() -> Result<()> {
+    let fixture = SpillFixture::start(1).await?;
+    let owner = fixture.connect().await?;
+    let reader = fixture.connect().await?;
+    let add_users = |first: u32, last: u32| {
+        format!(
+            "insert into auth.users (id, email) select gen_random_uuid(), 'u' || n || '@example.com'
+             from generate_series({first}, {last}) n"
+        )
+    };
+    let definitions = "create table profiles (id uuid primary key references auth.users);
+        create function enroll() returns trigger language plpgsql security definer as $$
+          begin insert into profiles values (new.id); return new; end $$;
+        create trigger enroll after insert on auth.users for each row execute function enroll()";
+    expect(&owner, "begin", OK).await?;
+    expect(&owner, &add_users(1, 20), OK).await?;
+    expect(&owner, definitions, OK).await?;
+    expect(&owner, &add_users(21, 40), OK).await?;
+    expect(&reader, "select count(*) from auth.users", "0").await?;
+    fixture.spill(&owner, "commit").await?;
+    let counts = "select count(*), count(p.id) from auth.users u left join profiles p using (id)";
+    expect(&reader, counts, "40,20").await?;
+    expect(&reader, &add_users(1, 1), "23505").await
+}

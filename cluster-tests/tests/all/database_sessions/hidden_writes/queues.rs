@@ -1,10 +1,12 @@
 //! Triggers, foreign key actions, deferred checks, messages and results that overflow to files.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use futures::TryStreamExt;
+use tokio::io::AsyncWriteExt;
 
 use super::super::messages::listen;
 use super::{OK, SOON, SpillFixture, expect};
+use crate::mock_http::{read_request, start_server};
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
@@ -93,5 +95,43 @@ async fn notifications_arrive_in_order_after_a_commit_in_steps() -> Result<()> {
         let payload = tokio::time::timeout(SOON, payloads.recv()).await?.unwrap_or_default();
         ensure!(payload.trim_end().parse::<u32>() == Ok(number), "notification {number} differs");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn requests_are_delivered_only_after_a_commit_in_steps() -> Result<()> {
+    let fixture = SpillFixture::start_empty(1, &["--private-networks=127.0.0.1/32"]).await?;
+    let (sender, mut numbers) = tokio::sync::mpsc::unbounded_channel::<u64>();
+    let url = start_server(move |mut connection| {
+        let sender = sender.clone();
+        async move {
+            let (_, body) = read_request(&mut connection).await?;
+            let body: serde_json::Value = serde_json::from_slice(&body)?;
+            sender.send(body["number"].as_u64().context("no number")?)?;
+            Ok(connection.write_all(b"HTTP/1.1 204 OK\r\nconnection: close\r\n\r\n").await?)
+        }
+    })
+    .await;
+    // Sixty of these exceed the 12 MiB that a commit carries itself.
+    let send = |first: u64, last: u64| {
+        format!(
+            "select net.http_post('{url}',
+               jsonb_build_object('number', n, 'padding', repeat('x', 220000)),
+               timeout_milliseconds := 30000)
+             from generate_series({first}, {last}) n"
+        )
+    };
+    let client = fixture.connect().await?;
+    let undone = format!("begin; savepoint s; {}; rollback to s", send(99, 99));
+    client.batch_execute(&undone).await?;
+    client.batch_execute(&send(1, 60)).await?;
+    ensure!(numbers.try_recv().is_err(), "a request was sent before the commit");
+    fixture.spill(&client, "commit").await?;
+    let mut received = Vec::new();
+    while received.len() < 60 {
+        received.push(tokio::time::timeout(SOON, numbers.recv()).await?.context("no receiver")?);
+    }
+    received.sort_unstable();
+    ensure!(received.iter().copied().eq(1..=60), "received {received:?}");
     Ok(())
 }

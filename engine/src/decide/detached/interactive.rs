@@ -242,6 +242,7 @@ impl OpenTransaction {
         active.is_in_memory()
             && overlay.staged_count() <= SMALL_ROWS_MAX
             && overlay.measure_memory() <= SMALL_BYTES_MAX
+            && !overlay.may_need_steps_for_messages()
             && !overlay.sql.deferred.has_checks()
     }
 

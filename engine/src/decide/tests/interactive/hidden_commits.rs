@@ -327,6 +327,7 @@ fn only_many_messages_move_a_commit_to_a_thread() {
     assert!(!clients.transactions[&owner].needs_hidden_steps());
     clients.play("a select pg_notify('changes', g::text) from generate_series(1, 600) g");
     assert!(clients.transactions[&owner].needs_hidden_steps());
+    assert!(!clients.transactions[&owner].is_small());
     clients.play("a commit");
     clients.finish();
 }

@@ -11,6 +11,8 @@ use crate::shared::local_node::{RunningProject, StateDirectory, find_project_dir
 use crate::shared::secret::Secret;
 use crate::shared::units;
 
+const URL_VARIABLE: &str = "AERODB_URL";
+
 /// Where to look without a URL: `aerodb dev`, then the nodes of `aerodb cluster up`.
 const URLS_DEFAULT: [&str; 4] = [
     "http://127.0.0.1:7400",
@@ -36,7 +38,7 @@ const QUERY_WAIT: Duration = Duration::from_secs(15);
 pub(crate) struct ConnectArgs {
     /// URL of a cluster node. Specify several URLs for failover [default: the node of `aerodb
     /// start` in this project, this machine's node, or local ports 7400 to 7403]
-    #[arg(long, env = "AERODB_URL", value_name = "URL", value_delimiter = ',')]
+    #[arg(long, env = URL_VARIABLE, value_name = "URL", value_delimiter = ',')]
     pub(crate) url: Vec<String>,
     /// Use only the node of `aerodb start`, whatever the other flags and the environment name
     #[arg(long)]
@@ -148,7 +150,10 @@ impl ConnectArgs {
             }
         };
         let named = self.ca.as_deref().map(TrustedCas::in_file).transpose()?;
+        // Clap has merged the flag and the variable, so only their values tell them apart.
+        let is_from_variable = !given.is_empty() && env(URL_VARIABLE) == Some(self.url.join(","));
         Ok(Options {
+            url_variable: is_from_variable.then_some(URL_VARIABLE),
             cas: named.unwrap_or(found.cas),
             urls: found.urls,
             addresses: found.addresses,
@@ -272,6 +277,15 @@ mod tests {
             let given = ConnectArgs { url: vec![wrong.into()], ..args() };
             assert!(given.options(&none).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn url_variable_is_named_unless_a_flag_overrides_it() {
+        let env = |name: &str| (name == URL_VARIABLE).then(|| "a:1,b:2".to_owned());
+        let find =
+            |url: &str| ConnectArgs::for_url(url, None, None).options(&env).unwrap().url_variable;
+        assert_eq!(find("a:1,b:2"), Some(URL_VARIABLE));
+        assert_eq!(find("c:3"), None);
     }
 
     /// Another host must never see the key that a configuration has.

@@ -1,5 +1,6 @@
 //! Errors between a command and a cluster.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -17,12 +18,14 @@ pub(crate) enum Error {
     #[error("{0}")]
     Problem(Box<Problem>),
     /// No node took the request in time.
-    #[error("{}", unavailable(.tried, *.waited))]
+    #[error("{}", unavailable(.tried, *.waited, *.url_variable))]
     Unavailable {
         /// The nodes that were asked, and what each one's last word was.
         tried: Vec<(String, AttemptFailure)>,
         /// How long it was tried.
         waited: Duration,
+        /// The environment variable that supplied the URLs, if one did.
+        url_variable: Option<&'static str>,
     },
     /// The connection broke after the request was sent, and repeating it would not be safe.
     #[error(
@@ -58,7 +61,11 @@ impl Error {
     }
 }
 
-fn unavailable(tried: &[(String, AttemptFailure)], waited: Duration) -> String {
+fn unavailable(
+    tried: &[(String, AttemptFailure)],
+    waited: Duration,
+    url_variable: Option<&str>,
+) -> String {
     let mut text = format!(
         "no node could handle the request (tried for {})",
         units::millis(waited.as_secs_f64() * 1e3)
@@ -66,13 +73,13 @@ fn unavailable(tried: &[(String, AttemptFailure)], waited: Duration) -> String {
     for (url, why) in tried {
         text.push_str(&format!("\n  {url}: {}", why.to_string().replace('\n', "\n    ")));
     }
-    text.push_str(match tried.iter().any(|(_, why)| matches!(why, AttemptFailure::TimedOut)) {
-        true => "\n  do:  increase --request-timeout, or request less data",
-        false => {
-            "\n  do:  check that the cluster is running (`aerodb cluster up`), and specify its \
-             nodes with --url"
-        }
-    });
+    if let Some(variable) = url_variable {
+        text.push_str(&format!("\n  the URL comes from the environment variable {variable}"));
+    }
+    let remedies: BTreeSet<_> = tried.iter().map(|(_, why)| why.remedy()).collect();
+    for remedy in remedies {
+        text.push_str(&format!("\n  do:  {remedy}"));
+    }
     text
 }
 

@@ -46,6 +46,8 @@ const REFUSED_PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) struct Options {
     /// Base URLs of nodes, any of them; the first that is ready is used.
     pub(crate) urls: Vec<String>,
+    /// The environment variable that supplied the URLs, if one did.
+    pub(crate) url_variable: Option<&'static str>,
     /// Credential.
     pub(crate) token: Option<Secret>,
     /// Where hosts in the URLs are that DNS need not know.
@@ -65,7 +67,16 @@ impl Options {
     pub(crate) fn plain(urls: Vec<String>, token: Option<Secret>, timeout: Duration) -> Self {
         let [attempt_timeout, refused_timeout] = [timeout; 2];
         let (addresses, cas) = (Vec::new(), TrustedCas::default());
-        Self { urls, token, addresses, cas, timeout, attempt_timeout, refused_timeout }
+        Self {
+            urls,
+            url_variable: None,
+            token,
+            addresses,
+            cas,
+            timeout,
+            attempt_timeout,
+            refused_timeout,
+        }
     }
 
     /// For a node of this machine.
@@ -194,7 +205,7 @@ impl ClusterClient {
                 AttemptOutcome::Busy { problem, retry_after } => {
                     answered = true;
                     let stay = problem.status == 429;
-                    (AttemptFailure::Other(problem.to_string()), retry_after, stay)
+                    (AttemptFailure::Busy(problem), retry_after, stay)
                 }
                 AttemptOutcome::Unknown(why) if call.repeatable => {
                     answered = true;
@@ -213,7 +224,7 @@ impl ClusterClient {
                 self.options.refused_timeout.min(timeout)
             };
             if begun.elapsed() + wait >= patience {
-                return Err(Error::Unavailable { tried, waited: begun.elapsed() });
+                return Err(self.build_unavailable(tried, begun));
             }
             tokio::time::sleep(wait).await;
         }
@@ -246,7 +257,7 @@ impl ClusterClient {
                 Ok(Some(answer)) => match retry::classify(answer).await {
                     AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
                     AttemptOutcome::Busy { problem, retry_after } => {
-                        (AttemptFailure::Other(problem.to_string()), retry_after)
+                        (AttemptFailure::Busy(problem), retry_after)
                     }
                     AttemptOutcome::NotSent(why) | AttemptOutcome::Unknown(why) => (why, None),
                     AttemptOutcome::Done(_) => {
@@ -264,7 +275,7 @@ impl ClusterClient {
             let patience =
                 if pause.has_tried_all() { refused_timeout.min(timeout) } else { timeout };
             if begun.elapsed() + wait >= patience {
-                return Err(Error::Unavailable { tried, waited: begun.elapsed() });
+                return Err(self.build_unavailable(tried, begun));
             }
             tokio::time::sleep(wait).await;
         }
@@ -293,7 +304,7 @@ impl ClusterClient {
             let why = match self.nodes.watch(index, sending).await {
                 Some(Ok(answer)) => return Ok(answer),
                 Some(Err(error)) if error.is_connect() => {
-                    tried.push((url, AttemptFailure::Other(retry::root_cause(&error))));
+                    tried.push((url, AttemptFailure::of_connection(&error)));
                     self.nodes.start_at(index + 1);
                     continue;
                 }
@@ -302,7 +313,7 @@ impl ClusterClient {
             };
             return Err(Error::OutcomeUnknown { url, why });
         }
-        Err(Error::Unavailable { tried, waited: begun.elapsed() })
+        Err(self.build_unavailable(tried, begun))
     }
 
     /// Sends a request once, with a body that is read while it is sent.
@@ -321,10 +332,10 @@ impl ClusterClient {
         let why = match self.attempt(index, request).await {
             AttemptOutcome::Done(answer) => return Ok(answer),
             AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
-            AttemptOutcome::Busy { problem, .. } => AttemptFailure::Other(problem.to_string()),
+            AttemptOutcome::Busy { problem, .. } => AttemptFailure::Busy(problem),
             AttemptOutcome::NotSent(why) | AttemptOutcome::Unknown(why) => why,
         };
-        Err(Error::Unavailable { tried: vec![(url.clone(), why)], waited: begun.elapsed() })
+        Err(self.build_unavailable(vec![(url.clone(), why)], begun))
     }
 
     /// Asks one node, once. Used where it matters which node answers.
@@ -357,6 +368,14 @@ impl ClusterClient {
             _ => self.nodes.start_at(index + 1),
         }
         outcome
+    }
+
+    fn build_unavailable(&self, tried: Vec<(String, AttemptFailure)>, begun: Instant) -> Error {
+        Error::Unavailable {
+            tried,
+            waited: begun.elapsed(),
+            url_variable: self.options.url_variable,
+        }
     }
 
     fn request(&self, url: &str, call: &ApiRequest) -> RequestBuilder {

@@ -22,8 +22,53 @@ pub(crate) enum AttemptFailure {
     TimedOut,
     #[error("the node stopped responding")]
     Silent,
+    /// Nothing listens on the port.
+    #[error("{0}")]
+    ConnectionRefused(String),
+    /// The host name does not resolve, or the host cannot be reached.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The TLS handshake failed.
+    #[error("{0}")]
+    Tls(String),
+    /// The node responded with 429, 503 or 504.
+    #[error("{0}")]
+    Busy(Box<Problem>),
     #[error("{0}")]
     Other(String),
+}
+
+impl AttemptFailure {
+    /// Classifies a failure to connect.
+    pub(super) fn of_connection(error: &reqwest::Error) -> Self {
+        let cause = find_innermost(error);
+        let kind = cause.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
+        let message = root_cause(error);
+        if tls(cause).is_some() {
+            Self::Tls(message)
+        } else if kind == Some(std::io::ErrorKind::ConnectionRefused) {
+            Self::ConnectionRefused(message)
+        } else {
+            Self::Unreachable(message)
+        }
+    }
+
+    /// What the user can do about it.
+    pub(super) fn remedy(&self) -> &'static str {
+        match self {
+            Self::TimedOut => "increase --request-timeout, or request less data",
+            Self::ConnectionRefused(_) => {
+                "start the node (`aerodb start` for a local project), or pass another --url"
+            }
+            Self::Unreachable(_) => "check the URL's host name, the network and the firewall",
+            Self::Tls(_) => "check that the URL's scheme and host name, and --ca, match the node",
+            Self::Busy(problem) if problem.status == 429 => "retry later, or send fewer requests",
+            Self::Busy(_) => "check `aerodb cluster status`, and retry once the cluster is healthy",
+            Self::Silent | Self::Other(_) => {
+                "check the node's logs, and that the URL has the scheme and port of its HTTP API"
+            }
+        }
+    }
 }
 
 /// Result of one attempt at one node.
@@ -44,7 +89,10 @@ pub(super) enum AttemptOutcome {
 pub(super) async fn classify(result: reqwest::Result<Response>) -> AttemptOutcome {
     let response = match result {
         Ok(response) => response,
-        Err(error) if error.is_connect() || error.is_builder() => {
+        Err(error) if error.is_connect() => {
+            return AttemptOutcome::NotSent(AttemptFailure::of_connection(&error));
+        }
+        Err(error) if error.is_builder() => {
             return AttemptOutcome::NotSent(AttemptFailure::Other(root_cause(&error)));
         }
         Err(error) => return unknown(&error),
@@ -73,9 +121,7 @@ pub(super) async fn classify(result: reqwest::Result<Response>) -> AttemptOutcom
         StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
             AttemptOutcome::Busy { problem, retry_after }
         }
-        StatusCode::GATEWAY_TIMEOUT => {
-            AttemptOutcome::Unknown(AttemptFailure::Other(problem.to_string()))
-        }
+        StatusCode::GATEWAY_TIMEOUT => AttemptOutcome::Unknown(AttemptFailure::Busy(problem)),
         _ => AttemptOutcome::Refused(problem),
     }
 }
@@ -88,12 +134,17 @@ fn unknown(error: &reqwest::Error) -> AttemptOutcome {
     })
 }
 
-/// The innermost reason: "connection refused" says more than "error sending request".
-pub(super) fn root_cause(error: &reqwest::Error) -> String {
+fn find_innermost(error: &reqwest::Error) -> &(dyn std::error::Error + 'static) {
     let mut cause: &(dyn std::error::Error + 'static) = error;
     while let Some(next) = cause.source() {
         cause = next;
     }
+    cause
+}
+
+/// The innermost reason: "connection refused" says more than "error sending request".
+pub(super) fn root_cause(error: &reqwest::Error) -> String {
+    let cause = find_innermost(error);
     match tls(cause) {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
             "the node's certificate is signed by an untrusted CA: specify the CA with --ca"

@@ -190,6 +190,19 @@ async fn client_reports_an_unreachable_cluster_as_unavailable() {
 }
 
 #[tokio::test]
+async fn connection_error_has_the_remedy_for_its_cause() {
+    let call = ApiRequest::get("/x");
+    let mut stopped = client(&[&nobody().await]);
+    stopped.options.url_variable = Some("AERODB_URL");
+    let text = stopped.send(&call).await.unwrap_err().to_string();
+    assert!(text.contains("start the node") && text.contains("AERODB_URL"), "{text}");
+
+    let node = FakeNode::start(vec![say(503, "", r#"{"code":"quorum_lost"}"#)]).await;
+    let text = client(&[&node.url]).open(&call, None).await.unwrap_err().to_string();
+    assert!(text.contains("cluster status") && !text.contains("start the node"), "{text}");
+}
+
+#[tokio::test]
 async fn client_timeout_error_names_the_request_timeout_flag() {
     let node = FakeNode::start(vec![ScriptedReply::Sleep]).await;
     let call = ApiRequest::read_with_body("/x").timeout(Duration::from_millis(100));

@@ -14,7 +14,7 @@ const readPage = (name) => fs.readFileSync(join(__dirname, `../../../../../docs/
   .replace(/:740(\d)/g, (_, node) => `:${port + Number(node) - 1}`)
 const page = readPage("getting-started/tutorial")
 const listBlocks = (language) => page.split("```" + language).slice(1).map((rest) => rest.split("```")[0])
-const [start, define, install, runApp, readAnonymously, failOver, stop, ...others] = listBlocks("sh")
+const [start, define, install, runApp, readAnonymously, failOver, restrict, stop, ...others] = listBlocks("sh")
 assert.deepEqual(others, [])
 
 const root = fs.mkdtempSync(join(tmpdir(), "tutorial-"))
@@ -63,8 +63,10 @@ async function main() {
   assert.match(output, /^\[\]/m)
   await runGuideExamples()
   await run(failOver)
+  assert.match(output, /node 1 is now the leader/)
   output = ""
   await waitFor("live updates after the failover", () => output.match(/new task \d/g)?.length >= 2)
+  await run(restrict)
   await run(stop)
 }
 

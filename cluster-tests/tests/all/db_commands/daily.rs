@@ -42,6 +42,35 @@ async fn a_diff_reproduces_the_changes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_diff_deploys_changed_buckets() -> Result<()> {
+    let (node, other) = tokio::try_join!(ProjectNode::start(), ProjectNode::start())?;
+    let buckets = "insert into storage.buckets (id, name) values ('kept', 'kept'), ('old', 'old');";
+    node.write("supabase/migrations/20260101000000_project.sql", buckets)?;
+    node.write("supabase/migrations/20260102000000_schema.sql", "create schema internal;")?;
+    node.run("migration up", 0).await?;
+    let changes = "update storage.buckets set public = true where id = 'kept';
+        delete from storage.buckets where id = 'old';";
+    node.write("changes.sql", changes)?;
+    node.run("sql --file changes.sql", 0).await?;
+    let photos = json!({ "id": "photos", "name": "photos", "allowed_mime_types": ["image/png"] });
+    node.cluster.client(1).post("/storage/v1/bucket", &photos).await?.ok()?;
+    assert_contains(&node.run("db diff --file buckets", 0).await?, &["bucket old is deleted"]);
+
+    let other = ProjectNode { cluster: other.cluster, root: node.root };
+    let output = other.run("deploy --yes", 0).await?;
+    assert!(!output.contains("is atomic\n") && output.contains("is not atomic"), "{output}");
+    let photos = other.cluster.client(1).get("/storage/v1/bucket/photos").await?.ok()?.body;
+    assert_eq!(photos["allowed_mime_types"], json!(["image/png"]));
+    let kept = other.cluster.client(1).get("/storage/v1/bucket/kept").await?.ok()?.body;
+    assert_eq!(kept["public"], true);
+
+    other.write("supabase/config.toml", "[storage.buckets.kept]\npublic = false")?;
+    let output = other.run("db diff", 0).await?;
+    assert_contains(&output, &["bucket kept has public = true", "no statements were generated"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_diff_follows_the_schema_files() -> Result<()> {
     let node = ProjectNode::start().await?;
     let table = "create table notes (id int primary key);";

@@ -1,6 +1,7 @@
 //! `aerodb migration new | up | status | resume | revert | mark`.
 
 mod authoring;
+mod bucket_diff;
 mod check;
 mod content;
 mod default_grants;
@@ -118,6 +119,14 @@ pub(crate) struct DirectoryArgs {
     connect: ConnectArgs,
 }
 
+/// The files whose atomicity a dry run prints.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum AtomicityReport {
+    #[default]
+    AllFiles,
+    NeedingAttention,
+}
+
 /// How the pending files are applied.
 #[derive(Default)]
 struct RunOptions {
@@ -125,6 +134,7 @@ struct RunOptions {
     is_dry_run: bool,
     /// The statements that a dry run has skipped. The files are checked as if those had run.
     assumed: Vec<String>,
+    atomicity_report: AtomicityReport,
     exposure_guard: ExposureGuard,
     row_security_guard: RowSecurityGuard,
 }
@@ -349,7 +359,9 @@ async fn apply_pending(
         }
         if is_dry_run {
             for file in checked.atomicity.iter().filter(|it| it.version != CONFIGURATION_VERSION) {
-                session.output.note(file.describe());
+                if options.atomicity_report == AtomicityReport::AllFiles || file.needs_attention() {
+                    session.output.note(file.describe());
+                }
             }
             for file in pending.iter().filter(|file| file.streamed.is_some()) {
                 let label = file.label();

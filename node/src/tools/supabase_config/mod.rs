@@ -124,6 +124,15 @@ impl FunctionConfig {
 }
 
 impl SupabaseConfig {
+    /// The settings that the file gives a bucket, or `None` if it does not declare the bucket.
+    /// An omitted setting is null.
+    pub(crate) fn find_bucket_settings(&self, id: &str) -> Option<serde_json::Value> {
+        let bucket = self.buckets.iter().find(|it| it.name == id.to_lowercase())?;
+        let mut settings = bucket.build_definition();
+        settings["public"] = serde_json::json!(bucket.is_public);
+        Some(settings)
+    }
+
     /// Reads the file in `directory`, if there is one.
     pub(crate) fn read(directory: &Path, output: CommandOutput) -> Result<Option<Self>, UserError> {
         let Some(file_name) = find_config_file(directory) else { return Ok(None) };

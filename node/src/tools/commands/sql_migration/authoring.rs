@@ -7,6 +7,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::json;
 
+use super::bucket_diff::compare_buckets;
 use super::files::{FileState, MigrationFile, MigrationStatus, SEPARATORS, TIMESTAMP_DIGITS};
 use super::project::{ConfigScope, MigrationProject};
 use super::session::MigrationSession;
@@ -142,8 +143,12 @@ async fn compare_with_cluster(
             .remedy("run `aerodb migration up` first")
             .into());
     }
+    let buckets = compare_buckets(session, &project).await?;
     let files = project.list_replayed_files(session.output)?;
-    session.send(&json!({ "action": "diff", "files": files }), &files).await
+    let mut diff = session.send(&json!({ "action": "diff", "files": files }), &files).await?;
+    diff.script.push_str(&buckets.script);
+    diff.notices.extend(buckets.warnings);
+    Ok(diff)
 }
 
 async fn compare_with_schemas(

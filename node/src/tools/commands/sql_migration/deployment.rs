@@ -6,7 +6,7 @@ use super::files::FileState;
 use super::project::{ConfigScope, MigrationProject};
 use super::replay::ReplayedProject;
 use super::session::MigrationSession;
-use super::{RunOptions, list_pending};
+use super::{AtomicityReport, RunOptions, list_pending};
 use crate::shared::client::ClusterClient;
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_json, run_sql};
@@ -96,6 +96,7 @@ impl<'a> SqlDeployment<'a> {
             include_all: self.include_all,
             is_dry_run: true,
             assumed,
+            atomicity_report: AtomicityReport::NeedingAttention,
             row_security_guard,
             ..RunOptions::default()
         };

@@ -134,6 +134,11 @@ impl FileState {
 }
 
 impl FileAtomicity {
+    /// Whether the file can run in steps, or makes writers wait.
+    pub(super) fn needs_attention(&self) -> bool {
+        !self.is_atomic || self.remark.is_some()
+    }
+
     pub(super) fn describe(&self) -> String {
         let Self { version, is_atomic, remark } = self;
         match (is_atomic, remark) {

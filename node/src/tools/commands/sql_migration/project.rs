@@ -101,6 +101,11 @@ impl MigrationProject {
         self.has_defaults || wants_postgres_rules(&self.root)
     }
 
+    /// Whether the project has native files, as `aerodb project pull` writes them.
+    pub(super) fn is_native(&self) -> bool {
+        self.root.join(PROJECT_MARKER).is_file()
+    }
+
     /// Chooses the `[remotes.*]` section for the cluster.
     pub(super) async fn select_remote(
         &mut self,
@@ -331,7 +336,7 @@ impl MigrationProject {
     /// stores takes precedence over the configuration.
     fn reconcile(&self, config: &mut SupabaseConfig) {
         // Such a project has its settings in `sql/`.
-        if self.files.is_empty() && self.root.join(PROJECT_MARKER).is_file() {
+        if self.files.is_empty() && self.is_native() {
             return;
         }
         let listed = config.schemas.take().unwrap_or_else(|| vec!["public".to_owned()]);

@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 
 use aerodb_ddl::{CheckReport, FileOutline, POSTGRES_RULES_ON, ReportedError};
 use aerodb_engine::sql::interpreter::base::sqlstate;
-use serde_json::json;
+use indicatif::ProgressBar;
+use serde_json::{Value, json};
 
 use super::files::{MigrationFile, parse_version};
-use super::session::{MigrationSession, is_temporary};
+use super::session::{BUCKETS, MigrationSession, is_temporary};
 use super::upload::UploadOutcome;
 use crate::shared::client::Error;
-use crate::shared::output::CommandOutput;
+use crate::shared::output::{CommandOutput, OutputFormat, set_progress_message};
 use crate::tools::local::IsolatedNode;
-use crate::tools::postgres_rules::{PostgresRules, run_sql};
+use crate::tools::postgres_rules::{PostgresRules, read_json, run_sql};
+use crate::tools::progress_bar::start_spinner;
 
 /// The check stops after this many refused statements, because each needs further attempts.
 const REFUSALS_MAX: usize = 500;
@@ -34,9 +36,12 @@ impl ReplayedProject {
         rules: PostgresRules,
         output: CommandOutput,
     ) -> anyhow::Result<Self> {
+        let spinner = start_spinner(output, "preparing a temporary node");
         let node = IsolatedNode::start().await?;
-        let session = MigrationSession { client: node.client(), output };
-        let report = node.guard(replay_files(&session, files, rules)).await?;
+        // This format omits the progress of each step, which would overwrite the spinner.
+        let quiet = CommandOutput::new(OutputFormat::Json);
+        let session = MigrationSession { client: node.client(), output: quiet };
+        let report = node.guard(replay_files(&session, files, rules, &spinner)).await?;
         Ok(Self { node, output, report })
     }
 
@@ -45,11 +50,17 @@ impl ReplayedProject {
         if self.report.stopped_at.is_none() {
             let session = MigrationSession { client: self.node.client(), output: self.output };
             let request = json!({ "action": "inspect", "blocks": self.report.list_blocks() });
+            let _spinner = start_spinner(self.output, "checking functions and views");
             let inspection = async { anyhow::Ok(session.post(&request).await?.code) };
             let findings = self.node.guard(inspection).await?;
             self.report.add_findings(findings);
         }
         Ok(self.report)
+    }
+
+    /// The buckets that the files have created, as the storage API lists them.
+    pub(super) async fn list_buckets(&self) -> anyhow::Result<Value> {
+        self.node.guard(async { anyhow::Ok(read_json(self.node.client(), BUCKETS).await?) }).await
     }
 
     /// For the schema and name of each table, whether it is in `supabase_realtime`.
@@ -71,6 +82,7 @@ async fn replay_files(
     session: &MigrationSession<'_>,
     files: &[MigrationFile],
     rules: PostgresRules,
+    spinner: &ProgressBar,
 ) -> anyhow::Result<CheckReport> {
     if rules != PostgresRules::Off {
         run_sql(session.client, POSTGRES_RULES_ON).await?;
@@ -80,7 +92,9 @@ async fn replay_files(
         files.iter().filter(|it| parse_version(&it.version).is_some()).collect();
     let planned = session.post(&json!({ "action": "check", "files": migrations })).await;
     let mut report = CheckReport::default();
-    for file in files {
+    for (index, file) in files.iter().enumerate() {
+        let message = format!("checking {} ({} of {})", file.label(), index + 1, files.len());
+        set_progress_message(spinner, &message);
         if file.is_duplicate {
             report.refuse_file(&file.file_name, describe_duplicate());
         }

@@ -9,10 +9,11 @@ use crate::shared::client::{ApiRequest, ClusterClient, Error, Problem, segment};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql::render_error;
+use crate::tools::progress_bar::start_spinner;
 
 pub(super) const MIGRATIONS: &str = "/admin/sql/migrations";
 const SNAPSHOTS: &str = "/admin/snapshots";
-const BUCKETS: &str = "/storage/v1/bucket";
+pub(super) const BUCKETS: &str = "/storage/v1/bucket";
 /// How long the snapshot from before a run is retained.
 const RUN_SNAPSHOT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 /// How often a restore is polled.
@@ -64,6 +65,7 @@ impl MigrationSession<'_> {
     }
 
     async fn act(&self, action: &str, version: &str) -> Result<MigrationStatus, Error> {
+        let _spinner = start_spinner(self.output, &format!("migration {version}"));
         self.post(&json!({ "action": action, "version": version })).await
     }
 
@@ -73,6 +75,7 @@ impl MigrationSession<'_> {
         body: &Value,
         files: &[MigrationFile],
     ) -> anyhow::Result<MigrationStatus> {
+        let _spinner = start_spinner(self.output, "checking the migrations");
         self.post(body).await.map_err(|error| self.locate_error(error, files))
     }
 
@@ -123,7 +126,9 @@ impl MigrationSession<'_> {
     ) -> anyhow::Result<Result<MigrationStatus, Error>> {
         let snapshot = self.take_snapshot("migration-step", None).await?;
         let start = json!({ "action": "start", "file": file, "snapshot": snapshot });
+        let spinner = start_spinner(self.output, &format!("running {}", file.label()));
         let started = self.post(&start).await;
+        spinner.finish_and_clear();
         if self.read().await?.current.is_none_or(|current| current.snapshot != snapshot) {
             self.delete_snapshot(&snapshot).await;
         }

@@ -13,6 +13,7 @@ use super::parts::PartFailure;
 use super::session::{MIGRATIONS, MigrationSession, UNCHANGED, is_temporary};
 use crate::shared::client::{ApiRequest, Error};
 use crate::shared::exit::UserError;
+use crate::tools::progress_bar::start_spinner;
 
 /// The result of [`MigrationSession::upload`].
 pub(super) enum UploadOutcome {
@@ -115,6 +116,7 @@ impl MigrationSession<'_> {
             .with_script_timeout();
         let failure = Arc::new(OnceLock::<io::Error>::new());
         let add_body = |it: RequestBuilder| it.body(build_body(file, script, failure.clone()));
+        let _spinner = start_spinner(self.output, &format!("loading {}", file.label()));
         let status: MigrationStatus = match self.client.send_with(&request, &add_body).await {
             Ok(response) => response.json()?,
             Err(error) => {

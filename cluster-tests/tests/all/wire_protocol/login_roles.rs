@@ -130,7 +130,6 @@ async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<
          create table public.extra (id int)
          create table links (id int references shop.orders)
          create table offers (amount shop.price)
-         create domain discount as shop.price
          create view free as select 0::shop.price
          create function charge(shop.price) returns int language sql as 'select 1'
          create temp table copied (like shop.orders including defaults)

@@ -57,12 +57,12 @@ pub struct QueryProfile {
     pub operators: Vec<ProfileEntry>,
 }
 
-fn add_work<'e>(
-    entries: &'e mut Vec<ProfileEntry>,
+fn add_work(
+    entries: &mut Vec<ProfileEntry>,
     table: Option<Arc<dyn ProfiledTable>>,
     path: ScanPath,
     work: OperatorWork,
-) -> &'e mut ProfileEntry {
+) -> &mut ProfileEntry {
     let locate = |table: &Arc<dyn ProfiledTable>| Arc::as_ptr(table).addr();
     let is_same = |it: &ProfileEntry| {
         it.table.as_ref().map(locate) == table.as_ref().map(locate) && it.path == path

@@ -1,4 +1,4 @@
-"""Uses the empty database at DATABASE_URL through psycopg and PSQL. PostgreSQL passes too."""
+"""Uses the empty database at DATABASE_URL with psycopg, PSQL and pgbench. PostgreSQL passes."""
 
 import os
 import subprocess
@@ -85,6 +85,19 @@ class DriverTest(unittest.TestCase):
         self.connection.cancel()
         with self.assertRaises(errors.QueryCanceled):
             list(rows)
+
+    def test_pgbench(self):
+        def run_pgbench(*options):
+            binary = os.path.join(os.path.dirname(os.environ["PSQL"]), "pgbench")
+            subprocess.run([binary, *options, URL], check=True, timeout=60)
+
+        # Generating the 100,000 accounts would take too long.
+        run_pgbench("--initialize", "--init-steps=dtp")
+        self.cursor.execute("insert into pgbench_branches values (1, 0)")
+        run_pgbench("--client=3", "--transactions=5", "--protocol=prepared")
+        [(balance,)] = self.query("select bbalance from pgbench_branches")
+        history = self.query("select count(*), sum(delta) from pgbench_history")
+        self.assertEqual(history, [(15, balance)])
 
     def test_cursors(self):
         with self.connection.transaction():

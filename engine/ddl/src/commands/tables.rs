@@ -549,6 +549,8 @@ impl DefinitionReader {
             "set statistics",
             "set storage",
             "set compression",
+            "set ( n_distinct",
+            "reset ( n_distinct",
             "set data type",
             "type",
         ];
@@ -609,6 +611,11 @@ impl DefinitionReader {
             }
             Some("set storage") => {
                 self.annotate_column(cursor, key, &name, AnnotationKind::Storage)?
+            }
+            // This estimate only guides PostgreSQL's planner.
+            Some("set ( n_distinct" | "reset ( n_distinct") => {
+                cursor.take_until(&[]);
+                cursor.expect(")")?;
             }
             Some("set compression") => {
                 cursor.take_until(&[","]);

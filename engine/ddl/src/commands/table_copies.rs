@@ -422,11 +422,17 @@ pub(crate) fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Opti
     if let Some(query) = query
         && has_data
     {
+        expanded += &format!("; insert into {name} select * from ({query}) copied");
         // The rows must not be added to a table that already exists.
         if is_optional {
-            return None;
+            if is_temporary {
+                return None;
+            }
+            let table = quote_string(&name);
+            let body =
+                format!("begin if to_regclass({table}) is null then {expanded}; end if; end");
+            return Some(format!("do {}", quote_string(&body)));
         }
-        expanded += &format!("; insert into {name} select * from ({query}) copied");
     }
     Some(expanded)
 }

@@ -4,7 +4,7 @@
 //! `Describe` and `Execute` messages followed by `Sync` (the extended protocol). Either sequence is
 //! an *exchange*: it is an implicit transaction, and ends when the server sends `ReadyForQuery`.
 
-mod buffered_copy;
+mod below_level_11;
 mod copy;
 mod cursors;
 mod execution;

@@ -1,4 +1,7 @@
 //! `COPY FROM` below feature level 11, where the leader expects all rows in one array parameter.
+//!
+//! Delete this module, its calls and `CopyInput::Parameter` when a node can no longer run below
+//! level 11.
 
 use std::sync::Arc;
 

@@ -89,7 +89,7 @@ const RAFT: LayeredModule = LayeredModule {
     layers: &[
         "base",
         "storage",
-        "network",
+        "network below_level_11",
         "leadership messages",
         "read",
         "propose",

@@ -18,7 +18,7 @@ use openraft::raft::SnapshotResponse;
 use openraft::{OptionalSend, RPCTypes};
 use tonic::{Response, Status};
 
-use crate::base::runtime::spawn::{Spawner, run_blocking};
+use crate::base::runtime::spawn::Spawner;
 use crate::base::types::{MemberAddresses, TypeConfig, Vote, no_leader_vote};
 use crate::storage::snapshot::transfer::OutgoingTransfers;
 use crate::storage::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier};
@@ -151,7 +151,7 @@ pub(super) struct PeerLink {
     identity: Arc<NodeIdentity>,
     channels: Arc<PeerConnections>,
     lanes: Lanes,
-    spawner: Arc<dyn Spawner>,
+    pub(super) spawner: Arc<dyn Spawner>,
     to: u64,
     first_log_index: FirstLogIndex,
     announced_commit: Arc<AtomicU64>,
@@ -183,19 +183,6 @@ impl PeerLink {
         let committed = request.leader_commit.map_or(0, |id| id.index());
         self.announced_commit.fetch_max(committed, Ordering::SeqCst);
         wire::append_to_wire(request, self.target())
-    }
-
-    /// Sends `request` in a call of its own, without copying its entries on the calling thread.
-    /// tonic serializes a message on the threads of its connection, here the client threads.
-    /// Only entries written below feature level 11 need this.
-    pub(super) async fn append_large(
-        self,
-        request: Append,
-    ) -> Result<proto::AppendResponse, Status> {
-        let mut client = self.client(Lane::Snapshot);
-        let spawner = self.spawner.clone();
-        let message = run_blocking(spawner.as_ref(), move || self.announce(&request)).await;
-        client.append_once(message).await.map(Response::into_inner)
     }
 
     /// The target header of every message.

@@ -6,11 +6,6 @@ use std::time::Duration;
 /// commands, so it only guards against a faulty peer.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// The maximum size of the entries in one request on a replication stream, which the consensus
-/// thread encodes. It equals the default size of a read from the log, so that a follower's catch-up
-/// stays pipelined.
-pub(crate) const STREAMED_APPEND_BYTES_MAX: usize = 4 << 20;
-
 /// The HTTP/2 flow-control window of a stream.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 

@@ -4,17 +4,11 @@
 //! openraft's request stream is polled only here, and tonic gets the receiving end of a channel. If
 //! tonic owned the request stream, it would outlive the response stream until the connection
 //! noticed, and hold resources that the next stream needs.
-//!
-//! A large entry bypasses the stream. Encoding copies it several times for each follower, which on
-//! the consensus thread can delay heartbeats beyond the election timeout. To keep the order, it is
-//! sent once all earlier requests are acknowledged, and later ones wait for its response. Only
-//! entries written below feature level 11 are that large.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use aerodb_proto as proto;
-use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::RPCTypes;
 use tokio::sync::mpsc;
@@ -22,13 +16,13 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
+use crate::below_level_11::{LargeAppend, STREAMED_APPEND_BYTES_MAX};
 use crate::storage::state_machine::effect_bytes;
 
-use super::channels::PeerRpcClient;
+use super::channels::{Lane, PeerRpcClient};
 use super::client::PeerLink;
 use super::commit_delay::CommitDelay;
 use super::errors::{self, RpcError};
-use super::options::STREAMED_APPEND_BYTES_MAX;
 use super::wire::{self, Append, AppendResult};
 
 /// Opens a stream to the node, sends `input` and returns the responses. `stall_timeout` limits the
@@ -63,7 +57,7 @@ where
         commit_delay: CommitDelay::default(),
         delayed_notice: None,
         sent_commit: 0,
-        large_append: None,
+        large_append: LargeAppend::default(),
     };
     pipeline.send(first);
     Ok(stream::unfold(Some(pipeline), |pipeline| async move {
@@ -97,9 +91,8 @@ struct Pipeline<S> {
     delayed_notice: Option<(Append, Instant)>,
     /// The commit index in the latest request that was sent.
     sent_commit: u64,
-    /// The call for the last request of `in_flight`, if that is too large for the stream. It starts
-    /// when it is first polled.
-    large_append: Option<BoxFuture<'static, Result<proto::AppendResponse, tonic::Status>>>,
+    /// The call for the last request of `in_flight`, if that is too large for the stream.
+    large_append: LargeAppend,
 }
 
 /// A request that awaits a response.
@@ -172,16 +165,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 _ => std::future::pending().await,
             }
         };
-        let has_earlier_requests = self.in_flight.len() > 1;
-        let large_append = &mut self.large_append;
-        let large_response = async {
-            let response = match large_append.as_mut() {
-                Some(call) if !has_earlier_requests => call.await,
-                _ => std::future::pending().await,
-            };
-            *large_append = None;
-            response.map(Some)
-        };
+        let large_response = self.large_append.wait_for_response(self.in_flight.len());
         let notice_due = self.delayed_notice.as_ref().map(|(_, due)| *due);
         let awaited_commit = &self.link.awaited_commit;
         let sent_commit = self.sent_commit;
@@ -200,7 +184,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         tokio::select! {
             biased;
             response = responses.message() => PipelineEvent::Response(response),
-            response = large_response => PipelineEvent::Response(response),
+            response = large_response => PipelineEvent::Response(response.map(Some)),
             request = request => PipelineEvent::Request(request),
             () = notice => PipelineEvent::NoticeDue,
             () = stall => PipelineEvent::Stalled,
@@ -226,7 +210,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     fn has_capacity(&self) -> bool {
         let options = self.link.options();
         self.in_flight.is_empty()
-            || (self.large_append.is_none()
+            || (!self.large_append.is_pending()
                 && self.in_flight.len() < options.append_in_flight_max
                 && self.in_flight_bytes < options.append_in_flight_bytes_max)
     }
@@ -261,7 +245,10 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         self.sent_commit = request.leader_commit.map_or(0, |id| id.index());
         let bytes: usize = request.entries.iter().map(effect_bytes).sum();
         if bytes > STREAMED_APPEND_BYTES_MAX {
-            self.large_append = Some(Box::pin(self.link.clone().append_large(request)));
+            let link = self.link.clone();
+            let encode = move || link.announce(&request);
+            let client = self.link.client(Lane::Snapshot);
+            self.large_append.prepare(client, self.link.spawner.clone(), encode);
         } else if let Some(requests) = &self.requests {
             // The channel's capacity is the in-flight limit, so it is never full. If it is closed,
             // the stream has failed and its response side reports why.

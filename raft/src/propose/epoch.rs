@@ -20,7 +20,6 @@
 //! Each node numbers its commands within a *session*, so that resends can be recognized. Session 0
 //! marks internal commands, which are not deduplicated.
 
-mod below_level_11;
 mod commands;
 mod large_writes;
 mod proposals;
@@ -46,10 +45,10 @@ use super::lock_waiters::LockWaiters;
 use super::pipeline_depth::PipelineDepth;
 use super::{IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl};
 use crate::base::types::{EntryResult, TypeConfig};
+use crate::below_level_11::LargeCommit;
 use crate::connections::ConnectionRegistry;
 use crate::leadership::Leadership;
 use crate::read::read_index::LeaderReads;
-use below_level_11::LargeCommit;
 use large_writes::LargeWrite;
 use proposals::EncodedBatch;
 
@@ -100,7 +99,7 @@ pub(super) struct Epoch<'a> {
     connections: Arc<ConnectionRegistry>,
     large_writes: VecDeque<LargeWrite>,
     /// Below feature level 11, nothing is decided until this large write is applied.
-    large_commit: Option<LargeCommit>,
+    large_commit: LargeCommit,
     /// Commands in the entry under construction.
     building: Vec<(PendingCommand, Outcome)>,
     /// The weight of the bulk commands among them.
@@ -144,7 +143,7 @@ impl<'a> Epoch<'a> {
             callers: CallerQueue::default(),
             blocked: Vec::new(),
             large_writes: VecDeque::new(),
-            large_commit: None,
+            large_commit: LargeCommit::default(),
             hidden_seqs: [0; 2],
             building: Vec::new(),
             building_bulk: 0,
@@ -241,7 +240,7 @@ impl<'a> Epoch<'a> {
         self.end.is_none()
             && !self.paused
             && self.stalled.is_empty()
-            && self.large_commit.is_none()
+            && !self.large_commit.is_pending()
             && self.in_flight.len() < self.depth.allowed() + hidden_count
     }
 
@@ -287,7 +286,7 @@ impl<'a> Epoch<'a> {
             } else if let Some(to_retry) = self.decide(task)? {
                 self.submit_entry().await;
                 self.waiting.push_front(to_retry);
-            } else if self.large_commit.is_some() {
+            } else if self.large_commit.is_pending() {
                 self.submit_entry().await;
             }
         }

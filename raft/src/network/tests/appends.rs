@@ -18,9 +18,9 @@ use tokio::time::Instant;
 use crate::base::types::Vote;
 use crate::{BoxedIo, Connector, PeerListener, TcpConnector, Traffic};
 
-use super::super::options::STREAMED_APPEND_BYTES_MAX;
 use super::super::wire::Append;
 use super::fake::*;
+use crate::below_level_11::STREAMED_APPEND_BYTES_MAX;
 
 const LARGE_BYTES: usize = STREAMED_APPEND_BYTES_MAX + 1;
 

@@ -93,7 +93,7 @@ async fn run_attempt(
         IsolationLevel::Serializable
     };
     // Other writers queue behind a waiting definition, so each wait is limited.
-    let lock_timeout = Some(state.live_limits().request_time_max());
+    let lock_timeout = transaction.lock_timeout.or(Some(state.live_limits().request_time_max()));
     let cancel = listed.cancel.clone();
     let control = StatementControl { cancel, lock_timeout, ..StatementControl::default() };
     let build_step = |operation: proto::SqlTransaction| proto::TransactionStep {
@@ -141,7 +141,7 @@ async fn read_part(parts: &Arc<RecordSpool>, index: usize) -> Result<PlannedTran
     panics::spawn_blocking(read).await.map_err(Problem::from_join_error)?
 }
 
-fn is_contention(problem: &Problem) -> bool {
+pub(super) fn is_contention(problem: &Problem) -> bool {
     has_sqlstate(problem, sqlstate::SERIALIZATION_FAILURE)
         || has_sqlstate(problem, sqlstate::DEADLOCK_DETECTED)
 }

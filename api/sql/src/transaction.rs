@@ -4,6 +4,7 @@
 //! all steps on a snapshot, validates the constraints, and commits them at one revision.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aerodb_ddl::{MigrationStep, RowSelection, StepAction, TemporaryColumn};
 use aerodb_engine::StateView;
@@ -51,6 +52,8 @@ pub(super) struct PlannedTransaction {
     /// For a large file, the encoded plans that run before `operation`. Their results are
     /// discarded. They need feature level 11.
     pub(super) earlier_parts: Arc<RecordSpool>,
+    /// Limits each wait for a lock. The default is the request timeout.
+    pub(super) lock_timeout: Option<Duration>,
 }
 
 /// The step that a result or an error belongs to.

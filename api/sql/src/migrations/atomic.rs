@@ -87,7 +87,7 @@ pub(super) fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<()
 }
 
 /// Whether a table whose rows the file can change has a running index build or validation.
-fn has_running_build(view: &StateView, plan: &MigrationPlan) -> bool {
+pub(super) fn has_running_build(view: &StateView, plan: &MigrationPlan) -> bool {
     let mut tables = plan.affected.iter().filter_map(|name| view.collection(name));
     tables.any(|table| matches!(builds::is_building(&table), Ok(true)))
 }

@@ -98,9 +98,6 @@ pub(super) struct RunState {
     /// Whether the current step did not fit into one transaction.
     #[serde(default)]
     pub(super) is_batched: bool,
-    /// How many deletions remain, if they replace the `TRUNCATE` of the current step.
-    #[serde(default)]
-    pub(super) deletions_left: usize,
     /// Whether `has_writes` is true only because of dropped columns, which the catalog can restore
     /// in rows that have not been written since.
     #[serde(default)]
@@ -281,10 +278,7 @@ impl RunState {
 
     /// The state after the current step.
     pub(super) fn finish_step(mut self) -> Self {
-        self.deletions_left = self.deletions_left.saturating_sub(1);
-        if self.deletions_left == 0 {
-            self.progress.step += 1;
-        }
+        self.progress.step += 1;
         (self.progress.batches, self.cursor, self.halvings) = (0, None, 0);
         self.is_batched = false;
         self

@@ -21,7 +21,7 @@ use super::atomic::{AtomicOutcome, LOCK_WARNING};
 use super::records::{
     MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, RunState, compute_checksum,
 };
-use super::{SqlMigrationFile, definitions, planning, report_unfinished, truncation, vault_use};
+use super::{SqlMigrationFile, definitions, planning, report_unfinished, vault_use};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
@@ -218,7 +218,6 @@ impl MigrationRunner<'_> {
             ready.progress.phase = MigrationPhase::Ready;
             return self.submit(ready.save()?).await;
         };
-        let step = truncation::find_deletion(step, run).unwrap_or(step);
         let result = match step.action.clone() {
             StepAction::Define { statements, is_rewrite, temporary } => {
                 let plan_step = move |current: &CurrentMigration| {
@@ -260,9 +259,7 @@ impl MigrationRunner<'_> {
             StepAction::Write { rows, head, .. } => {
                 self.write_batch(run, &rows, &head, step.trigger_mode()).await
             }
-            StepAction::Truncate { deletions, .. } => {
-                return Box::pin(self.truncate(current, step, deletions.len())).await;
-            }
+            StepAction::Truncate { .. } => return Box::pin(self.truncate(current, step)).await,
             StepAction::Verify { rows, sqlstate, message } => {
                 self.verify_batch(run, &rows, SqlState::decode(&sqlstate), &message).await
             }

@@ -1,50 +1,43 @@
-//! Runs a `TRUNCATE` of an online migration as one transaction, or else deletes in batches.
+//! Runs a `TRUNCATE` of an online migration as one transaction.
 
-use aerodb_ddl::{MigrationStep, StepAction};
+use std::time::Duration;
+
+use aerodb_ddl::MigrationStep;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 
 use super::super::errors::has_sqlstate;
+use super::super::interactive::is_contention;
 use super::super::transaction::PlannedTransaction;
-use super::records::RunState;
-use super::runner::{
-    CurrentMigration, MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow,
-};
+use super::atomic::has_running_build;
+use super::runner::{BUILD_POLL_INTERVAL, CurrentMigration, MigrationRunner, describe_for_audit};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Problem;
 
-/// Whether batches, which need no table lock and no reserve of disk space, may still succeed.
-fn needs_batches(problem: &Problem) -> bool {
-    let causes = [
-        sqlstate::LOCK_NOT_AVAILABLE,
-        sqlstate::DEADLOCK_DETECTED,
-        sqlstate::SERIALIZATION_FAILURE,
-        sqlstate::DISK_FULL,
-    ];
-    exceeds_limit(problem)
-        || is_too_slow(problem)
-        || causes.into_iter().any(|cause| has_sqlstate(problem, cause))
-}
+/// How long an attempt waits for a lock. Other writers of the table queue behind it.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that those writers get before the next attempt.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The next deletion of `step`, if that is a `TRUNCATE` that `run` has switched to batches.
-pub(super) fn find_deletion<'s>(
-    step: &'s MigrationStep,
-    run: &RunState,
-) -> Option<&'s MigrationStep> {
-    let StepAction::Truncate { deletions, .. } = &step.action else { return None };
-    deletions.iter().nth_back(run.deletions_left.checked_sub(1)?)
+fn is_blocked(problem: &Problem) -> bool {
+    has_sqlstate(problem, sqlstate::LOCK_NOT_AVAILABLE) || is_contention(problem)
 }
 
 impl MigrationRunner<'_> {
-    /// Commits the truncation of `step` with the progress, or switches to its deletions. An attempt
-    /// that timed out cannot commit after that, because the progress has changed.
+    /// Commits the truncation of `step` with the progress. While a table is busy, this returns
+    /// without progress, so the step is retried for as long as a client advances the migration.
     pub(super) async fn truncate(
         &self,
         current: &CurrentMigration,
         step: &MigrationStep,
-        deletion_count: usize,
     ) -> Result<(), Problem> {
-        let planned =
+        // A table cannot be cleared while one of its constraints is built.
+        if has_running_build(&current.view, &current.plan) {
+            tokio::time::sleep(BUILD_POLL_INTERVAL).await;
+            return Ok(());
+        }
+        let mut planned =
             PlannedTransaction::build(self.state, &current.view, std::slice::from_ref(step))?;
+        planned.lock_timeout = Some(LOCK_TIMEOUT);
 
         let mut next = current.run.clone().finish_step();
         next.progress.has_changes = true;
@@ -53,37 +46,11 @@ impl MigrationRunner<'_> {
         let detail = describe_for_audit(&next.progress);
         let record = with_audit_entry(next.save()?, self.caller, "sql_executed", "sql", detail)?;
         match planned.commit(self.state, self.caller, record).await {
-            Err(problem) if needs_batches(&problem) => {
-                let mut batched = current.run.clone();
-                batched.deletions_left = deletion_count;
-                self.submit(batched.save()?).await
+            Err(problem) if is_blocked(&problem) => {
+                tokio::time::sleep(RETRY_PAUSE).await;
+                Ok(())
             }
             result => result.map(drop),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_batched_truncation_ends_after_its_last_deletion() {
-        let deletions = [1, 2].map(|line| json!({ "line": line, "action": { "load": [] } }));
-        let action =
-            json!({ "tables": [], "collections": [], "partitions": [], "deletions": deletions });
-        let step = json!({ "line": 1, "action": { "truncate": action } });
-        let step: MigrationStep = serde_json::from_value(step).unwrap();
-        let mut run = RunState::default();
-        assert!(find_deletion(&step, &run).is_none());
-        run.deletions_left = 2;
-        for line in [1, 2] {
-            assert_eq!(run.progress.step, 0);
-            assert_eq!(find_deletion(&step, &run).unwrap().line, line);
-            run = run.finish_step();
-        }
-        assert_eq!(run.progress.step, 1);
     }
 }

@@ -1,5 +1,4 @@
-//! Plans `TRUNCATE` as `DELETE` statements, for leaders below feature level 11, and for online
-//! migrations that cannot empty their tables in one transaction.
+//! Plans `TRUNCATE` as `DELETE` statements, for leaders below feature level 11.
 
 use aerodb_sql::{FullName, SourcePosition};
 

@@ -152,8 +152,6 @@ pub enum StepAction {
         /// The quoted names of partitions whose parents keep their other rows. A partition is a
         /// filter with no range of keys to clear, so its rows are deleted.
         partitions: Vec<String>,
-        /// What an online migration runs instead, if it lacks the locks or the disk space.
-        deletions: Vec<MigrationStep>,
     },
     /// Fails if there is such a row.
     Verify {

@@ -175,17 +175,16 @@ impl MigrationPlanner<'_, '_> {
                 self.inputs.uncertain.insert(collection);
             }
         }
-        let first_deletion = self.planned.steps.len();
-        if !partitions.is_empty() {
-            self.push(statement.position, delete_together(&partitions));
-        }
-        self.push_deletions(model, &tables, statement.position);
-        if !self.catalog.is_below_level_11 {
+        if self.catalog.is_below_level_11 {
+            if !partitions.is_empty() {
+                self.push(statement.position, delete_together(&partitions));
+            }
+            self.push_deletions(model, &tables, statement.position);
+        } else {
             let action = StepAction::Truncate {
                 tables: tables.iter().map(quote_key).collect(),
                 collections: tables.iter().map(|key| model.name_collection(key)).collect(),
                 partitions: partitions.iter().map(quote_key).collect(),
-                deletions: self.planned.steps.split_off(first_deletion),
             };
             self.push(statement.position, action);
         }

@@ -1,6 +1,7 @@
 //! `TRUNCATE` clears tables by hidden steps.
 
 use anyhow::{Result, ensure};
+use serde_json::json;
 
 use super::readers::{VisibleChanges, check_readers};
 use super::{OK, SpillFixture, TOTALS, expect};
@@ -26,4 +27,28 @@ async fn a_truncation_is_hidden_until_it_commits() -> Result<()> {
         "select count(*) from items where to_tsvector('english', body) @@ to_tsquery('apple')";
     expect(&owner, search, "1").await?;
     Ok(())
+}
+
+#[tokio::test]
+async fn an_online_truncation_waits_for_a_writer_without_deleting_rows() -> Result<()> {
+    const PATH: &str = "/admin/sql/migrations";
+    let fixture = SpillFixture::start(1).await?;
+    let client = fixture.connect_http().await?;
+    let writer = fixture.connect().await?;
+    expect(&writer, "insert into notes values (1)", OK).await?;
+    let sql = "-- aerodb:no-transaction\ntruncate notes";
+    let file = json!({ "version": "1", "name": "clear", "sql": sql });
+    let start = json!({ "action": "start", "file": file, "snapshot": "before" });
+    client.post(PATH, &start).await?.ok()?;
+
+    expect(&writer, "begin; insert into notes values (2)", OK).await?;
+    let advance = json!({ "action": "advance", "version": "1" });
+    let mut status = client.post(PATH, &advance).await?.ok()?.body;
+    ensure!(status["current"]["phase"] == "running", "{status}");
+    expect(&writer, "select count(*) from notes", "2").await?;
+    expect(&writer, "commit", OK).await?;
+    while status["current"]["phase"] == "running" {
+        status = client.post(PATH, &advance).await?.ok()?.body;
+    }
+    expect(&writer, "select count(*) from notes", "0").await
 }

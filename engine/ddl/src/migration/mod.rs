@@ -8,10 +8,10 @@
 //! are *closed* to clients. Its last definition step opens them again.
 
 mod actions;
+mod below_level_11;
 mod check;
 mod copies;
 mod data;
-mod deletions;
 mod dumps;
 mod enum_labels;
 mod expansion;

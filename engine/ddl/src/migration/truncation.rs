@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult};
 
-use super::deletions::delete_together;
+use super::below_level_11::delete_together;
 use super::{MigrationPlanner, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::derivation::records::is_id_counter;

@@ -147,17 +147,11 @@ impl<'a> TransactionBuilder<'a> {
                     is_definition: false,
                     requires_empty: None,
                 });
-                let collections = collections.clone();
-                self.push(Action::Truncate(proto::SqlTruncation { collections }));
-                if partitions.is_empty() {
-                    return Ok(());
-                }
-                SqlStatementStep {
-                    statements: partitions.iter().map(|it| format!("delete from {it}")).collect(),
-                    skips_triggers: true,
-                    is_internal: true,
-                    ..Default::default()
-                }
+                self.push(Action::Truncate(proto::SqlTruncation {
+                    collections: collections.clone(),
+                    partitions: partitions.clone(),
+                }));
+                return Ok(());
             }
             // The leader fails with this error if the query finds a violating row.
             StepAction::Verify { rows, sqlstate, message } => {

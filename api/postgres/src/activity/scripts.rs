@@ -40,7 +40,8 @@ fn join_statements(operation: &SqlTransaction) -> String {
         let statements = match &step.action {
             Some(Action::Run(run)) => run.statements.as_slice(),
             Some(Action::Truncate(tables)) => {
-                truncation = format!("truncate {}", tables.collections.join(", "));
+                let names = [tables.collections.as_slice(), tables.partitions.as_slice()].concat();
+                truncation = format!("truncate {}", names.join(", "));
                 std::slice::from_ref(&truncation)
             }
             Some(Action::Define(_)) | None => continue,

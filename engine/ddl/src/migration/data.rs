@@ -48,7 +48,7 @@ impl MigrationPlanner<'_, '_> {
         let mut reload_end: Option<usize> = None;
         for (index, statement) in group.iter().enumerate() {
             let text = statement.text;
-            // `TRUNCATE` and the `RESTART` of a sequence become deletions and `setval` calls.
+            // `TRUNCATE` and the `RESTART` of a sequence have steps of their own.
             if statement.is_planned_write() {
                 self.plan_truncate_or_restart(model, statement)
                     .map_err(|it| statement.locate_error(it))?;

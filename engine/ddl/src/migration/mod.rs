@@ -149,8 +149,7 @@ pub enum StepAction {
         tables: Vec<String>,
         /// The collections that store them.
         collections: Vec<String>,
-        /// The quoted names of partitions whose parents keep their other rows. A partition is a
-        /// filter with no range of keys to clear, so its rows are deleted.
+        /// The quoted names of partitions whose parents keep their other rows.
         partitions: Vec<String>,
     },
     /// Fails if there is such a row.

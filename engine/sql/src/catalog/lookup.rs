@@ -86,6 +86,12 @@ impl SqlCatalog {
         })
     }
 
+    /// The ID of the table that has the partition `quoted_name`, and the partition's position.
+    pub fn resolve_partition(&self, quoted_name: &str) -> Option<(u32, usize)> {
+        let name = QualifiedName::parse(quoted_name).ok()?;
+        self.find_partition(&name, None).map(|(table, at)| (table.definition.id, at))
+    }
+
     /// The table `name`, or the one that stores the partition `name`.
     pub(crate) fn find_storing_table(
         &self,

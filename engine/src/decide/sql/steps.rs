@@ -109,7 +109,7 @@ impl StatementSteps {
         writer.overlay.sql.is_internal_step = true;
         let truncated = with_host(writer, Some(&RunSql::default()), |_, host, limits| {
             let mut meter = SqlMeter::new(limits);
-            let result = host.truncate_together(&truncation.collections, limits, &mut meter);
+            let result = host.truncate_together(truncation, limits, &mut meter);
             (result, meter.steps())
         });
         writer.overlay.sql.skips_triggers = false;

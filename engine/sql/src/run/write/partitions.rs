@@ -1,9 +1,10 @@
-//! Row triggers on a partitioned table. They see the name of the row's partition, and an update
-//! that moves a row to another partition fires them as a delete and an insert.
+//! Finds the partitions of rows. Row triggers see the partition's name, and an update that moves a
+//! row to another partition fires them as a delete and an insert.
 
 use super::PendingWrite;
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::{SqlTable, TablePartition};
+use crate::plan::host::StoredRow;
 use crate::run::SqlSession;
 use crate::value::{SqlType, SqlValue};
 
@@ -44,16 +45,42 @@ impl SqlSession<'_> {
                 default = Some(partition);
                 continue;
             }
+            if self.is_in_partitions(table, &[at], row)? {
+                return Ok(Some(partition));
+            }
+        }
+        Ok(default)
+    }
+
+    /// For each of `rows`, whether it belongs to one of the partitions at `positions`.
+    pub fn match_partitions(
+        &mut self,
+        table: &SqlTable,
+        positions: &[usize],
+        rows: impl Iterator<Item = SqlResult<StoredRow>>,
+    ) -> SqlResult<Vec<bool>> {
+        self.enter(|session| {
+            rows.map(|row| session.is_in_partitions(table, positions, &row?.values)).collect()
+        })
+    }
+
+    fn is_in_partitions(
+        &mut self,
+        table: &SqlTable,
+        positions: &[usize],
+        row: &[SqlValue],
+    ) -> SqlResult<bool> {
+        for &at in positions {
             let condition = table.load_partition_condition(at)?;
             let author = self.find_table_author(table);
             if self
                 .evaluate_standalone(author, condition, row, &table.field_types, &SqlType::Bool)?
                 .is_true()
             {
-                return Ok(Some(partition));
+                return Ok(true);
             }
         }
-        Ok(default)
+        Ok(false)
     }
 
     /// If `write` moves its row, fires the BEFORE triggers of the delete and the insert. Returns

@@ -1,22 +1,26 @@
 //! Empties tables for `TRUNCATE`, without firing triggers.
 //!
 //! Hidden steps clear a large table (`overlay/truncation.rs`). Otherwise, the deletion of each row
-//! is staged, within the caller's limits.
+//! is staged, within the caller's limits. That includes partitions, whose rows and index entries are
+//! interleaved with the others of their table.
 //!
 //! A top-level `TRUNCATE` includes the tables that have foreign keys to its own, but keeps document
 //! collections. Their references follow their deletion rules once all tables are empty.
 
+use std::collections::BTreeMap;
+
+use aerodb_proto::SqlTruncation;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    AccessedObject, LockMode, OpenStatement, RoleHost, RowOperation, SqlError, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, StatementHost, TransactionHost,
+    AccessedObject, LockMode, OpenStatement, RoleHost, RowOperation, SessionHost, SqlError,
+    SqlLimits, SqlMeter, SqlResult, SqlSession, StatementHost, TransactionHost, limit_conversion,
 };
 
 use super::{HostError, OverlayHost};
 use crate::catalog::column_changes::upgrade_record;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::policy::{DocumentAccess, PolicySide};
-use crate::catalog::sql::MappedTable;
+use crate::catalog::sql::{MappedTable, SqlSchema};
 use crate::decide::locks::LockTarget;
 use crate::decide::sql::keys::changes::DocumentVersion;
 use crate::decide::sql::rows::check_operation;
@@ -30,6 +34,14 @@ use crate::storage::state::{DOC, keys};
 
 /// The number of staged rows that one SQL step can pass over.
 const STAGED_ROWS_PER_STEP: usize = 64;
+/// The size of the rows that one session compares with the bounds of partitions.
+const PARTITION_BATCH_BYTES: usize = 256 << 10;
+
+/// The partitions of one table that are truncated.
+struct TruncatedPartitions<'s> {
+    table: &'s MappedTable,
+    positions: Vec<usize>,
+}
 
 /// A truncated table to which a collection that keeps its documents has a reference.
 struct ReferencedTable {
@@ -42,24 +54,41 @@ fn parse_id(key: &[u8]) -> Result<&str, Error> {
     std::str::from_utf8(keys::doc_id(key)).map_err(|error| Error::malformed("a document ID", error))
 }
 
+fn report_missing(name: &str) -> SqlError {
+    SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation {name:?} does not exist"))
+}
+
+/// Groups the partitions `names` by table, so that each table is scanned once.
+fn group_partitions<'s>(
+    schema: &'s SqlSchema,
+    names: &[String],
+) -> SqlResult<Vec<TruncatedPartitions<'s>>> {
+    let mut groups = BTreeMap::<u32, TruncatedPartitions<'s>>::new();
+    for name in names {
+        let found = schema.catalog().resolve_partition(name);
+        let (id, position) = found.ok_or_else(|| report_missing(name))?;
+        let table = schema.table(id).ok_or_else(|| report_missing(name))?;
+        let empty = TruncatedPartitions { table, positions: Vec::new() };
+        groups.entry(id).or_insert(empty).positions.push(position);
+    }
+    Ok(groups.into_values().collect())
+}
+
 impl OverlayHost<'_, '_> {
-    /// Runs a top-level `TRUNCATE` of `collections`.
+    /// Runs a top-level `TRUNCATE`.
     pub(in crate::decide::sql) fn truncate_together(
         &mut self,
-        collections: &[String],
+        truncation: &SqlTruncation,
         limits: SqlLimits,
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         let schema = self.schema;
         let mut tables = Vec::new();
-        for name in collections {
+        for name in &truncation.collections {
             let found = self.writer.overlay.catalog().get(name).and_then(|it| schema.table(it.id));
-            let Some(table) = found else {
-                let message = format!("relation {name:?} does not exist");
-                return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
-            };
-            tables.push(table);
+            tables.push(found.ok_or_else(|| report_missing(name))?);
         }
+        let partitions = group_partitions(schema, &truncation.partitions)?;
         self.finish_spill();
         let former = self.writer.overlay.snapshot();
         let ids: Vec<u32> = tables.iter().map(|table| table.id()).collect();
@@ -67,12 +96,13 @@ impl OverlayHost<'_, '_> {
         for table in tables {
             self.truncate(&table.table, meter)?;
         }
-        if referenced.is_empty() {
+        if referenced.is_empty() && partitions.is_empty() {
             return Ok(());
         }
 
         self.begin_statement();
         let queued = self.attempt(|host| {
+            partitions.iter().try_for_each(|it| host.empty_partitions(it, limits, meter))?;
             referenced.into_iter().try_for_each(|it| host.queue_former_rows(it, &*former, meter))
         });
         let result = queued.and_then(|()| {
@@ -140,6 +170,99 @@ impl OverlayHost<'_, '_> {
         table: &MappedTable,
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
+        let in_memory = self.begin_truncation(table, meter)?;
+        let collection = table.id();
+        if self.can_queue_steps() && self.writer.overlay.should_clear(collection)? {
+            meter.count_write(0)?;
+            self.pin_statement_views();
+            self.applied.take();
+            let cleared = self.writer.overlay.clear_stored_rows(collection);
+            cleared.map_err(|failure| self.abort(failure))?;
+        } else {
+            let stored = self.writer.overlay.snapshot();
+            let from = keys::collection_prefix(collection);
+            let mut rows = stored.scan(DOC, &from, &keys::collection_end(collection), false);
+            while let Some((key, _)) = rows.next().map_err(Error::from)? {
+                self.delete_truncated_row(collection, parse_id(key)?, meter)?;
+            }
+        }
+        in_memory.iter().try_for_each(|id| self.delete_truncated_row(collection, id, meter))
+    }
+
+    /// Deletes the rows of `partitions`, in one pass over their table.
+    fn empty_partitions(
+        &mut self,
+        partitions: &TruncatedPartitions<'_>,
+        limits: SqlLimits,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        self.finish_spill();
+        let in_memory = self.begin_truncation(partitions.table, meter)?;
+        let collection = partitions.table.id();
+        let overlay = &*self.writer.overlay;
+        let column_changes = overlay.catalog().column_changes(collection).to_vec();
+        let stored = overlay.snapshot();
+        let rows = overlay.list_rows(collection).into_iter();
+        let mut batch: Vec<DocumentVersion> =
+            rows.map(|(id, row)| DocumentVersion::new(id, row.clone())).collect();
+        let mut batch_bytes = 0;
+
+        let from = keys::collection_prefix(collection);
+        let mut scan = stored.scan(DOC, &from, &keys::collection_end(collection), false);
+        while let Some((key, value)) = scan.next().map_err(Error::from)? {
+            meter.charge_read(value.len())?;
+            let id = parse_id(key)?;
+            if in_memory.binary_search_by(|other| other.as_str().cmp(id)).is_ok() {
+                continue;
+            }
+            let mut row =
+                DocumentRecord::decode(id.as_bytes(), value.to_vec()).map_err(Error::from)?;
+            upgrade_record(&column_changes, &mut row)?;
+            batch_bytes += key.len() + row.body.len();
+            batch.push(DocumentVersion::new(id, row));
+            if batch_bytes >= PARTITION_BATCH_BYTES {
+                self.check_interrupt()?;
+                self.delete_partition_rows(partitions, std::mem::take(&mut batch), limits, meter)?;
+                batch_bytes = 0;
+            }
+        }
+        self.delete_partition_rows(partitions, batch, limits, meter)
+    }
+
+    /// Deletes those of `rows` that belong to `partitions`, and queues their deletion rules.
+    fn delete_partition_rows(
+        &mut self,
+        partitions: &TruncatedPartitions<'_>,
+        rows: Vec<DocumentVersion>,
+        limits: SqlLimits,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let schema = self.schema;
+        let table = partitions.table;
+        let values = rows
+            .iter()
+            .map(|row| table.read_body_within(row.record.body.view(), &mut limit_conversion()));
+        let mut session = SqlSession::new(schema.catalog(), &mut *self, limits);
+        let matches = session.match_partitions(&table.table, &partitions.positions, values)?;
+        meter.spend(session.meter().steps() as usize)?;
+        drop(session);
+
+        let is_referenced = !self.writer.overlay.catalog().referrers(table.id()).is_empty();
+        for (row, _) in rows.into_iter().zip(matches).filter(|(_, is_match)| *is_match) {
+            self.delete_truncated_row(table.id(), &row.id, meter)?;
+            if is_referenced {
+                self.queue_if_referenced(table.id(), row, meter)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Authorizes the caller and locks `table`. Returns the sorted IDs of its rows in memory.
+    fn begin_truncation(
+        &mut self,
+        table: &MappedTable,
+        meter: &mut SqlMeter,
+    ) -> Result<Vec<String>, HostError> {
         self.authorize_truncation(table)?;
         let collection = self.open_table(table)?.id;
         let overlay = &mut *self.writer.overlay;
@@ -156,22 +279,7 @@ impl OverlayHost<'_, '_> {
         let mut in_memory: Vec<String> =
             pending.chain(overlay.list_staged_ids(collection)).map(str::to_owned).collect();
         in_memory.sort_unstable();
-
-        if self.can_queue_steps() && self.writer.overlay.should_clear(collection)? {
-            meter.count_write(0)?;
-            self.pin_statement_views();
-            self.applied.take();
-            let cleared = self.writer.overlay.clear_stored_rows(collection);
-            cleared.map_err(|failure| self.abort(failure))?;
-        } else {
-            let stored = self.writer.overlay.snapshot();
-            let from = keys::collection_prefix(collection);
-            let mut rows = stored.scan(DOC, &from, &keys::collection_end(collection), false);
-            while let Some((key, _)) = rows.next().map_err(Error::from)? {
-                self.delete_truncated_row(collection, parse_id(key)?, meter)?;
-            }
-        }
-        in_memory.iter().try_for_each(|id| self.delete_truncated_row(collection, id, meter))
+        Ok(in_memory)
     }
 
     fn authorize_truncation(&self, table: &MappedTable) -> Result<(), HostError> {

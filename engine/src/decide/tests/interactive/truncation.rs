@@ -187,7 +187,8 @@ fn truncate_between(before: &str, after: &str) -> Command {
 impl TestClients {
     /// Runs a top-level `TRUNCATE` on the connection whose letter is `owner`.
     pub(super) fn truncate(&mut self, owner: u8, table: &str) -> String {
-        let truncation = proto::SqlTruncation { collections: vec![table.to_owned()] };
+        let truncation =
+            proto::SqlTruncation { collections: vec![table.to_owned()], partitions: Vec::new() };
         let action = Some(proto::sql_transaction_step::Action::Truncate(truncation));
         let steps = proto::SqlTransaction {
             mode: proto::SqlTransactionMode::Statement.into(),

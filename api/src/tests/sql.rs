@@ -532,3 +532,24 @@ async fn a_file_runs_in_steps_on_request_but_not_because_of_a_limit() {
     assert_eq!(started["current"]["version"], "1", "{started}");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_block_builds_an_index_that_is_larger_than_a_commit_on_a_small_table() {
+    let limits = Limits { large_bytes_max: 128 << 10, ..Limits::default() };
+    let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
+    let schema = "create extension if not exists pg_trgm;
+        create table notes (id uuid primary key default gen_random_uuid(), n int, body text);
+        insert into notes (n, body)
+        select g % 20, string_agg(md5(g::text), '') from generate_series(1, 160) g group by 1";
+    api.run_sql(schema).await;
+    let block = "begin; create index on notes using gin (body gin_trgm_ops);
+        update notes set body = 'replaced' where n = 2; commit";
+    api.run_sql(block).await;
+    // The first two start the hashes of 1 and 2.
+    for (part, rows) in
+        [("c4ca4238", json!([[1]])), ("c81e728d", json!([])), ("replaced", json!([[2]]))]
+    {
+        let search = format!("select n from notes where body like '%{part}%'");
+        assert_eq!(api.run_sql(&search).await, rows, "{part}");
+    }
+}

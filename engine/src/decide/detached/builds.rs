@@ -4,7 +4,8 @@
 //! Its entries are computed only after the last step: rows that the transaction has written carry
 //! their own, and one build step adds those of all other rows.
 //!
-//! A connection's transaction does not load a large table, but uses [`hidden_builds`].
+//! A connection's transaction does not load a large table, but uses [`hidden_builds`]. Those also
+//! store the entries of loaded rows if their table is marked.
 //!
 //! For example, `BEGIN; CREATE UNIQUE INDEX ...; INSERT ...; COMMIT` must reject duplicates before
 //! the index is stored. The *overlay* holds the transaction's uncommitted rows and catalog.
@@ -148,7 +149,13 @@ fn complete_table(
         }
         let source = choose_row_source(overlay, id)?;
         match source {
-            RowSource::Memory => overlay.load_rows(&table)?,
+            RowSource::Memory => {
+                overlay.load_rows(&table)?;
+                if overlay.can_mark(id) && has_large_entries(overlay, id, &building)? {
+                    overlay.request_definition_locks();
+                    overlay.lock_and_mark(id)?;
+                }
+            }
             RowSource::Storage => {
                 overlay.request_definition_locks();
                 if !building.is_empty() && !overlay.hidden.has_marked(id) {
@@ -178,6 +185,29 @@ fn complete_table(
         }
     }
     indexes::replace_collection(overlay, table, writer.stamp, Vec::new(), Vec::new()).map(drop)
+}
+
+/// Whether the loaded rows of `table` have too many entries in `indexes` to leave them to the
+/// commit. A trigram index can be many times as large as its table.
+fn has_large_entries(
+    overlay: &Overlay,
+    table: u32,
+    indexes: &[Arc<CompiledIndex>],
+) -> Result<bool, DecideError> {
+    let bytes_max = overlay.limits().large_bytes_max / LOCKED_MEMORY_DIVISOR;
+    let mut bytes = 0;
+    let rows = overlay.list_rows(table).into_iter();
+    for (id, row) in rows.filter(|(id, _)| !overlay.is_staged(table, id)) {
+        check_cancelled(overlay)?;
+        // Validation reports a row that cannot be indexed.
+        for entries in indexes.iter().filter_map(|index| compute_entries(index, id, row).ok()) {
+            bytes += entries.keys().map(|values| values.len() + id.len()).sum::<usize>();
+        }
+        if bytes > bytes_max {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Lets later statements of the transaction use its new indexes. A scan uses only the indexes that
@@ -260,7 +290,7 @@ fn compute_entries(
 
 /// Returns the effects that add a table's unchanged rows to the transaction's new indexes. Also
 /// records those rows' unique values and references in the overlay, so that later commands see them
-/// before the commit is applied.
+/// before the commit is applied. A marked table gets hidden steps instead.
 pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, DecideError> {
     let tables = overlay.detached.as_ref().map(|state| state.loaded_tables.clone());
     let bytes_max = overlay.limits().large_bytes_max;
@@ -271,6 +301,10 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
         let rows = rows.filter(|(id, _)| !overlay.is_staged(table, id));
         let rows: Vec<_> = rows.map(|(id, row)| (id.to_owned(), row.clone())).collect();
         for index in list_new_indexes(overlay, table, IndexState::Ready) {
+            if overlay.hidden.has_marked(table) {
+                hidden_builds::store_loaded_entries(overlay, table, &index, &rows)?;
+                continue;
+            }
             let mut documents = Vec::new();
             for (id, row) in &rows {
                 let added = stage_row_entries(overlay, table, &index, id, row)?;

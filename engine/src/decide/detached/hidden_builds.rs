@@ -51,20 +51,21 @@ pub(super) fn visit_stored_rows(
     Ok(())
 }
 
-/// Sorts the entries of the stored rows, except those of loaded rows.
+/// Receives a row and its ID.
+type RowVisitor<'a> = &'a mut dyn FnMut(&str, &DocumentRecord) -> Result<(), DecideError>;
+
+/// Sorts the entries of the rows that `visit_rows` provides.
 fn sort_entries(
     overlay: &Overlay,
     table: &Collection,
     index: &CompiledIndex,
+    visit_rows: impl FnOnce(RowVisitor<'_>) -> Result<(), DecideError>,
 ) -> Result<SortedEntries, DecideError> {
     let disk = overlay.spill.disk.clone();
     let space = disk.map(|disk| SortSpace { disk, memory_bytes: SORT_MEMORY_BYTES });
     let mut sorter = EntrySorter::new(space);
     let mut reader = BodyReader::new(index.members.clone());
-    visit_stored_rows(&*overlay.snapshot(), table, |id, row| {
-        if overlay.is_pending(table.id, id) {
-            return Ok(());
-        }
+    visit_rows(&mut |id: &str, row: &DocumentRecord| -> Result<(), DecideError> {
         match sorter.add_row(index, &mut reader, id.as_bytes(), row.body.view()) {
             Ok(Err(error)) if !overlay.is_changed(table.id, id) => {
                 Err(refuse_unindexable(index, id, &error))
@@ -86,7 +87,12 @@ pub(super) fn store_entries(
     index: &CompiledIndex,
     row_by_key: &BTreeMap<Vec<u8>, String>,
 ) -> Result<(), DecideError> {
-    let mut entries = sort_entries(overlay, table, index)?;
+    let stored = overlay.snapshot();
+    let entries = sort_entries(overlay, table, index, |add| {
+        visit_stored_rows(&*stored, table, |id, row| {
+            if overlay.is_pending(table.id, id) { Ok(()) } else { add(id, row) }
+        })
+    })?;
     let mut validator = RunValidator {
         table,
         index,
@@ -95,6 +101,35 @@ pub(super) fn store_entries(
         previous_values: Vec::new(),
         previous_id: String::new(),
     };
+    // The DDL locks this table and those that it references, so the reads need no validation.
+    queue_runs(overlay, table, index, entries, |overlay, run| match &overlay.detached {
+        Some(state) => state.snapshot.read_unrecorded(|| validator.validate(overlay, run)),
+        None => validator.validate(overlay, run),
+    })
+}
+
+/// Stores the entries of the loaded `rows` of a marked table, which are already validated.
+pub(super) fn store_loaded_entries(
+    overlay: &mut Overlay,
+    table: u32,
+    index: &CompiledIndex,
+    rows: &[(String, DocumentRecord)],
+) -> Result<(), DecideError> {
+    let Some(table) = overlay.catalog().by_id(table).cloned() else { return Ok(()) };
+    let entries = sort_entries(overlay, &table, index, |add| {
+        rows.iter().try_for_each(|(id, row)| add(id, row))
+    })?;
+    queue_runs(overlay, &table, index, entries, |_, _| Ok(()))
+}
+
+/// Writes `entries` as steps, each of which must pass `validate`.
+fn queue_runs(
+    overlay: &mut Overlay,
+    table: &Collection,
+    index: &CompiledIndex,
+    mut entries: SortedEntries,
+    mut validate: impl FnMut(&Overlay, &[u8]) -> Result<(), DecideError>,
+) -> Result<(), DecideError> {
     overlay.read_own_steps()?;
     let mut queued_count = 0;
     while !entries.is_exhausted() {
@@ -102,11 +137,7 @@ pub(super) fn store_entries(
         let run = entries.take_run(STEP_ENTRIES_MAX);
         let run = run.map_err(|error| to_refusal(&error))?.finish();
         check_cancelled(overlay)?;
-        // The DDL locks this table and those that it references, so the reads need no validation.
-        match &overlay.detached {
-            Some(state) => state.snapshot.read_unrecorded(|| validator.validate(overlay, &run))?,
-            None => validator.validate(overlay, &run)?,
-        }
+        validate(overlay, &run)?;
         let step = IndexStep {
             collection_id: table.id,
             index_id: index.definition.id,

@@ -77,6 +77,7 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 use block::BlockScript;
 use definitions::run_definitions;
 use errors::{ScriptFailure, has_sqlstate};
+use migrations::below_level_11;
 use replay::KeyedScript;
 use retries::retry_conflicts;
 use script::{CheckedScript, OwnedStatement, ScriptTransaction, TransactionKind};
@@ -483,10 +484,7 @@ impl ScriptRunner<'_> {
             return Ok(());
         };
         let statements = &self.script.statements[transaction.statements.clone()];
-        let is_prevented =
-            problem.code() == Code::RateLimited || migrations::exceeds_limit(&problem);
-        // Without data statements, the rows can be validated in the background instead.
-        if is_prevented && self.key.is_none() && !statements.iter().any(OwnedStatement::has_data) {
+        if below_level_11::should_retry_block_online(self.state, statements, &problem) {
             return self.apply_definitions(transaction, response).await;
         }
         if migrations::exceeds_limit(&problem) {
@@ -542,10 +540,14 @@ impl ScriptRunner<'_> {
         let state = self.state.clone();
         let caller = self.caller.clone();
         let script = block.clone();
+        let statements = &self.script.statements[transaction.statements.clone()];
+        let has_data = statements.iter().any(OwnedStatement::has_data);
         run_planner(self.state, self.caller, move || {
             let inputs = migrations::read_inputs(&state, &caller, &view)?;
             let plan = script.plan(&state, &view, &mut stored::read_catalog(&view), inputs)?;
             let planned = PlannedTransaction::build(&state, &view, &plan.steps)
+                // Splitting discards the results, which only data statements have.
+                .and_then(|it| if has_data { Ok(it) } else { it.split_if_large(&state) })
                 .map_err(|problem| script.attribute(problem))?;
             Ok((planned, [plan.summary.notices, builds::list_unenforced(&view)].concat()))
         })

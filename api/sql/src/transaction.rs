@@ -49,7 +49,7 @@ pub(super) struct PlannedTransaction {
     layout: proto::SqlResultLayout,
     /// Stores those results with the commit. It needs feature level 11.
     pub(super) key: Option<proto::IdempotencyKey>,
-    /// For a large file, the encoded plans that run before `operation`. Their results are
+    /// For a large plan, the encoded parts that run before `operation`. Their results are
     /// discarded. They need feature level 11.
     pub(super) earlier_parts: Arc<RecordSpool>,
     /// Limits each wait for a lock. The default is the request timeout.

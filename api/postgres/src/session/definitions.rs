@@ -38,7 +38,7 @@ impl DatabaseSession {
     }
 
     /// Runs DDL in the transaction. An autocommit statement is retried after a failover, and runs
-    /// online if it builds an index, exceeds a memory limit, or `aerodb.batched_ddl` asks for that.
+    /// online if it builds an index, or if `aerodb.batched_ddl` asks for that.
     pub(super) async fn run_definition(&mut self, text: &str, tag: &str) -> SqlResult<()> {
         self.authorize_definition(tag)?;
         if !self.transaction.is_autocommit {
@@ -51,8 +51,6 @@ impl DatabaseSession {
         let is_batched = self.read_rewrite_mode() == RewriteMode::Batched;
         let can_rewrite = matches!(tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER DOMAIN");
         let requests_online = is_batched && can_rewrite;
-        // A `DO` block must stay atomic.
-        let may_fall_back = is_developer && tag != "DO";
         let mut retries = FailoverRetries::default();
         let notice_count = self.notices.len();
         loop {
@@ -69,8 +67,7 @@ impl DatabaseSession {
             let Err(error) = result else { return Ok(()) };
             // Drop the notices of the failed attempt, which a retry would repeat.
             self.notices.truncate(notice_count);
-            let limits = [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY];
-            if limits.contains(&error.code) && may_fall_back && !self.is_closed {
+            if self.should_retry_online(tag, &error) {
                 break;
             }
             self.prepare_retry(error, &mut retries).await?;

@@ -12,8 +12,7 @@ use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::{
-    DefinitionModel, ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind,
-    report_missing_relation,
+    ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::signatures::read_signature;
@@ -316,18 +315,5 @@ impl DefinitionReader {
                 }
             }
         }
-    }
-
-    /// Removes the comments of what a `DROP` statement has removed.
-    pub(super) fn forget_dropped_comments(&mut self, before: &DefinitionModel) -> SqlResult<()> {
-        // Only the compiled catalog knows which functions and triggers still exist.
-        if self.model.has_routine_comments() {
-            self.compile()?;
-            self.model
-                .forget_dropped(before, self.compiled.as_ref().map(|compiled| compiled.catalog()));
-        } else {
-            self.model.forget_dropped(before, None);
-        }
-        Ok(())
     }
 }

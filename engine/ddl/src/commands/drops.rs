@@ -10,7 +10,9 @@ use super::types::report_missing_type;
 use crate::derivation::foreign_keys::is_unique;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::table_parts::ForeignKey;
-use crate::model::{describe_key, report_missing_relation};
+use crate::model::{
+    AnnotationKind, ObjectName, ObjectPart, PartKind, describe_key, report_missing_relation,
+};
 use crate::syntax::cursor::{StatementCursor, advise};
 use crate::syntax::signatures::find_signature;
 use crate::syntax::tokens::TokenCursor;
@@ -18,7 +20,8 @@ use crate::syntax::tokens::TokenCursor;
 impl DefinitionReader {
     pub(super) fn drop_objects(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         if cursor.is_at("trigger") {
-            return self.define_routine(cursor);
+            cursor.tokens = TokenCursor(&[]);
+            return self.drop_trigger(cursor.text);
         }
         if cursor.eat("rule") {
             return self.drop_rule(cursor);
@@ -190,6 +193,10 @@ impl DefinitionReader {
                 {
                     dependents.extend(self.remove_column(relation, name, cascades)?)
                 }
+                CatalogObject::Function { .. } => {
+                    self.model.identities.remove(&ObjectName::from(object.clone()));
+                    continue;
+                }
                 _ => continue,
             }
             self.is_stale = true;
@@ -275,7 +282,12 @@ impl DefinitionReader {
     ) -> SqlResult<Vec<String>> {
         self.spend_search()?;
         let dependents = self.remove_references(key, |it| it.referred.iter().any(|it| it == name));
-        self.model.forget_column(key, name);
+        let object = ObjectName::Relation(key.clone());
+        let parts = self.model.list_parts(&object, None);
+        self.model.identities.assign_ids(&[(object.clone(), parts)]);
+        let identities = &mut self.model.identities;
+        identities.edit(&object).parts.remove(&ObjectPart::new(PartKind::Column, name));
+        identities.edit_memberships(&object, |all| all.retain(|it| !it.uses_column(name)));
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.columns.retain(|column| column.name != name);
         table.grants.rename_column(name, None);
@@ -300,6 +312,21 @@ impl DefinitionReader {
         self.drop_with_dependents(vec![CatalogObject::Type(key.clone())], &subject, cascades)
     }
 
+    /// Removes a dropped schema from the publications and extensions that name it.
+    fn remove_schema_annotations(&mut self, schema: &str) {
+        let before = self.model.identities.clone();
+        // The record of `public` outlives a drop, but its default privileges do not.
+        let own = ObjectName::Schema(schema.to_owned());
+        if !before.list_values(&own, AnnotationKind::TypePrivileges).is_empty() {
+            self.model.identities.annotate(&own, AnnotationKind::TypePrivileges, Vec::new());
+        }
+        for object in before.list_annotated(AnnotationKind::Schemas) {
+            let mut schemas = before.list_values(object, AnnotationKind::Schemas).to_vec();
+            schemas.retain(|name| name != schema);
+            self.model.identities.annotate(object, AnnotationKind::Schemas, schemas);
+        }
+    }
+
     pub(super) fn drop_schema(
         &mut self,
         name: &str,
@@ -310,7 +337,7 @@ impl DefinitionReader {
             return self.fail_unless(is_optional, error);
         }
         self.is_public_dropped |= name == "public";
-        self.model.forget_schema(name);
+        self.remove_schema_annotations(name);
         if !self.model.schemas.remove(name) && name != "public" {
             return Err(SqlError::new(
                 sqlstate::INSUFFICIENT_PRIVILEGE,

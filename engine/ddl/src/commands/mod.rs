@@ -32,6 +32,7 @@ mod postgres_rules;
 mod publications;
 mod queues;
 pub(crate) mod reader;
+mod records;
 mod renames;
 mod roles;
 pub(crate) mod routines;

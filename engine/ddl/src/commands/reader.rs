@@ -275,6 +275,18 @@ impl DefinitionReader {
         if clears_search_path(cursor.tokens) {
             return Ok(());
         }
+        if !cursor.is_at("alter") && !cursor.is_at("drop") {
+            return self.dispatch_statement(cursor);
+        }
+        let before = self.model.clone();
+        self.dispatch_statement(cursor)?;
+        for object in self.model.list_changed_objects(&before) {
+            self.model.release_record(&object);
+        }
+        Ok(())
+    }
+
+    fn dispatch_statement(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         if self.apply_foreign_statement(cursor)? || self.apply_partition_statement(cursor)? {
             return cursor.expect_end();
         }
@@ -296,20 +308,12 @@ impl DefinitionReader {
         ];
         match cursor.eat_any(&verbs) {
             Some("create") => self.create_object(cursor)?,
-            Some("alter") => {
-                let before = self.model.clone();
-                self.alter_object(cursor)?;
-                self.model.forget_dropped(&before, None);
-            }
-            Some("drop") => {
-                let before = self.model.clone();
-                self.drop_objects(cursor)?;
-                self.forget_dropped_comments(&before)?;
-            }
+            Some("alter") => self.alter_object(cursor)?,
+            Some("drop") => self.drop_objects(cursor)?,
             Some("comment on") => self.set_comment(cursor)?,
             Some("reassign owned by") => self.reassign_owned(cursor)?,
             Some("reindex") => self.reindex(cursor)?,
-            Some("vacuum") if read_full_vacuum(text)?.is_some() => {
+            Some("vacuum") if read_full_vacuum(cursor.text)?.is_some() => {
                 let message = "VACUUM FULL has no effect in a migration or block; run it by itself";
                 self.notify("warning", message.to_owned());
                 cursor.take_until(&[]);

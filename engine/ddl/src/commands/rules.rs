@@ -57,7 +57,7 @@ impl DefinitionReader {
         let table = quote_key(&cursor.read_key()?);
         cursor.read_cascade();
         let statement = format!("drop trigger {condition}{name} on {table}");
-        self.define(&statement).map_err(|error| start.locate(error))
+        self.drop_trigger(&statement).map_err(|error| start.locate(error))
     }
 
     /// Reads what follows `ENABLE RULE` or `DISABLE RULE`.

@@ -90,6 +90,29 @@ impl DefinitionReader {
         self.define_routine(cursor)
     }
 
+    /// Applies the `DROP TRIGGER` statement `source`.
+    pub(super) fn drop_trigger(&mut self, source: &str) -> SqlResult<()> {
+        self.define(source)?;
+        for dropped in SqlStatement::parse(source)?.dropped_names() {
+            let table = FullName::new(dropped.schema, dropped.name);
+            self.release_trigger(table, &dropped.trigger.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    /// Removes a dropped trigger from the record of its table.
+    pub(super) fn release_trigger(&mut self, table: FullName, name: &str) {
+        let table = ObjectName::Relation(table);
+        let part = ObjectPart::new(PartKind::Trigger, name);
+        // If an equal trigger replaces it, nothing but the comment changes in the table.
+        if self.model.identities.find_comment(&table, &part).is_some() {
+            self.touch_record(&table);
+        }
+        if self.model.identities.contains(&table) {
+            self.model.identities.edit(&table).parts.remove(&part);
+        }
+    }
+
     /// Whether the triggers of `key` are in `service_triggers`, because it has no table record.
     fn has_shared_triggers(&self, key: &FullName) -> bool {
         has_service_triggers(&key.schema, &key.name)

@@ -34,7 +34,6 @@ mod owners;
 pub(crate) mod partitions;
 pub(crate) mod plan;
 pub(crate) mod publications;
-mod removals;
 pub(crate) mod roles;
 mod sequence_types;
 pub(crate) mod table_parts;

@@ -246,7 +246,10 @@ fn column_numbers_are_not_reused() {
 fn a_new_object_does_not_inherit_the_comment_of_a_dropped_one() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, "create table t (a int)");
+    apply(&mut stored, "create function g() returns trigger language plpgsql as 'begin end'");
     for (create, target) in [
+        ("create trigger r after insert on t execute function g()", "trigger r on t"),
+        ("create type e as enum ('a')", "type e"),
         ("create table u (a int)", "table u"),
         ("create index i on t (a)", "index i"),
         ("create policy p on t using (true)", "policy p on t"),

@@ -9,6 +9,7 @@ use aerodb_sql::{FullName, SqlResult};
 use super::definitions::{Definition, DefinitionKind};
 use crate::commands::reader::DefinitionReader;
 use crate::model::{ObjectName, PartKind, describe_key};
+use crate::syntax::triggers::TriggerParts;
 
 /// Everything that one `DROP` removes.
 #[derive(Default)]
@@ -56,6 +57,11 @@ impl DefinitionReader {
         self.report_dependents(subject, set.blockers, false)?;
         for definition in &set.definitions {
             self.model.remove_definition(definition);
+            if definition.kind == DefinitionKind::Trigger
+                && let Ok(trigger) = TriggerParts::read(&definition.source)
+            {
+                self.release_trigger(trigger.table, &trigger.name);
+            }
             self.touch_inert_definition(definition);
             self.is_stale = true;
         }

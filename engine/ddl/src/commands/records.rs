@@ -1,0 +1,66 @@
+//! The lifetime of an object's record, which ends with the statement that drops the object.
+//!
+//! The model has only the source of functions and triggers, so their statements handle their
+//! records themselves.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::FullName;
+
+use crate::derivation::list_different_keys;
+use crate::model::{DefinitionModel, ModelTable, ObjectName, ObjectPart, PartKind};
+
+impl DefinitionModel {
+    /// The objects that may have appeared, disappeared or changed their parts since `before`.
+    pub(crate) fn list_changed_objects(&self, before: &Self) -> Vec<ObjectName> {
+        let files = FullName::new("storage", "objects");
+        let tables = self.tables.list_differences(&before.tables, ModelTable::is_shared_with);
+        let mut relations = tables.clone();
+        for key in tables {
+            for table in self.tables.get(key).into_iter().chain(before.tables.get(key)) {
+                relations.extend(table.list_partitions());
+            }
+        }
+        relations.extend(self.sequences.list_differences(&before.sequences, |_, _| true));
+        relations.extend(self.views.list_differences(&before.views, |_, _| true));
+        relations.extend(list_different_keys(&self.service_policies, &before.service_policies));
+        if self.file_policies != before.file_policies {
+            relations.insert(&files);
+        }
+        let mut types = list_different_keys(&self.enums, &before.enums);
+        types.extend(list_different_keys(&self.domains, &before.domains));
+        types.extend(list_different_keys(&self.composite_types, &before.composite_types));
+
+        let mut objects: Vec<_> =
+            relations.into_iter().cloned().map(ObjectName::Relation).collect();
+        objects.extend(types.into_iter().cloned().map(ObjectName::Type));
+        // These have no parts, and only their disappearance matters.
+        objects.extend(before.schemas.difference(&self.schemas).cloned().map(ObjectName::Schema));
+        let extensions = before.extensions.difference(&self.extensions);
+        objects.extend(extensions.cloned().map(ObjectName::Extension));
+        let roles = before.roles.names().filter(|name| !self.roles.contains(name));
+        objects.extend(roles.cloned().map(ObjectName::Role));
+        let triggers = before.event_triggers.iter().filter(|it| !self.event_triggers.contains(it));
+        objects.extend(triggers.map(|it| ObjectName::EventTrigger(it.name.clone())));
+        objects
+    }
+
+    /// Removes the record of `object` if it is gone, and otherwise the parts that are gone.
+    pub(super) fn release_record(&mut self, object: &ObjectName) {
+        let Some(identity) = self.identities.get(object) else { return };
+        if !self.has_object(object, None) {
+            self.identities.remove(object);
+            return;
+        }
+        let existing: BTreeSet<_> = self.list_parts(object, None).into_iter().collect();
+        let is_kept = |part: &ObjectPart| match part.kind {
+            PartKind::Whole | PartKind::Statistics | PartKind::Trigger => true,
+            // One statement can drop a table's column and add it again, so the drop removes it.
+            PartKind::Column => !matches!(object, ObjectName::Type(_)) || existing.contains(part),
+            PartKind::Constraint | PartKind::Index | PartKind::Policy => existing.contains(part),
+        };
+        if !identity.parts.keys().all(is_kept) {
+            self.identities.edit(object).parts.retain(|part, _| is_kept(part));
+        }
+    }
+}

@@ -103,7 +103,7 @@ impl DefinitionReader {
             cursor.expect("to")?;
             let name = domain.read_unused_name(cursor, &key)?;
             let object = ObjectName::Type(key.clone());
-            self.model.rename_part(
+            self.model.identities.rename_part(
                 &object,
                 PartKind::Constraint,
                 &domain.checks[position].name,

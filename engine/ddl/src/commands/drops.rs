@@ -283,8 +283,6 @@ impl DefinitionReader {
         self.spend_search()?;
         let dependents = self.remove_references(key, |it| it.referred.iter().any(|it| it == name));
         let object = ObjectName::Relation(key.clone());
-        let parts = self.model.list_parts(&object, None);
-        self.model.identities.assign_ids(&[(object.clone(), parts)]);
         let identities = &mut self.model.identities;
         identities.edit(&object).parts.remove(&ObjectPart::new(PartKind::Column, name));
         identities.edit_memberships(&object, |all| all.retain(|it| !it.uses_column(name)));

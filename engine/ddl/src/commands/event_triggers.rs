@@ -115,7 +115,8 @@ impl DefinitionReader {
             let former =
                 std::mem::replace(&mut self.model.event_triggers[position].name, name.clone());
             self.model
-                .rename_record(&ObjectName::EventTrigger(former), ObjectName::EventTrigger(name));
+                .identities
+                .rename(&ObjectName::EventTrigger(former), &ObjectName::EventTrigger(name));
             self.model.event_triggers.sort_by(|left, right| left.name.cmp(&right.name));
         } else {
             read_owner(cursor)?;

@@ -98,7 +98,8 @@ impl DefinitionReader {
                 }
             } else if cursor.eat("rename to") {
                 let renamed = cursor.read_name()?;
-                self.model.rename_record(&object, identify(renamed.clone()));
+                self.model.identities.edit(&object);
+                self.model.identities.rename(&object, &identify(renamed.clone()));
                 for server in self.list_servers(&object) {
                     self.set_wrapper(&server, renamed.clone());
                 }

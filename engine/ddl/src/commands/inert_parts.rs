@@ -37,7 +37,7 @@ impl DefinitionReader {
 
     pub(super) fn rename_inert_part(&mut self, relation: FullName, part: &ObjectPart, to: &str) {
         let object = ObjectName::Relation(relation);
-        self.model.rename_part(&object, part.kind, &part.name, to);
+        self.model.identities.rename_part(&object, part.kind, &part.name, to);
         self.touch_record(&object);
     }
 

@@ -78,7 +78,12 @@ impl DefinitionReader {
         let name = cursor.read_label()?;
         require_free_name(policies, &name, &key)?;
         let former = std::mem::replace(&mut policies[at].name, name.clone());
-        self.model.rename_part(&ObjectName::Relation(key), PartKind::Policy, &former, &name);
+        self.model.identities.rename_part(
+            &ObjectName::Relation(key),
+            PartKind::Policy,
+            &former,
+            &name,
+        );
         Ok(())
     }
 

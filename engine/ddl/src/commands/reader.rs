@@ -275,13 +275,17 @@ impl DefinitionReader {
         if clears_search_path(cursor.tokens) {
             return Ok(());
         }
-        if !cursor.is_at("alter") && !cursor.is_at("drop") {
+        let assigns_ids = self.is_strict() && (cursor.is_at("create") || cursor.is_at("alter"));
+        if !assigns_ids && !cursor.is_at("alter") && !cursor.is_at("drop") {
             return self.dispatch_statement(cursor);
         }
         let before = self.model.clone();
         self.dispatch_statement(cursor)?;
         for object in self.model.list_changed_objects(&before) {
             self.model.release_record(&object);
+            if assigns_ids {
+                self.model.complete_record(&object);
+            }
         }
         Ok(())
     }

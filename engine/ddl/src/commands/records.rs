@@ -1,4 +1,5 @@
-//! The lifetime of an object's record, which ends with the statement that drops the object.
+//! The lifetime of an object's record. The statement that creates an object or a part assigns its
+//! ID, so a rename changes only a name. The statement that drops it removes the record.
 //!
 //! The model has only the source of functions and triggers, so their statements handle their
 //! records themselves.
@@ -43,6 +44,17 @@ impl DefinitionModel {
         let triggers = before.event_triggers.iter().filter(|it| !self.event_triggers.contains(it));
         objects.extend(triggers.map(|it| ObjectName::EventTrigger(it.name.clone())));
         objects
+    }
+
+    /// Assigns the IDs that an existing relation or type lacks. The objects of project files first
+    /// inherit the stored IDs, and get the others when they are stored.
+    pub(crate) fn complete_record(&mut self, object: &ObjectName) {
+        if matches!(object, ObjectName::Relation(_) | ObjectName::Type(_))
+            && self.has_object(object, None)
+        {
+            let parts = self.list_parts(object, None);
+            self.identities.assign_ids(object, &parts);
+        }
     }
 
     /// Removes the record of `object` if it is gone, and otherwise the parts that are gone.

@@ -1,4 +1,4 @@
-//! `ALTER TABLE ... RENAME COLUMN`, and the change that any rename makes to an object's record.
+//! `ALTER TABLE ... RENAME COLUMN`.
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
@@ -6,8 +6,8 @@ use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
+use crate::model::ObjectName;
 use crate::model::column_edits::ColumnEdit;
-use crate::model::{DefinitionModel, ObjectName, ObjectPart, PartKind};
 use crate::syntax::cursor::StatementCursor;
 
 impl DefinitionReader {
@@ -67,6 +67,9 @@ impl DefinitionReader {
             columns.map(|part| &mut part.source).for_each(rename);
         }
 
+        let object = ObjectName::Relation(key.clone());
+        self.model.identities.rename_published_column(&object, &from, &to);
+
         // Update the foreign keys that refer to the column, and the sequences that it owns.
         for foreign_key in self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys) {
             if foreign_key.table == *key {
@@ -81,75 +84,5 @@ impl DefinitionReader {
             }
         }
         Ok(())
-    }
-}
-
-impl DefinitionModel {
-    /// Updates the record of an object that has been renamed in the rest of the model.
-    pub(crate) fn rename_identity(&mut self, rename: &ObjectRename) {
-        match &rename.from {
-            CatalogObject::Label { .. } => {}
-            CatalogObject::Column { relation, name } => {
-                let parent = self.name_column_parent(relation);
-                self.rename_part(&parent, PartKind::Column, name, rename.to.name());
-                self.identities.rename_published_column(&parent, name, rename.to.name());
-            }
-            from => {
-                self.rename_record(&from.clone().into(), rename.to.clone().into());
-                self.rename_input_type(rename);
-            }
-        }
-    }
-
-    /// A function is identified by its parameter types too, so renaming a type changes its name.
-    fn rename_input_type(&mut self, rename: &ObjectRename) {
-        let before = self.identities.clone();
-        for object in before.list_global() {
-            let mut renamed = object.clone();
-            if let ObjectName::Function { inputs, .. } = &mut renamed {
-                inputs.iter_mut().for_each(|input| rename.follow_key(&mut input.element));
-            }
-            if renamed != *object {
-                self.identities.rename(object, renamed);
-            }
-        }
-    }
-
-    pub(crate) fn rename_record(&mut self, from: &ObjectName, to: ObjectName) {
-        // Until an OID is assigned, it is computed from the name. Assign it under the old name,
-        // because the script may already have read it.
-        let parts = self.list_parts(&to, None);
-        self.identities.assign_ids(&[(from.clone(), parts)]);
-        self.identities.rename(from, to);
-    }
-
-    pub(crate) fn rename_part(
-        &mut self,
-        object: &ObjectName,
-        kind: PartKind,
-        from: &str,
-        to: &str,
-    ) {
-        let from = ObjectPart::new(kind, from);
-        // Assign the OID under the old name, as in `rename_record`. Columns have no OIDs.
-        if kind != PartKind::Column {
-            self.identities.assign_ids(&[(object.clone(), vec![from.clone()])]);
-        }
-        let parts = &mut self.identities.edit(object).parts;
-        let identity = parts.remove(&from).unwrap_or_default();
-        parts.insert(ObjectPart::new(kind, to), identity);
-    }
-
-    /// Follows the rename of an index, of a constraint, or of a key, which is both.
-    pub(crate) fn rename_key_parts(&mut self, table: &FullName, from: &str, to: &str) {
-        let table = ObjectName::Relation(table.clone());
-        let parts = self.list_parts(&table, None);
-        for kind in [PartKind::Index, PartKind::Constraint] {
-            if parts.contains(&ObjectPart::new(kind, to))
-                && !parts.contains(&ObjectPart::new(kind, from))
-            {
-                self.rename_part(&table, kind, from, to);
-            }
-        }
     }
 }

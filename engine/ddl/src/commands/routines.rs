@@ -16,7 +16,7 @@ use super::reader::{DefinitionReader, read_owner};
 use super::type_changes::read_new_key;
 use crate::derivation::ModelCompilation;
 use crate::model::grants::FutureKind;
-use crate::model::{CopyOnWrite, DefinitionModel, ModelFunction, describe_key};
+use crate::model::{CopyOnWrite, DefinitionModel, ModelFunction, ObjectName, describe_key};
 use crate::syntax::cursor::{StatementCursor, advise, refuse};
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
 use crate::syntax::tokens::{TokenCursor, tokenize};
@@ -190,7 +190,15 @@ impl DefinitionReader {
         self.add_objects(overload.as_slice(), |reader| {
             reader.compile()?.set_default_grantees(grantees);
             reader.define_routine(cursor)
-        })
+        })?;
+        if self.is_strict() {
+            let compiled = self.compile()?.clone();
+            for function in compiled.catalog().list_overloads(&schema, &name) {
+                let object = ObjectName::from(compiled.catalog().identify_function(function));
+                self.model.identities.assign_ids(&object, &[]);
+            }
+        }
+        Ok(())
     }
 
     /// The function that `source` creates, if it is new and competes with another one for `name`.

@@ -11,7 +11,7 @@ use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::records::is_id_counter;
 use crate::model::{
-    ModelColumn, ModelTable, ObjectName, TableDeclaration, ValueSource, imply_collection,
+    ModelColumn, ModelTable, ObjectName, PartKind, TableDeclaration, ValueSource, imply_collection,
     report_duplicate_relation, report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -128,7 +128,8 @@ impl DefinitionReader {
             }
         }
         self.model
-            .rename_record(&ObjectName::Relation(from.clone()), ObjectName::Relation(to.clone()));
+            .identities
+            .rename(&ObjectName::Relation(from.clone()), &ObjectName::Relation(to.clone()));
         let origin = self.sequence_origins.remove(from).unwrap_or_else(|| Some(from.clone()));
         if self.is_strict() && origin.as_ref() != Some(&to) {
             self.sequence_origins.insert(to.clone(), origin);
@@ -194,8 +195,12 @@ impl DefinitionReader {
         names.filter(|name| **name == key.name).for_each(|name| name.clone_from(&to.name));
         table.origin = self.origin;
         self.is_stale = true;
-        let parent = parent.clone();
-        self.model.rename_key_parts(&parent, &key.name, &to.name);
+        let is_constraint = table.has_indexed_constraint(&to.name);
+        let parent = ObjectName::Relation(parent.clone());
+        self.model.identities.rename_part(&parent, PartKind::Index, &key.name, &to.name);
+        if is_constraint {
+            self.model.identities.rename_part(&parent, PartKind::Constraint, &key.name, &to.name);
+        }
         Ok(())
     }
 
@@ -229,7 +234,12 @@ impl DefinitionReader {
             .chain(table.foreign_keys.iter_mut().map(|key| &mut key.name))
             .chain([&mut table.primary_key_name]);
         names.filter(|name| **name == from).for_each(|name| name.clone_from(&to));
-        self.model.rename_key_parts(key, &from, &to);
+        let has_index = table.has_indexed_constraint(&to);
+        let parent = ObjectName::Relation(key.clone());
+        self.model.identities.rename_part(&parent, PartKind::Constraint, &from, &to);
+        if has_index {
+            self.model.identities.rename_part(&parent, PartKind::Index, &from, &to);
+        }
         self.is_stale = true;
         Ok(())
     }

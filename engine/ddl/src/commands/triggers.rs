@@ -87,7 +87,13 @@ impl DefinitionReader {
             return Ok(());
         }
         check_service_table(&target.schema, &target.name)?;
-        self.define_routine(cursor)
+        self.define_routine(cursor)?;
+        if self.is_strict() {
+            let table = ObjectName::Relation(FullName::new(target.schema, target.name));
+            let part = ObjectPart::new(PartKind::Trigger, &target.trigger.unwrap_or_default());
+            self.model.identities.assign_ids(&table, &[part]);
+        }
+        Ok(())
     }
 
     /// Applies the `DROP TRIGGER` statement `source`.
@@ -251,7 +257,12 @@ impl DefinitionReader {
         if !is_found {
             return Err(report_missing_trigger(&from, &key));
         }
-        self.model.rename_part(&ObjectName::Relation(key), PartKind::Trigger, &from, &to);
+        self.model.identities.rename_part(
+            &ObjectName::Relation(key),
+            PartKind::Trigger,
+            &from,
+            &to,
+        );
         Ok(())
     }
 

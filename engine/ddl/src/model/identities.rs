@@ -253,8 +253,40 @@ impl CatalogIdentities {
         }
     }
 
-    /// Changes the name in the record of `from`.
-    pub(crate) fn rename(&mut self, from: &ObjectName, to: ObjectName) {
+    /// Changes the name of an object. The name of a function includes those of its input types.
+    pub(crate) fn rename(&mut self, from: &ObjectName, to: &ObjectName) {
+        self.set_name(from, to.clone());
+        let (ObjectName::Relation(old) | ObjectName::Type(old)) = from else { return };
+        let (ObjectName::Relation(new) | ObjectName::Type(new)) = to else { return };
+        let index = self.ids.clone();
+        let first = ObjectName::Function { key: FullName::default(), inputs: Vec::new() };
+        for (function, _) in index.iter_from(&first) {
+            if let ObjectName::Function { key, inputs } = function
+                && inputs.iter().any(|input| input.element == *old)
+            {
+                let mut inputs = inputs.clone();
+                for input in inputs.iter_mut().filter(|input| input.element == *old) {
+                    input.element.clone_from(new);
+                }
+                self.set_name(function, ObjectName::Function { key: key.clone(), inputs });
+            }
+        }
+    }
+
+    /// Changes the name of a part of `object`.
+    pub(crate) fn rename_part(
+        &mut self,
+        object: &ObjectName,
+        kind: PartKind,
+        from: &str,
+        to: &str,
+    ) {
+        let parts = &mut self.edit(object).parts;
+        let part = parts.remove(&ObjectPart::new(kind, from)).unwrap_or_default();
+        parts.insert(ObjectPart::new(kind, to), part);
+    }
+
+    fn set_name(&mut self, from: &ObjectName, to: ObjectName) {
         let Some(id) = self.ids.remove(from) else { return };
         self.remove(&to);
         self.edit_record(id).name.clone_from(&to);
@@ -329,25 +361,23 @@ impl CatalogIdentities {
         self.insert(object.clone(), identity);
     }
 
-    /// Gives an ID to each of these parts that has none. Columns are numbered in their order.
-    pub(crate) fn assign_ids(&mut self, wanted: &[(ObjectName, Vec<ObjectPart>)]) {
-        for (object, parts) in wanted {
-            let parent = self.register(object);
-            for part in parts {
-                if self.records[&parent].identity.parts.get(part).is_some_and(|it| it.id != 0) {
-                    continue;
-                }
-                let id = if part.kind == PartKind::Column {
-                    let identity = self.edit(object);
-                    identity.last_column_number += 1;
-                    identity.last_column_number
-                } else {
-                    let id = self.find_free_id(object, part);
-                    self.parents.insert(id, parent);
-                    id
-                };
-                self.edit(object).parts.entry(part.clone()).or_default().id = id;
+    /// Gives an ID to `object` and to each of `parts` that has none. Columns are numbered in order.
+    pub(crate) fn assign_ids(&mut self, object: &ObjectName, parts: &[ObjectPart]) {
+        let parent = self.register(object);
+        for part in parts {
+            if self.records[&parent].identity.parts.get(part).is_some_and(|it| it.id != 0) {
+                continue;
             }
+            let id = if part.kind == PartKind::Column {
+                let identity = self.edit(object);
+                identity.last_column_number += 1;
+                identity.last_column_number
+            } else {
+                let id = self.find_free_id(object, part);
+                self.parents.insert(id, parent);
+                id
+            };
+            self.edit(object).parts.entry(part.clone()).or_default().id = id;
         }
     }
 

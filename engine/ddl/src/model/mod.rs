@@ -112,7 +112,7 @@ pub(crate) struct DefinitionModel {
     pub(crate) triggers: SharedMap<String, Vec<StoredTrigger>>,
     /// The triggers on service tables and views.
     pub(crate) service_triggers: Vec<StoredTrigger>,
-    /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
+    /// The record of each object, under its ID. See also [`Self::list_identities`].
     pub(crate) identities: CatalogIdentities,
     /// Sorted by name, which is the firing order.
     pub(crate) event_triggers: Vec<SqlEventTrigger>,
@@ -444,9 +444,14 @@ impl TableDeclaration {
         self.primary_key_name == name || self.indexes.iter().any(|index| index.name == name)
     }
 
-    pub(crate) fn has_constraint(&self, name: &str) -> bool {
+    /// Whether `name` is both a constraint and its index.
+    pub(crate) fn has_indexed_constraint(&self, name: &str) -> bool {
         self.primary_key_name == name
             || self.indexes.iter().any(|index| index.is_constraint && index.name == name)
+    }
+
+    pub(crate) fn has_constraint(&self, name: &str) -> bool {
+        self.has_indexed_constraint(name)
             || self.foreign_keys.iter().any(|key| key.name == name)
             || self.checks.iter().any(|check| check.name == name)
     }

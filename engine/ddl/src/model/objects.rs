@@ -40,13 +40,10 @@ impl DefinitionModel {
         objects: Vec<ObjectName>,
         catalog: &SqlCatalog,
     ) -> CatalogIdentities {
-        let mut wanted = Vec::new();
-        for object in objects {
-            let parts = self.list_parts(&object, Some(catalog));
-            wanted.push((object, parts));
-        }
         let mut identities = self.identities.clone();
-        identities.assign_ids(&wanted);
+        for object in objects {
+            identities.assign_ids(&object, &self.list_parts(&object, Some(catalog)));
+        }
         identities
     }
 

@@ -261,7 +261,8 @@ pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
     let collections = stored.collections.iter();
     let tables: Vec<_> = collections.filter_map(|it| add_collection(&mut model, it)).collect();
     let untyped: Vec<_> = tables.iter().filter(|(_, it)| it.declaration.is_none()).collect();
-    if !untyped.is_empty() || has_untyped_definitions(stored) {
+    let has_untyped = !untyped.is_empty() || has_untyped_definitions(stored);
+    if has_untyped {
         let imported = import_sources(stored, &untyped)?;
 
         // The *shared* definitions belong to no table. If they are untyped too, the parsed model
@@ -274,7 +275,14 @@ pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
         }
     }
     add_shared_objects(&mut model, stored)?;
-    complete_model(model, stored, tables)
+    let mut model = complete_model(model, stored, tables)?;
+    // Untyped records have no IDs.
+    if has_untyped {
+        for object in model.list_changed_objects(&DefinitionModel::default()) {
+            model.complete_record(&object);
+        }
+    }
+    Ok(model)
 }
 
 /// Returns the same as [`load_stored`], but starts from an earlier model and decodes only the

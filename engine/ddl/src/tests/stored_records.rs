@@ -233,6 +233,28 @@ fn a_deploy_keeps_the_objects_that_project_files_omit() {
 }
 
 #[test]
+fn an_object_has_its_id_from_its_creation() {
+    let creation = "create type e as enum ('a');
+        create table t (a int primary key);
+        create policy p on t using (true);
+        create function f(x e) returns int return 1;
+        create function g() returns trigger language plpgsql as 'begin end';
+        create trigger r after insert on t execute function g();";
+    let renames = "alter type e rename to e2;
+        alter index t_pkey rename to k;
+        alter policy p on t rename to p2;
+        alter function f rename to f2;
+        alter trigger r on t rename to r2;
+        alter table t rename to t2;";
+    let [created, renamed] = ["", renames].map(|rest| {
+        let mut stored = StoredCatalog::default();
+        apply(&mut stored, &format!("{creation}{rest}"));
+        list_identities(&stored)
+    });
+    assert_eq!(created, renamed);
+}
+
+#[test]
 fn column_numbers_are_not_reused() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, "create table t (a int, b int, c int); alter table t drop b");

@@ -17,6 +17,7 @@ use super::definitions::{Definition, DefinitionKind};
 use super::graph::BoundDefinition;
 use crate::commands::reader::DefinitionReader;
 use crate::derivation::validate::check_storage;
+use crate::model::PartKind;
 use crate::model::column_edits::ColumnEdit;
 use crate::syntax::cursor::refuse;
 
@@ -111,7 +112,19 @@ impl DefinitionReader {
             }
         }
         update(self)?;
-        self.model.rename_identity(rename);
+        match &rename.from {
+            CatalogObject::Label { .. } => {}
+            CatalogObject::Column { relation, name } => {
+                let parent = self.model.name_column_parent(relation);
+                self.model.identities.rename_part(
+                    &parent,
+                    PartKind::Column,
+                    name,
+                    rename.to.name(),
+                );
+            }
+            from => self.model.identities.rename(&from.clone().into(), &rename.to.clone().into()),
+        }
         self.is_stale = true;
         self.revalidates_all = true;
         self.restore_meaning(preserved, Some(rename), &format!("renaming {}", rename.from))

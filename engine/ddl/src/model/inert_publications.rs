@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use aerodb_sql::catalog::names::quote_always;
+use aerodb_sql::catalog::names::{apply_edits, list_row_references, quote_always};
 
 use super::publications::PUBLICATION;
 use super::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart};
@@ -20,25 +20,25 @@ pub(crate) struct PublicationMembership {
     pub(crate) filter: String,
 }
 
-/// Where a column list or a row filter names `column`.
-fn locate_column(source: &str, column: &str) -> Vec<Range<usize>> {
-    let tokens = tokenize(source);
-    let named = tokens.iter().filter(|token| {
-        let is_type = source[..token.offset].trim_end().ends_with("::");
-        // A function, a qualifier or the type of a literal.
-        let is_prefix = source[token.end..].trim_start().starts_with(['(', '.', '\'']);
-        token.name() == Some(column) && !is_type && !is_prefix
-    });
+/// Where a list of names has `column`.
+fn locate_in_list(list: &str, column: &str) -> Vec<Range<usize>> {
+    let named = tokenize(list).into_iter().filter(|token| token.name() == Some(column));
     named.map(|token| token.offset..token.end).collect()
+}
+
+/// Where a row filter reads `column`. A filter never runs, so one that does not parse is ignored.
+fn locate_in_filter(filter: &str, column: &str) -> Vec<Range<usize>> {
+    let references = list_row_references(filter).unwrap_or_default();
+    references.into_iter().filter(|it| it.name == column).map(|it| it.bytes).collect()
 }
 
 impl PublicationMembership {
     pub(crate) fn lists_column(&self, column: &str) -> bool {
-        !locate_column(&self.columns, column).is_empty()
+        !locate_in_list(&self.columns, column).is_empty()
     }
 
     pub(crate) fn uses_column(&self, column: &str) -> bool {
-        self.lists_column(column) || !locate_column(&self.filter, column).is_empty()
+        self.lists_column(column) || !locate_in_filter(&self.filter, column).is_empty()
     }
 }
 
@@ -81,11 +81,13 @@ impl CatalogIdentities {
     }
 
     pub(crate) fn rename_published_column(&mut self, table: &ObjectName, from: &str, to: &str) {
+        let replace = |source: &str, ranges: Vec<Range<usize>>| {
+            apply_edits(source, ranges.into_iter().map(|range| (range, quote_always(to))).collect())
+        };
         self.edit_memberships(table, |memberships| {
-            for source in memberships.iter_mut().flat_map(|it| [&mut it.columns, &mut it.filter]) {
-                for range in locate_column(source, from).into_iter().rev() {
-                    source.replace_range(range, &quote_always(to));
-                }
+            for member in memberships {
+                member.columns = replace(&member.columns, locate_in_list(&member.columns, from));
+                member.filter = replace(&member.filter, locate_in_filter(&member.filter, from));
             }
         });
     }

@@ -182,3 +182,20 @@ impl DefinitionReader {
         Ok(dependents)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::may_mention;
+
+    #[test]
+    fn a_definition_that_does_not_bind_can_depend_on_any_name_in_it() {
+        for (source, expected) in [
+            ("missing(Team) ((", true),
+            ("missing('public.team'::regclass)", true),
+            ("missing(id%team)", true),
+            ("missing(teams) /* team */", false),
+        ] {
+            assert_eq!(may_mention(source, "team"), expected, "{source}");
+        }
+    }
+}

@@ -212,6 +212,8 @@ impl DefinitionReader {
     }
 
     fn remove_relation(&mut self, key: &FullName) -> SqlResult<()> {
+        // In a schema such as `extensions`, the name would afterwards pass for a built-in table.
+        self.model.identities.remove(&ObjectName::Relation(key.clone()));
         if self.model.views.remove(key).is_some() {
             return self.remove_view_triggers(key);
         }

@@ -239,7 +239,7 @@ fn an_object_has_its_id_from_its_creation() {
         create policy p on t using (true);
         create function f(x e) returns int return 1;
         create function g() returns trigger language plpgsql as 'begin end';
-        create trigger r after insert on t execute function g();";
+        create trigger r after insert on t for each row execute function g();";
     let renames = "alter type e rename to e2;
         alter index t_pkey rename to k;
         alter policy p on t rename to p2;
@@ -270,7 +270,7 @@ fn a_new_object_does_not_inherit_the_comment_of_a_dropped_one() {
     apply(&mut stored, "create table t (a int)");
     apply(&mut stored, "create function g() returns trigger language plpgsql as 'begin end'");
     for (create, target) in [
-        ("create trigger r after insert on t execute function g()", "trigger r on t"),
+        ("create trigger r after insert on t for each row execute function g()", "trigger r on t"),
         ("create type e as enum ('a')", "type e"),
         ("create table u (a int)", "table u"),
         ("create index i on t (a)", "index i"),

@@ -30,7 +30,6 @@ mod transaction;
 mod truncation;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use aerodb_proto::SqlNotice;
 use aerodb_sql::{FullName, SourcePosition, SqlResult, TriggerMode};
@@ -96,12 +95,6 @@ impl MigrationStep {
             has_disabled_triggers: false,
             copy_positions: Vec::new(),
         }
-    }
-
-    /// The [`Self::copy_positions`] for a request that has only the statements in `batch`.
-    pub fn list_copies_in(&self, batch: Range<usize>) -> Vec<u32> {
-        let copies = self.copy_positions.iter().filter(|at| batch.contains(&(**at as usize)));
-        copies.map(|at| at - batch.start as u32).collect()
     }
 
     /// Which triggers its writes fire.
@@ -280,7 +273,7 @@ struct MigrationPlanner<'p, 'r> {
 impl MigrationPlanner<'_, '_> {
     fn plan_script(&mut self, source: &str) -> SqlResult<()> {
         let ExpandedCopies { script, originals } = if self.catalog.is_below_level_11 {
-            copies::below_level_11::expand_to_inserts(source)?
+            below_level_11::expand_to_inserts(source)?
         } else {
             copies::expand_copies(source)?
         };

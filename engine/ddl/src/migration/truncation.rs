@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult};
 
-use super::below_level_11::delete_together;
 use super::{MigrationPlanner, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::derivation::records::is_id_counter;
@@ -176,10 +175,7 @@ impl MigrationPlanner<'_, '_> {
             }
         }
         if self.catalog.is_below_level_11 {
-            if !partitions.is_empty() {
-                self.push(statement.position, delete_together(&partitions));
-            }
-            self.push_deletions(model, &tables, statement.position);
+            self.push_deletions(model, &tables, &partitions, statement.position);
         } else {
             let action = StepAction::Truncate {
                 tables: tables.iter().map(quote_key).collect(),

@@ -1,15 +1,19 @@
 //! `COPY` in a script below feature level 11, where the leader can only run it as an `INSERT`.
 
+use std::ops::Range;
+
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_string;
 use aerodb_sql::value::wire::copy::CopyFormat;
 use aerodb_sql::{SqlError, SqlResult};
 
-use super::{CopyBlock, ExpandedCopies, build_format, locate_line, replace_blocks};
 use crate::commands::script::ScriptStatement;
-use crate::migration::{MigrationPlanner, StepAction};
+use crate::migration::copies::{
+    CopyBlock, ExpandedCopies, build_format, locate_line, replace_blocks,
+};
+use crate::migration::{MigrationPlanner, MigrationStep, StepAction};
 
-/// Like [`super::expand_copies`], but each `COPY` becomes an `INSERT`.
+/// Like `expand_copies`, but each `COPY` becomes an `INSERT`.
 pub(in crate::migration) fn expand_to_inserts(script: &str) -> SqlResult<ExpandedCopies<'_>> {
     replace_blocks(script, render_insert)
 }
@@ -47,6 +51,14 @@ fn quote_on_one_line(text: &str) -> String {
         return text;
     }
     format!("e{}", text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r"))
+}
+
+impl MigrationStep {
+    /// The [`Self::copy_positions`] for a request that has only the statements in `batch`.
+    pub fn list_copies_in(&self, batch: Range<usize>) -> Vec<u32> {
+        let copies = self.copy_positions.iter().filter(|at| batch.contains(&(**at as usize)));
+        copies.map(|at| at - batch.start as u32).collect()
+    }
 }
 
 impl MigrationPlanner<'_, '_> {

@@ -2,10 +2,10 @@
 
 use aerodb_sql::{FullName, SourcePosition};
 
-use super::rewrite::has_text_key;
-use super::truncation::list_referencing;
-use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::derivation::records::describe_table;
+use crate::migration::rewrite::has_text_key;
+use crate::migration::truncation::list_referencing;
+use crate::migration::{MigrationPlanner, RowSelection, StepAction};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::rendering::{quote_always, quote_key};
 
@@ -20,7 +20,7 @@ fn is_deletion_blocked(model: &DefinitionModel, key: &FullName, tables: &[FullNa
 
 /// Empties `tables` in one statement. This works even if they reference each other, because
 /// foreign keys are checked when the statement ends. A `Load` step fires no triggers.
-pub(super) fn delete_together(tables: &[FullName]) -> StepAction {
+fn delete_together(tables: &[FullName]) -> StepAction {
     let deletions = tables.iter().enumerate();
     let deletions: Vec<_> = deletions
         .map(|(at, key)| format!("aerodb_deleted_{at} as (delete from {})", quote_key(key)))
@@ -46,13 +46,17 @@ fn delete_all_rows(model: &DefinitionModel, key: &FullName, table: &ModelTable) 
 }
 
 impl MigrationPlanner<'_, '_> {
-    /// Adds the steps that delete all rows of `tables`, starting with the referencing ones.
-    pub(super) fn push_deletions(
+    /// Adds the steps that delete all rows of `partitions` and `tables`, referencing tables first.
+    pub(in crate::migration) fn push_deletions(
         &mut self,
         model: &DefinitionModel,
         tables: &[FullName],
+        partitions: &[FullName],
         position: SourcePosition,
     ) {
+        if !partitions.is_empty() {
+            self.push(position, delete_together(partitions));
+        }
         let mut pending = tables.to_vec();
         while !pending.is_empty() {
             let key = self.take_next_table(model, &mut pending, position);

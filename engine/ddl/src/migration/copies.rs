@@ -1,8 +1,6 @@
 //! Joins each `COPY ... FROM stdin` of a script and the lines after it into one statement,
 //! `COPY ... FROM ROWS 'lines'`. The interpreter reads those lines when the statement runs.
 
-pub(super) mod below_level_11;
-
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -18,20 +16,20 @@ use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{RowTarget, copy_target};
 
 /// A `COPY` of a script.
-struct CopyBlock<'s> {
+pub(super) struct CopyBlock<'s> {
     /// The quoted table and columns.
-    target: String,
-    options: Vec<CopyOption>,
+    pub(super) target: String,
+    pub(super) options: Vec<CopyOption>,
     /// The line breaks between the start of the statement and its first row.
-    line_breaks: String,
-    first_row_line: u64,
-    rows: Vec<&'s str>,
+    pub(super) line_breaks: String,
+    pub(super) first_row_line: u64,
+    pub(super) rows: Vec<&'s str>,
 }
 
 /// Writes the statement for a block, on as many lines as the block has.
 type BlockRenderer = fn(&CopyBlock<'_>) -> SqlResult<String>;
 
-fn locate_line(mut error: SqlError, line: u64) -> SqlError {
+pub(super) fn locate_line(mut error: SqlError, line: u64) -> SqlError {
     error.position = Some(SourcePosition { line, column: 1 });
     error
 }
@@ -49,7 +47,7 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
     replace_blocks(script, |block| Ok(render_copy(block)))
 }
 
-fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<ExpandedCopies<'_>> {
+pub(super) fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<ExpandedCopies<'_>> {
     let mut originals = BTreeMap::new();
     let has =
         |word: &[u8]| script.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word));
@@ -139,7 +137,7 @@ fn read_options(statement: &str) -> SqlResult<Vec<CopyOption>> {
     Ok(options)
 }
 
-fn build_format(options: &[CopyOption]) -> SqlResult<CopyFormat> {
+pub(super) fn build_format(options: &[CopyOption]) -> SqlResult<CopyFormat> {
     let row_type = RowType::new(Vec::new())?;
     CopyFormat::new(options, &row_type, CopyDirection::FromClient)
 }

@@ -150,10 +150,7 @@ impl MigrationRunner<'_> {
         let result = if view.feature_level() >= proto::FEATURE_LEVEL_10 {
             self.apply_transaction(view, plan, record, progress).await
         } else {
-            let Ok(file) = SimpleFile::read(plan, view.feature_level()) else {
-                return Ok(AtomicOutcome::NeedsSteps);
-            };
-            self.apply_simple_file(view, file, record, progress).await
+            self.apply_simple_file(view, plan, record, progress).await
         };
         match result {
             // Rows cannot leave memory while a constraint on them is built. A conflict is retried.

@@ -1,6 +1,8 @@
 //! Runs blocks and migration files below feature level 11, where a transaction must fit into one
 //! command. Below level 10, that command (`ApplyMigration`) can hold only one catalog change
 //! followed by data statements.
+//!
+//! Delete this module and its calls when a node can no longer run below level 11.
 
 use std::sync::Arc;
 
@@ -154,14 +156,17 @@ impl SimpleFile {
 }
 
 impl MigrationRunner<'_> {
-    /// Commits `file`, which was planned on `view`, together with `record`.
+    /// Commits `plan`, which was made on `view`, together with `record`, if it is a simple file.
     pub(super) async fn apply_simple_file(
         &self,
         view: &Arc<StateView>,
-        file: SimpleFile,
+        plan: &MigrationPlan,
         record: SystemWrite,
         progress: &MigrationProgress,
     ) -> Result<AtomicOutcome, Problem> {
+        let Ok(file) = SimpleFile::read(plan, view.feature_level()) else {
+            return Ok(AtomicOutcome::NeedsSteps);
+        };
         let SimpleFile { definitions, statements, copy_positions, lines } = file;
         let state = self.state.clone();
         let snapshot = view.clone();

@@ -10,6 +10,7 @@
 #![recursion_limit = "256"]
 
 mod activity;
+mod below_level_11;
 mod client_ca;
 mod connection;
 pub mod fuzzing;

@@ -30,7 +30,7 @@ use crate::wire::rows::{FormatList, ResultColumns};
 /// The size of the packed rows at which a batch of `COPY FROM` ends.
 const BATCH_BYTES: usize = 1 << 20;
 
-pub(super) fn quote_table(table: &CopiedTable) -> String {
+pub(crate) fn quote_table(table: &CopiedTable) -> String {
     let parts = table.name.schema.iter().chain([&table.name.name]);
     parts.map(|part| quote_always(part)).collect::<Vec<_>>().join(".")
 }
@@ -172,7 +172,7 @@ impl ClientConnection<'_> {
     }
 
     /// Runs the statement of `COPY FROM`, and returns the number of rows inserted.
-    pub(super) async fn run_copy_insert(
+    pub(crate) async fn run_copy_insert(
         &mut self,
         insert: &ClientStatement,
         parameters: Vec<SqlValue>,
@@ -189,7 +189,7 @@ impl ClientConnection<'_> {
     }
 
     /// Waits for the next row of `COPY FROM`. Returns false at the end of the data.
-    pub(super) async fn receive_row(&mut self, copied: &mut CopyDecoder) -> ConnectionResult<bool> {
+    pub(crate) async fn receive_row(&mut self, copied: &mut CopyDecoder) -> ConnectionResult<bool> {
         loop {
             if copied.read_row()? {
                 return Ok(true);

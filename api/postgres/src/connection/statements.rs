@@ -35,7 +35,7 @@ const CHAR_OIDS: [u32; 2] = [18, 1002];
 /// A parsed statement. The description, parameters and columns are set only if it has been
 /// prepared, so they are empty in a simple query.
 #[derive(Default)]
-pub(super) struct ClientStatement {
+pub(crate) struct ClientStatement {
     /// `None` for an empty query.
     pub(super) source: Option<Arc<SessionStatement>>,
     /// Set if the connection runs the statement instead of the session, as for `COPY` or `FETCH`.
@@ -45,7 +45,7 @@ pub(super) struct ClientStatement {
     pub(super) parameters: Vec<StatementParameter>,
     pub(super) columns: Option<Arc<ResultColumns>>,
     /// The rows, if it is `COPY ... FROM`.
-    pub(super) copy: Option<CopyInput>,
+    pub(crate) copy: Option<CopyInput>,
 }
 
 /// A parameter as the client sends it.
@@ -166,7 +166,7 @@ impl ClientConnection<'_> {
     }
 
     /// Parses and describes one statement, without storing it.
-    pub(super) async fn prepare_text(
+    pub(crate) async fn prepare_text(
         &mut self,
         text: &str,
         declared: &[Option<SqlType>],

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::DatabaseSession;
 use super::errors::{build_hinted_error, is_transient, report_unknown_outcome};
 use super::interrupt::FailoverRetries;
+use crate::below_level_11;
 
 impl DatabaseSession {
     /// Refuses DDL in a read-only transaction, and after `SET ROLE`.
@@ -67,7 +68,9 @@ impl DatabaseSession {
             let Err(error) = result else { return Ok(()) };
             // Drop the notices of the failed attempt, which a retry would repeat.
             self.notices.truncate(notice_count);
-            if self.should_retry_online(tag, &error) {
+            if !self.is_closed
+                && below_level_11::should_retry_online(&self.state, &self.caller, tag, &error)
+            {
                 break;
             }
             self.prepare_retry(error, &mut retries).await?;

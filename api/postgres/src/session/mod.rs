@@ -7,7 +7,6 @@
 //! A *block* is a transaction that `BEGIN` starts. An *implicit* transaction covers one query
 //! string, or the messages up to `Sync`. A *step* is one request within the leader's transaction.
 
-mod below_level_11;
 mod definitions;
 mod descriptions;
 mod errors;

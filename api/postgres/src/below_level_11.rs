@@ -1,26 +1,47 @@
-//! `COPY FROM` below feature level 11, where the leader expects all rows in one array parameter.
+//! Below feature level 11, the leader expects all rows of `COPY FROM` in one array parameter, and
+//! DDL that does not fit into one transaction runs online.
 //!
 //! Delete this module, its calls and `CopyInput::Parameter` when a node can no longer run below
 //! level 11.
 
 use std::sync::Arc;
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::syntax::commands::protocol_commands::CopiedTable;
 use aerodb_sql::value::wire::copy::CopyDecoder;
-use aerodb_sql::{RowType, SqlResult, SqlType, SqlValue};
+use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue};
 
-use super::ClientConnection;
-use super::copy::quote_table;
-use super::statements::ClientStatement;
+use crate::connection::ClientConnection;
+use crate::connection::copy::quote_table;
+use crate::connection::statements::ClientStatement;
 use crate::session::CopyInput;
 use crate::wire::errors::{ConnectionError, ConnectionResult};
+
+fn exceeds_limit(error: &SqlError) -> bool {
+    [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY].contains(&error.code)
+}
+
+/// Whether an autocommit statement runs online after `error`. A `DO` block must stay atomic.
+pub(crate) fn should_retry_online(
+    state: &ApiState,
+    caller: &Caller,
+    tag: &str,
+    error: &SqlError,
+) -> bool {
+    state.feature_level() < FEATURE_LEVEL_11
+        && exceeds_limit(error)
+        && caller.is_developer()
+        && tag != "DO"
+}
 
 /// Adds a hint about `aerodb import` if the data has exceeded a limit.
 fn recommend_import(mut failure: ConnectionError) -> ConnectionError {
     if let ConnectionError::Statement(error) = &mut failure
-        && [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY].contains(&error.code)
+        && exceeds_limit(error)
     {
         error.hint =
             Some("COPY is one transaction. Split the data, or use `aerodb import`.".to_owned());
@@ -30,7 +51,7 @@ fn recommend_import(mut failure: ConnectionError) -> ConnectionError {
 
 impl ClientConnection<'_> {
     /// Prepares a statement that inserts the rows in `$1` into the columns `names`.
-    pub(super) async fn prepare_array_insert(
+    pub(crate) async fn prepare_array_insert(
         &mut self,
         table: &CopiedTable,
         names: &str,
@@ -47,7 +68,7 @@ impl ClientConnection<'_> {
     }
 
     /// Receives all rows into memory, runs `insert`, and returns the number of rows inserted.
-    pub(super) async fn copy_through_memory(
+    pub(crate) async fn copy_through_memory(
         &mut self,
         mut insert: ClientStatement,
         mut copied: CopyDecoder,

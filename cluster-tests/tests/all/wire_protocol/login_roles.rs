@@ -130,6 +130,8 @@ async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<
          create table public.extra (id int)
          create table links (id int references shop.orders)
          create table offers (amount shop.price)
+         create table quotes as (select 1::shop.price as amount)
+         revoke all on type shop.price from public
          create view free as select 0::shop.price
          create function charge(shop.price) returns int language sql as 'select 1'
          create temp table copied (like shop.orders including defaults)
@@ -149,6 +151,9 @@ async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<
     )
     .await;
     ensure!(wiki.batch_execute("select * from public._users").await.is_err());
+    let on_array = postgres.batch_execute("grant usage on type shop._price to wiki").await;
+    assert_eq!(read_sqlstate(on_array), "0LP01");
+    postgres.batch_execute("grant usage on type shop._price to anon").await?;
     for reset in ["reset role", "set role none", "reset all", "discard all"] {
         wiki.batch_execute(reset).await?;
         assert_eq!(read_text(&wiki, "select current_user::text").await?, "wiki");

@@ -188,6 +188,8 @@ impl DefinitionReader {
         }
         let probe = format!("select * from ({}) copied limit 0", spell_query(query));
         let result = run_probe(self.compile()?, &probe).map_err(|error| start.locate(error))?;
+        // A column gets the base type of a domain, so the new table would not show its use.
+        self.authorize_query_types(&probe)?;
         let describe = |((name, column_type), declared): (&(String, SqlType), &DeclaredType)| {
             let written = match (declared.string_type(), column_type) {
                 (Some(StringType::Name), SqlType::Text) => "name".to_owned(),

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{FullName, SqlResult};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::change::PrivilegeChange;
 use crate::commands::reader::DefinitionReader;
@@ -74,8 +75,15 @@ impl DefinitionReader {
         self.warn_of_annotated(&TYPE_PRIVILEGES, change);
         for key in types {
             if let Some(object) = self.model.find_type_object(&key) {
+                self.authorize_type(&key)?;
                 let initial = TYPE_PRIVILEGES.list_initial();
                 self.annotate_privileges(&object, &TYPE_PRIVILEGES, initial, change)?;
+            } else if self.is_array_type(&key) && self.concerns_login(change) {
+                let message = format!(
+                    "the array type {} has no privileges of its own; name its element type",
+                    key.name
+                );
+                return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message));
             } else if is_app_schema(&key.schema) || key.schema == EXTENSIONS_SCHEMA {
                 self.notify(
                     "warning",
@@ -84,6 +92,16 @@ impl DefinitionReader {
             }
         }
         Ok(())
+    }
+
+    fn is_array_type(&self, key: &FullName) -> bool {
+        let element = key.name.strip_prefix('_').map(|name| FullName::new(&key.schema, name));
+        element.is_some_and(|element| self.model.find_type_object(&element).is_some())
+    }
+
+    /// Whether a login role is the author or a grantee, which it never was in 0.3.0.
+    fn concerns_login(&self, change: &PrivilegeChange) -> bool {
+        self.author.login().is_some() || change.roles.iter().any(|it| self.model.is_confined(it))
     }
 
     /// Changes the privileges of future types in `schema`, or in all schemas if it is empty.

@@ -75,6 +75,25 @@ fn has_descriptions_of(identity: &ObjectIdentity, other: &ObjectIdentity) -> boo
     })
 }
 
+pub(super) fn list_named_types(facts: &CodeFacts) -> impl Iterator<Item = FullName> {
+    facts.types.iter().map(|it| FullName::new(it.schema.as_deref().unwrap_or("public"), &it.name))
+}
+
+/// Requires `USAGE` on a type, because a dependent object keeps its owner from changing it.
+pub(super) fn require_type_usage(
+    model: &DefinitionModel,
+    grantees: &BTreeSet<&str>,
+    key: &FullName,
+) -> SqlResult<()> {
+    let Some(object) = model.find_type_object(key) else { return Ok(()) };
+    if model.find_owner(&object).is_some_and(|owner| grantees.contains(owner))
+        || grantees.iter().any(|it| model.has_type_usage(it, &object))
+    {
+        return Ok(());
+    }
+    Err(deny(&format!("for type {}", describe_key(key))))
+}
+
 impl LoginChange<'_> {
     /// Returns the new schemas, relations and types that need an owner.
     pub(super) fn authorize(&self) -> SqlResult<Vec<ObjectName>> {
@@ -166,26 +185,13 @@ impl LoginChange<'_> {
         Err(deny(&format!("for schema {schema}")))
     }
 
-    /// Requires `USAGE` on a type, because a dependent object keeps its owner from changing it.
     fn require_type(&self, key: &FullName) -> SqlResult<()> {
-        let model = self.before;
-        let Some(object) = model.find_type_object(key) else { return Ok(()) };
-        if self.is_held(model.find_owner(&object))
-            || self.grantees.iter().any(|it| model.has_type_usage(it, &object))
-        {
-            return Ok(());
-        }
-        Err(deny(&format!("for type {}", describe_key(key))))
+        require_type_usage(self.before, self.grantees, key)
     }
 
     /// Requires `USAGE` on the types that code names.
     pub(super) fn require_types(&self, facts: &CodeFacts) -> SqlResult<()> {
-        facts.types.iter().try_for_each(|used| {
-            self.require_type(&FullName::new(
-                used.schema.as_deref().unwrap_or("public"),
-                &used.name,
-            ))
-        })
+        list_named_types(facts).try_for_each(|key| self.require_type(&key))
     }
 
     /// Returns whether the new `object` is the role's own, rather than a part of the storage of a

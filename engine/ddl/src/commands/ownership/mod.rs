@@ -11,7 +11,7 @@ mod transfer;
 
 use aerodb_proto::SqlPassword;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{FullName, SqlError, SqlResult};
+use aerodb_sql::{CodeFacts, FullName, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use crate::model::{DefinitionModel, describe_key};
@@ -177,6 +177,18 @@ impl DefinitionReader {
             self.model.roles.edit(name, |role| role.has_login_code = true);
         }
         Ok(())
+    }
+
+    /// Fails if the author is a login role without `USAGE` on the type `key`.
+    pub(super) fn authorize_type(&self, key: &FullName) -> SqlResult<()> {
+        let Some(login) = self.author.login() else { return Ok(()) };
+        changes::require_type_usage(&self.model, &self.model.list_grantees(login), key)
+    }
+
+    /// Like [`Self::authorize_type`], for each type that `query` names.
+    pub(super) fn authorize_query_types(&self, query: &str) -> SqlResult<()> {
+        let facts = CodeFacts::of_script(query);
+        changes::list_named_types(&facts).try_for_each(|key| self.authorize_type(&key))
     }
 
     /// Fails if the author is a login role that cannot read the relation `key`.

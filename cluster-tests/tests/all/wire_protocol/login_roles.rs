@@ -364,3 +364,37 @@ async fn the_verifier_of_an_empty_password_enables_no_login() -> Result<()> {
     assert_eq!(read_sqlstate(tokio_postgres::connect(&url, NoTls).await), "28P01");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_login_role_controls_its_aggregates() -> Result<()> {
+    const TOTAL: &str = "select wiki.total(n)::text from generate_series(1, 3) n";
+    let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
+    wiki.batch_execute(
+        "create function twice(int) returns int language sql as 'select 2 * $1';
+         create aggregate total(int) (sfunc = int4pl, stype = int);
+         grant usage on schema wiki to shop",
+    )
+    .await?;
+    assert_eq!(read_text(&shop, TOTAL).await?, "6");
+    wiki.batch_execute("revoke all on function twice(int), total(int) from public").await?;
+    assert_denied(&shop, TOTAL).await;
+    assert_denied(&shop, "select wiki.twice(1)\ndrop aggregate wiki.total(int)").await;
+
+    postgres
+        .batch_execute(
+            "create function read_card(text, text) returns text language sql stable
+               as 'select card from shop.orders'",
+        )
+        .await?;
+    assert_denied(&wiki, "create aggregate cards(text) (sfunc = public.read_card, stype = text)")
+        .await;
+    // The support functions have the rights of the aggregate's owner.
+    postgres
+        .batch_execute(
+            "create aggregate cards(text) (sfunc = read_card, stype = text);
+             alter aggregate cards(text) owner to wiki",
+        )
+        .await?;
+    assert_denied(&postgres, "select cards('a'::text)").await;
+    Ok(())
+}

@@ -279,7 +279,7 @@ impl LoginChange<'_> {
             replaced.insert(key);
         }
         for function in list_own_functions(self.after, self.before) {
-            let key = RoutineHead::read(&function.source)?.key;
+            let RoutineHead { keyword, key, .. } = RoutineHead::read(&function.source)?;
             let is_new = replaced.is_empty() && function.owner.is_none();
             if !is_new && !self.is_held(function.owner.as_deref()) {
                 return Err(deny_function(&key));
@@ -287,7 +287,13 @@ impl LoginChange<'_> {
             if !replaced.contains(&key) {
                 self.require_schema(&key.schema, "create")?;
             }
-            self.require_types(&CodeFacts::of_script(&function.source))?;
+            let facts = CodeFacts::of_script(&function.source);
+            self.require_types(&facts)?;
+            // Like the calls of a view, support functions are resolved without further checks.
+            if keyword == "aggregate" {
+                let can_advance = false;
+                facts.calls.iter().try_for_each(|call| self.authorize_call(call, can_advance))?;
+            }
         }
         Ok(())
     }

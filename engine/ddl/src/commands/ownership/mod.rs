@@ -23,7 +23,8 @@ use changes::LoginChange;
 pub(super) const CURRENT_ROLE_KEYWORDS: [&str; 3] =
     ["current_role", "current_user", "session_user"];
 /// The objects that a login role can create, alter and drop.
-const OWNED_KINDS: [&str; 18] = [
+const OWNED_KINDS: [&str; 19] = [
+    "aggregate",
     "constraint trigger",
     "default privileges",
     "domain",

@@ -90,7 +90,7 @@ impl LoginChange<'_> {
         facts.calls.iter().try_for_each(|call| self.authorize_call(call, is_default))
     }
 
-    fn authorize_call(&self, call: &QualifiedName, can_advance: bool) -> SqlResult<()> {
+    pub(super) fn authorize_call(&self, call: &QualifiedName, can_advance: bool) -> SqlResult<()> {
         let schema = call.schema.as_deref().unwrap_or("public");
         let name = call.name.as_str();
         let overloads = self.catalog.list_overloads(schema, name);

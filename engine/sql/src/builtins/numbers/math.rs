@@ -98,6 +98,7 @@ fn dot_product(a: &SqlValue, b: &SqlValue) -> SqlResult<f64> {
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     r.add("+", BINARY_NUMERIC, |_, a| add_values(&a[0], &a[1]));
+    r.add("int4pl", "int4, int4 -> int4", |_, a| add_values(&a[0], &a[1]));
     r.add("-", BINARY_NUMERIC, |_, a| match a {
         [Int(a), Int(b)] => check_bigint(a.checked_sub(*b)),
         _ => add_values(&a[0], &negate(&a[1])?),

@@ -15,6 +15,16 @@ impl SqlSession<'_> {
         collected: &SqlValue,
     ) -> SqlResult<SqlValue> {
         self.require_execute(function)?;
+        let author = self.find_author(function.owner());
+        self.run_as_author(author, |session| session.fold_inputs(function, fold, collected))
+    }
+
+    fn fold_inputs(
+        &mut self,
+        function: &SqlFunction,
+        fold: &AggregateFold,
+        collected: &SqlValue,
+    ) -> SqlResult<SqlValue> {
         let mut variables = vec![fold.initial_state.clone()];
         let mut awaits_state = fold.is_strict && fold.initial_state.is_null();
         for row in collected.items().chunks(function.inputs.len()) {

@@ -1,5 +1,8 @@
 //! SQL roles that log in: what they own, and how they are isolated from each other.
 
+use std::io::Cursor;
+use std::pin::pin;
+
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Cluster, DatabaseLogin};
 use tokio_postgres::{Client, NoTls};
@@ -396,5 +399,28 @@ async fn a_login_role_controls_its_aggregates() -> Result<()> {
         )
         .await?;
     assert_denied(&postgres, "select cards('a'::text)").await;
+    Ok(())
+}
+
+async fn copy_no_pages(client: &Client) -> Result<u64, tokio_postgres::Error> {
+    let sink = pin!(client.copy_in::<_, Cursor<String>>("copy wiki.pages from stdin").await?);
+    sink.finish().await
+}
+
+#[tokio::test]
+async fn a_login_role_cannot_copy_under_policies_or_in_a_block() -> Result<()> {
+    let SharedCluster { cluster: _cluster, postgres, wiki, .. } = start_applications(1).await?;
+    let internal = "do $$ begin copy wiki.pages (id) from rows '1' (); end $$";
+    assert_eq!(read_sqlstate(wiki.batch_execute(internal).await), "0A000");
+
+    wiki.batch_execute(
+        "alter table pages enable row level security;
+         create policy everyone on pages using (true)",
+    )
+    .await?;
+    copy_no_pages(&wiki).await?;
+    wiki.batch_execute("alter table pages force row level security").await?;
+    assert_eq!(read_sqlstate(copy_no_pages(&wiki).await), "0A000");
+    copy_no_pages(&postgres).await?;
     Ok(())
 }

@@ -423,6 +423,10 @@ impl WriteHost for MemoryHost {
         self.require(table, RowOperation::classify(old, Some(values)), values, is_returned)
     }
 
+    fn authorize_copy(&self, _: &SqlTable) -> SqlResult<()> {
+        Ok(())
+    }
+
     fn write_row(
         &mut self,
         table: &SqlTable,

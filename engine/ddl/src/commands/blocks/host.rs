@@ -641,6 +641,10 @@ impl WriteHost for BlockHost<'_> {
         Ok(())
     }
 
+    fn authorize_copy(&self, _: &SqlTable) -> SqlResult<()> {
+        Ok(())
+    }
+
     fn write_row(
         &mut self,
         table: &SqlTable,

@@ -42,6 +42,9 @@ pub trait WriteHost {
         meter: &mut SqlMeter,
     ) -> SqlResult<()>;
 
+    /// Fails if the caller cannot use `COPY FROM` on `table`, even for rows that it could insert.
+    fn authorize_copy(&self, table: &SqlTable) -> SqlResult<()>;
+
     /// Inserts (no `old`), updates or deletes (no `new`) a row. An update can change the primary
     /// key. A duplicate primary key may fail here, before
     /// [`super::StatementHost::check_constraints`]. The host overwrites values in `new` with their
@@ -91,6 +94,10 @@ impl<Host: WithoutWrites> WriteHost for Host {
         _: bool,
         _: &mut SqlMeter,
     ) -> SqlResult<()> {
+        Err(SqlError::read_only())
+    }
+
+    fn authorize_copy(&self, _: &SqlTable) -> SqlResult<()> {
         Err(SqlError::read_only())
     }
 

@@ -23,6 +23,10 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         match &copy.origin {
             CopyOrigin::Connection => self.read_copy_batches(frame, copy, sink),
+            // The planner writes this form only as a statement of its own.
+            CopyOrigin::Script(_) if !self.call_stack.is_empty() => {
+                refuse!("COPY in a function or block", "Use INSERT.")
+            }
             CopyOrigin::Script(rows) => self.read_copy_lines(frame, copy, rows, sink),
         }
     }

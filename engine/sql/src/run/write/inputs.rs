@@ -156,6 +156,9 @@ impl<'a> SqlSession<'a> {
             RuleUse::Ignored => true,
             RuleUse::IgnoredIfCopy => stands_for_copy,
         };
+        if is_copy && !table.is_temporary {
+            self.host.authorize_copy(table)?;
+        }
         // A `DO INSTEAD NOTHING` rule turns the statement into a no-op.
         if !is_copy && self.catalog.has_rule_in(table, modify.operation, self.host.trigger_mode()) {
             if modify.has_returning {

@@ -363,6 +363,17 @@ impl WriteHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.authorize_proposed(table, old, values))
     }
 
+    fn authorize_copy(&self, table: &SqlTable) -> SqlResult<()> {
+        let mapped = self.schema.table(table.definition.id);
+        let grant =
+            mapped.and_then(|it| self.find_login_grant(&it.collection, AccessOperation::Insert));
+        // API roles have no such grant. As in 0.3.0, their policies check each copied row.
+        if grant.is_some_and(|grant| !grant.check.is_empty()) {
+            return Err(SqlError::unsupported("COPY FROM under row-level security", "Use INSERT."));
+        }
+        Ok(())
+    }
+
     fn write_row(
         &mut self,
         table: &SqlTable,

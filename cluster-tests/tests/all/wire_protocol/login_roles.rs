@@ -424,3 +424,16 @@ async fn a_login_role_cannot_copy_under_policies_or_in_a_block() -> Result<()> {
     copy_no_pages(&postgres).await?;
     Ok(())
 }
+
+#[tokio::test]
+async fn a_function_needs_usage_on_its_language() -> Result<()> {
+    const CREATE: &str = "create function one() returns int language sql as 'select 1'";
+    let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
+    postgres.batch_execute("revoke all on language sql from public").await?;
+    postgres.batch_execute("grant usage on language sql to wiki").await?;
+    wiki.batch_execute(CREATE).await?;
+    assert_denied(&wiki, "grant usage on language sql to shop").await;
+    assert_denied(&shop, CREATE).await;
+    postgres.batch_execute("grant usage on language sql to public").await?;
+    Ok(shop.batch_execute(CREATE).await?)
+}

@@ -12,7 +12,7 @@ use crate::model::grants::{FutureKind, GrantObject, GrantSet, Privilege, SEQUENC
 use crate::model::roles::{BUILT_IN_MARK, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{API_ROLES, DefinitionModel, ObjectName};
-use crate::rendering::access::{render_owner, render_role_defaults};
+use crate::rendering::access::{render_language_grants, render_owner, render_role_defaults};
 use crate::rendering::{list_names, quote_key, quote_name, render_default_revocations};
 use crate::syntax::trigger_events::TriggerEvents;
 use crate::syntax::triggers::TriggerParts;
@@ -145,6 +145,11 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
             format!("revoke {operation} on realtime.messages from {role}"),
             format!("grant {operation} on realtime.messages to {role}"),
         ));
+    }
+    let languages = FullName::new("pg_catalog", "pg_language");
+    for (create, drop) in render_language_grants(model) {
+        let identity = (ObjectKind::Privileges, &languages, create.as_str());
+        objects.push(SchemaObject::new(identity, create.clone(), drop));
     }
     add_storage_privileges(model, objects);
     add_owners(model, objects);

@@ -13,6 +13,8 @@ use super::roles::SERVICE_ROLE;
 pub(crate) type Privilege = &'static str;
 
 pub(crate) const SEQUENCE_PRIVILEGES: [Privilege; 3] = ["select", "update", "usage"];
+/// The languages in which functions can be written.
+pub(crate) const TRUSTED_LANGUAGES: [&str; 2] = ["plpgsql", "sql"];
 
 /// What a privilege applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +24,8 @@ pub(crate) enum GrantObject {
     /// A column of that table.
     Column(String),
     Schema(String),
+    /// One of [`TRUSTED_LANGUAGES`]. The `USAGE` of `public` is implied.
+    Language(String),
     /// `storage.objects`.
     Files,
     /// `realtime.messages`.

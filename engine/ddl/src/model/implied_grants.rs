@@ -28,6 +28,16 @@ impl GrantSet {
         grants
     }
 
+    /// The roles with `USAGE` on a language.
+    pub(crate) fn list_language_users(&self, language: &str) -> Vec<&str> {
+        let object = GrantObject::Language(language.to_owned());
+        let mut roles: Vec<_> = self.list(object.clone()).map(|(role, _)| role).collect();
+        if !self.is_revoked(object, "public", "usage") {
+            roles.push("public");
+        }
+        roles
+    }
+
     /// Supabase's defaults for a sequence: `anon` and `authenticated` have all privileges.
     pub(crate) fn of_open_sequence() -> Self {
         let mut grants = Self::EMPTY;

@@ -68,6 +68,7 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
             quote_name(role)
         ));
     }
+    statements.extend(render_language_grants(model).into_iter().map(|(change, _)| change));
     statements.extend(render_role_defaults(model));
     for (role, member) in model.roles.list_memberships() {
         statements.push(format!("grant {} to {}", quote_name(role), quote_name(member)));
@@ -84,6 +85,20 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
     }
     for (role, operation) in model.grants.list(GrantObject::Files) {
         statements.push(format!("grant {operation} on storage.objects to {}", quote_name(role)));
+    }
+    statements
+}
+
+/// The statements that define the privileges on languages, each with the one that undoes it.
+pub(crate) fn render_language_grants(model: &DefinitionModel) -> Vec<(String, String)> {
+    let mut statements = Vec::new();
+    for (entry, state) in model.grants.entries() {
+        let GrantObject::Language(language) = &entry.object else { continue };
+        let role = quote_name(&entry.role);
+        let grant = format!("grant usage on language {language} to {role}");
+        let revoke = format!("revoke usage on language {language} from {role}");
+        let is_revoked = state == GrantState::Revoked;
+        statements.push(if is_revoked { (revoke, grant) } else { (grant, revoke) });
     }
     statements
 }

@@ -204,7 +204,7 @@ fn valid_definitions_are_never_syntax_errors() {
         "alter database postgres rename to other",
         "create type shell",
         "create table parts (a int) partition by hash (a int4_ops)",
-        "grant usage on language sql to anon",
+        "grant usage on language c to anon",
     ] {
         assert_eq!(try_plan(&stored, script).unwrap_err().error.code, "0A000", "{script}");
     }

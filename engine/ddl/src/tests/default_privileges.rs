@@ -117,3 +117,17 @@ fn a_moved_table_is_closed_to_the_custom_roles_of_its_target() {
     assert!(after.tables[&FullName::new("public", "moved")].grants.iter().next().is_none());
     assert_eq!(after.grants, before.grants);
 }
+
+#[test]
+fn records_and_diffs_keep_privileges_on_languages() {
+    let change =
+        r#"revoke all on language sql from public; grant usage on language sql to "Editor""#;
+    assert_eq!(diff_change(SCHEMA, change).script.matches("on language sql").count(), 2);
+
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, SCHEMA);
+    apply(&mut stored, change);
+    let model = run_guarded(|| load_stored(&stored)).unwrap();
+    assert_eq!(model.grants.list_language_users("sql"), ["Editor"]);
+    assert_eq!(model.grants.list_language_users("plpgsql"), ["public"]);
+}

@@ -199,6 +199,11 @@ impl SqlFunction {
         self.syntax.options.event_trigger_body.as_deref()
     }
 
+    /// The language of its body.
+    pub fn language(&self) -> &'static str {
+        if self.syntax.options.is_sql { "sql" } else { "plpgsql" }
+    }
+
     /// Whether it is `STRICT`.
     pub fn is_strict(&self) -> bool {
         self.syntax.options.is_strict

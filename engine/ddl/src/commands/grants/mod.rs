@@ -5,7 +5,7 @@
 //! - `service_role` needs no grant in `public`, on views or on sequences, so its revocations are
 //!   recorded.
 //! - Privileges on functions are passed to the interpreter's catalog.
-//! - Privileges on types and on the database limit only login roles.
+//! - Privileges on types, languages and the database limit only login roles.
 //! - Of Supabase's built-in tables, only `storage.objects` and `realtime.messages` have grants.
 //!
 //! A change of access that would not be enforced causes a warning or an error.
@@ -16,6 +16,7 @@ mod change;
 mod defaults;
 mod fixed_privileges;
 mod initial;
+mod languages;
 mod service_objects;
 mod target;
 mod unenforced;
@@ -66,6 +67,7 @@ impl DefinitionReader {
         }
         match target {
             GrantTarget::Database => self.change_database_privileges(&objects, &change),
+            GrantTarget::Language => self.change_language_privileges(&objects, &change),
             GrantTarget::Type => self.change_type_privileges(objects, &change),
             _ => self.change_enforced_privileges(objects, target, &change),
         }

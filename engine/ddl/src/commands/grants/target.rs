@@ -21,6 +21,7 @@ pub(super) enum GrantTarget {
     AllProcedures,
     /// A type or domain.
     Type,
+    Language,
 }
 
 const KEYWORDS: [(&str, GrantTarget); 14] = [
@@ -48,6 +49,9 @@ impl GrantTarget {
         if ahead.eat_any(&["language", "large object", "parameter", "tablespace"]).is_some()
             && ahead.eat_any(&["to", "from", ",", "."]).is_none()
         {
+            if cursor.eat("language") {
+                return Ok(Self::Language);
+            }
             let alternative = "Remove the statement; clients cannot use such objects.";
             return Err(cursor.refuse_next(alternative));
         }

@@ -293,6 +293,19 @@ impl LoginChange<'_> {
             if keyword == "aggregate" {
                 let can_advance = false;
                 facts.calls.iter().try_for_each(|call| self.authorize_call(call, can_advance))?;
+            } else if self.before.functions.iter().all(|known| known.source != function.source) {
+                self.require_language(&function.source)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Requires `USAGE` on the language of the function that `source` defines.
+    fn require_language(&self, source: &str) -> SqlResult<()> {
+        for function in self.catalog.functions().filter(|it| it.source() == source) {
+            let users = self.before.grants.list_language_users(function.language());
+            if !users.into_iter().any(|role| self.grantees.contains(role)) {
+                return Err(deny(&format!("for language {}", function.language())));
             }
         }
         Ok(())

@@ -30,6 +30,7 @@ fn encode_grant(grant: &Grant, state: GrantState) -> SqlGrantEntry {
         GrantObject::Itself => (SqlGrantObject::Relation, String::new()),
         GrantObject::Column(name) => (SqlGrantObject::Column, name),
         GrantObject::Schema(name) => (SqlGrantObject::Schema, name),
+        GrantObject::Language(name) => (SqlGrantObject::Language, name),
         GrantObject::Files => (SqlGrantObject::Files, String::new()),
         GrantObject::Channels => (SqlGrantObject::Channels, String::new()),
         GrantObject::Future { kind, schema } => match kind {
@@ -60,6 +61,7 @@ pub(super) fn decode_grants(records: &[SqlGrantEntry]) -> SqlResult<GrantSet> {
             SqlGrantObject::Relation => GrantObject::Itself,
             SqlGrantObject::Column => GrantObject::Column(name.clone()),
             SqlGrantObject::Schema => GrantObject::schema(name),
+            SqlGrantObject::Language => GrantObject::Language(name.clone()),
             SqlGrantObject::Files => GrantObject::Files,
             SqlGrantObject::Channels => GrantObject::Channels,
             SqlGrantObject::FutureTables => GrantObject::future(FutureKind::Tables, name),

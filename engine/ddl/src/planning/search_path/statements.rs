@@ -15,8 +15,17 @@ const ROUTINES: [&str; 4] = ["function", "procedure", "aggregate", "routine"];
 /// The kinds of objects that are named together with their table.
 const TABLE_PARTS: [&str; 4] = ["policy", "trigger", "constraint trigger", "constraint"];
 /// The kinds of objects whose statements name nothing that is in a schema.
-const GLOBAL_OBJECTS: [&str; 8] =
-    ["schema", "role", "owned by", "user", "extension", "database", "default privileges", "all"];
+const GLOBAL_OBJECTS: [&str; 9] = [
+    "schema",
+    "language",
+    "role",
+    "owned by",
+    "user",
+    "extension",
+    "database",
+    "default privileges",
+    "all",
+];
 
 impl NameQualifier<'_> {
     /// Reads the verb and the kind of object, such as `DROP TABLE`, and dispatches on them.

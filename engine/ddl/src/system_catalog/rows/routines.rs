@@ -5,9 +5,10 @@ use aerodb_sql::{ObjectClass, SqlValue, SupportFunction};
 
 use super::access::add_grant;
 use super::types::name_data_type;
+use crate::model::grants::TRUSTED_LANGUAGES;
 use crate::system_catalog::declarations::{DATABASE_NAME, Oid};
 use crate::system_catalog::objects::{
-    ParameterMode, RoutineEntry, name_internal_function, print_owned_acl,
+    ParameterMode, RoutineEntry, name_internal_function, print_acl, print_owned_acl,
 };
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject, build_vector};
@@ -16,14 +17,19 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 const LANGUAGES: [(&str, Oid); 4] = [("internal", 12), ("c", 13), ("sql", 14), ("plpgsql", 13_020)];
 
 /// Fills `pg_language`.
-pub(super) fn add_languages(_: &CatalogSnapshot, rows: &mut RowSet) {
+pub(super) fn add_languages(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in LANGUAGES {
         add_row!(rows, {
             oid: oid,
             lanname: name,
             lanispl: name == "plpgsql",
-            lanpltrusted: matches!(name, "sql" | "plpgsql"),
+            lanpltrusted: TRUSTED_LANGUAGES.contains(&name),
         });
+        let users = catalog.model.grants.list_language_users(name);
+        if users != ["public"] {
+            let grants = users.into_iter().chain(["postgres"]).map(|it| (it.to_owned(), "usage"));
+            set_columns!(rows, { lanacl: print_acl(&grants.collect()) });
+        }
     }
 }
 

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use aerodb_api_core::sql::definitions::{
-    DefinitionService, OnlineStatement, PlannedDefinition, RewriteMode, StagedDefinitions,
+    DefinitionService, DefinitionSource, OnlineStatement, PlannedDefinition, RewriteMode,
+    StagedDefinitions,
 };
 use aerodb_ddl::{
     StepAction, adds_local_value, creates_temporary_object, qualify_definition, resolve_local_times,
@@ -116,6 +117,7 @@ impl TransactionDefinitions {
         text: &str,
         search_path: &[String],
         zone: &SessionZone,
+        source: DefinitionSource,
     ) -> Result<PlannedDefinition, Problem> {
         self.check_size()?;
         // Each statement is planned as a script, at whose end the object would be dropped.
@@ -126,7 +128,8 @@ impl TransactionDefinitions {
         }
         migrations::check_idle(&self.base)?;
 
-        let mut catalog = stored::read_catalog_as(&self.view, Some(&self.caller));
+        let sender = stored::ConnectionSender { caller: &self.caller, source };
+        let mut catalog = stored::read_catalog_as(&self.view, Some(sender));
         catalog.zone = zone.clone();
         let text =
             qualify_definition(&catalog, text, search_path).map_err(|it| convert_error(&it))?;
@@ -156,7 +159,7 @@ impl TransactionDefinitions {
             self.take_preview()?,
             &plan.steps,
             zone.clone(),
-            Some(&self.caller),
+            Some(sender),
         )?;
 
         let prefers_online = self.prefers_online(&plan)?;
@@ -185,11 +188,13 @@ impl StagedDefinitions for TransactionDefinitions {
         statement: &'a str,
         search_path: Vec<String>,
         zone: SessionZone,
+        source: DefinitionSource,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>> {
         let next = Self { has_written: self.has_written || has_written, ..self.clone() };
         let text = statement.to_owned();
-        let plan = move || next.add_statement(&text, &search_path, &zone).map_err(ensure_sqlstate);
+        let plan =
+            move || next.add_statement(&text, &search_path, &zone, source).map_err(ensure_sqlstate);
         Box::pin(run_planner(&self.state, &self.caller, plan))
     }
 

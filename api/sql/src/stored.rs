@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use aerodb_api_core::caller::{Caller, ScramVerifier};
+use aerodb_api_core::sql::definitions::DefinitionSource;
 pub use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
     CollectionChange, CopyOnWrite, DefinitionAuthor, DefinitionPlan, PlannerCache, StoredCatalog,
@@ -65,10 +66,26 @@ pub(super) fn identify_author(caller: &Caller) -> DefinitionAuthor {
     }
 }
 
+/// Who has sent definitions over a connection.
+#[derive(Clone, Copy)]
+pub(crate) struct ConnectionSender<'c> {
+    pub(crate) caller: &'c Caller,
+    pub(crate) source: DefinitionSource,
+}
+
 /// Like [`read_catalog`], for the transaction of a connection's caller, if there is one.
-pub(super) fn read_catalog_as(view: &StateView, connection: Option<&Caller>) -> StoredCatalog {
-    let author = connection.map(identify_author).unwrap_or_default();
-    StoredCatalog { author, ..read_catalog_for(view, connection.and_then(Caller::login)) }
+pub(super) fn read_catalog_as(
+    view: &StateView,
+    connection: Option<ConnectionSender<'_>>,
+) -> StoredCatalog {
+    let Some(ConnectionSender { caller, source }) = connection else {
+        return read_catalog_for(view, None);
+    };
+    let author = match identify_author(caller) {
+        DefinitionAuthor::Owner(_) if source == DefinitionSource::Dump => DefinitionAuthor::Script,
+        author => author,
+    };
+    StoredCatalog { author, ..read_catalog_for(view, caller.login()) }
 }
 
 /// Like [`read_catalog`], for planning the statements of a connection's `login`, if there is one.

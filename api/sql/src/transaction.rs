@@ -26,6 +26,7 @@ use super::builds::StartedBuilds;
 use super::errors::{STATEMENT, STEP_LINE, sql_problem};
 use super::migrations::{self, below_level_11};
 use super::spool::RecordSpool;
+use super::stored::ConnectionSender;
 use super::{changes, interactive};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
@@ -86,7 +87,7 @@ struct TransactionBuilder<'a> {
     /// The temporary column that the latest DDL step has added. It lasts until the next one.
     temporary: Option<&'a TemporaryColumn>,
     zone: SessionZone,
-    connection: Option<&'a Caller>,
+    connection: Option<ConnectionSender<'a>>,
 }
 
 impl<'a> TransactionBuilder<'a> {
@@ -95,7 +96,7 @@ impl<'a> TransactionBuilder<'a> {
         preview: CatalogPreview,
         steps: &'a [MigrationStep],
         zone: SessionZone,
-        connection: Option<&'a Caller>,
+        connection: Option<ConnectionSender<'a>>,
     ) -> Result<Self, Problem> {
         let mut planned = PlannedTransaction::default();
         planned.operation.catalog_revision = preview.view().catalog_revision();
@@ -297,7 +298,7 @@ impl PlannedTransaction {
         preview: CatalogPreview,
         steps: &[MigrationStep],
         zone: SessionZone,
-        connection: Option<&Caller>,
+        connection: Option<ConnectionSender<'_>>,
     ) -> Result<(Self, CatalogPreview), Problem> {
         let mut builder = TransactionBuilder::build(state, preview, steps, zone, connection)?;
         builder.preview_latest()?;

@@ -4,7 +4,9 @@
 //! A *definition* is a DDL statement. A *staged* change is visible only to its own transaction
 //! until that commits.
 
-use aerodb_api_core::sql::definitions::{OnlineStatement, PlannedDefinition, RewriteMode};
+use aerodb_api_core::sql::definitions::{
+    DefinitionSource, OnlineStatement, PlannedDefinition, RewriteMode,
+};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_proto::FEATURE_LEVEL_11;
@@ -174,7 +176,14 @@ impl DatabaseSession {
             }
         };
         let path = self.search_path(&earlier.view()).unwrap_or_else(|| vec!["public".to_owned()]);
-        let planning = earlier.plan(text, path, self.zone(), self.transaction.effects.has_written);
+        // `pg_dump` starts every file by turning this off.
+        let source = if self.variables.settings.get("check_function_bodies") == Some("off") {
+            DefinitionSource::Dump
+        } else {
+            DefinitionSource::Client
+        };
+        let planning =
+            earlier.plan(text, path, self.zone(), source, self.transaction.effects.has_written);
         let planned = self.interrupt.guard(planning).await?;
         planned.map_err(|problem| self.report_problem(&problem))
     }

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_api_core::caller::Caller;
 use aerodb_ddl::{
     CollectionChange, DefinitionPlan, StoredCatalog, TemporaryColumn, classify_script,
     plan_statements,
@@ -194,7 +193,7 @@ pub(crate) struct DefinitionStep<'s> {
     pub(crate) former_temporary: Option<&'s TemporaryColumn>,
     pub(crate) zone: SessionZone,
     /// The caller of the connection that has sent the statements.
-    pub(crate) connection: Option<&'s Caller>,
+    pub(crate) connection: Option<stored::ConnectionSender<'s>>,
 }
 
 impl DefinitionStep<'_> {

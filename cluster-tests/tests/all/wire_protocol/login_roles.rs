@@ -231,9 +231,15 @@ async fn a_password_in_a_longer_script_needs_confirmation() -> Result<()> {
 
     // Neither a script nor a dump replaces the confirmed password.
     owner.run_sql("alter role wiki password 'other'; drop table pages").await?.ok()?;
-    let dump = "ALTER ROLE wiki WITH NOSUPERUSER INHERIT LOGIN PASSWORD 'SCRAM-SHA-256$4096:a$b:c'";
-    key.connect(node).await?.batch_execute(dump).await?;
-    login.connect(node).await?;
+    let role = "ALTER ROLE wiki WITH NOSUPERUSER INHERIT NOCREATEROLE NOCREATEDB LOGIN";
+    for dump in [
+        format!("{role} PASSWORD 'SCRAM-SHA-256$4096:a$b:c'"),
+        format!("{role} PASSWORD 'other'"),
+        "SET check_function_bodies = false; ALTER ROLE wiki PASSWORD 'other'".to_owned(),
+    ] {
+        key.connect(node).await?.batch_execute(&dump).await?;
+        login.connect(node).await.context(dump)?;
+    }
 
     // The login of an API key has this name.
     let taken = key.connect(node).await?.batch_execute("create user app password 'sample'").await;

@@ -20,14 +20,20 @@ fn is_md5_hash(password: &str) -> bool {
 }
 
 /// Whether `statement` has the form in which `pg_dumpall` restores a role. Such a dump arrives over
-/// a connection, like the statements that an owner types.
+/// a connection, like the statements that an owner types. Its password may have been edited.
 fn is_dumped_role(statement: &str) -> bool {
+    const ATTRIBUTES: [[&str; 2]; 4] = [
+        ["inherit", "noinherit"],
+        ["createrole", "nocreaterole"],
+        ["createdb", "nocreatedb"],
+        ["login", "nologin"],
+    ];
     let tokens = tokenize(statement);
     let mut cursor = TokenCursor(&tokens);
     cursor.eat("alter role")
         && cursor.name().is_some()
-        && cursor.eat("with nosuperuser")
-        && cursor.literals().any(|literal| literal.starts_with("SCRAM-SHA-256$"))
+        && cursor.eat_any(&["with nosuperuser", "with"])
+        && ATTRIBUTES.iter().all(|spellings| cursor.eat_any(spellings))
 }
 
 impl DefinitionReader {
@@ -108,7 +114,7 @@ impl DefinitionReader {
                 let message = format!(
                     "this password of role {name} enables no login, and any earlier one stays \
                      valid; an owner must confirm it by running ALTER ROLE ... PASSWORD as a \
-                     statement of its own"
+                     statement of its own, with check_function_bodies on"
                 );
                 self.notify("warning", message);
                 return;

@@ -21,6 +21,15 @@ pub enum RewriteMode {
     Batched,
 }
 
+/// Where the statements of a connection come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DefinitionSource {
+    /// A person or an application.
+    Client,
+    /// A dump, whose passwords need confirmation.
+    Dump,
+}
+
 /// A statement that runs outside a transaction, with the settings of its connection.
 pub struct OnlineStatement {
     /// Its SQL.
@@ -66,6 +75,7 @@ pub trait StagedDefinitions: Send + Sync {
         statement: &'a str,
         path: Vec<String>,
         zone: SessionZone,
+        source: DefinitionSource,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>>;
 

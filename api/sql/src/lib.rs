@@ -474,6 +474,14 @@ impl ScriptRunner<'_> {
         ran.map_err(|it| ScriptFailure::of_data(errors::refer_to_migration(it), transaction))
     }
 
+    /// Whether `transaction` is a block whose rows can be validated in the background instead.
+    fn can_run_online(&self, transaction: &ScriptTransaction) -> bool {
+        let statements = &self.script.statements[transaction.statements.clone()];
+        transaction.kind == TransactionKind::Steps
+            && self.key.is_none()
+            && !statements.iter().any(OwnedStatement::has_data)
+    }
+
     async fn run_block(
         &self,
         transaction: &ScriptTransaction,
@@ -483,8 +491,9 @@ impl ScriptRunner<'_> {
         let Err(mut problem) = self.run_steps(transaction, sets, response).await else {
             return Ok(());
         };
-        let statements = &self.script.statements[transaction.statements.clone()];
-        if below_level_11::should_retry_block_online(self.state, statements, &problem) {
+        let is_prevented = problem.code() == Code::RateLimited
+            || below_level_11::should_retry_block_online(self.state, &problem);
+        if is_prevented && self.can_run_online(transaction) {
             return self.apply_definitions(transaction, response).await;
         }
         if migrations::exceeds_limit(&problem) {

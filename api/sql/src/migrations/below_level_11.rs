@@ -16,7 +16,6 @@ use serde_json::Value;
 use super::super::builds::starts_build;
 use super::super::errors::{STATEMENT, STEP_LINE, sql_problem};
 use super::super::online::OnlineChange;
-use super::super::script::OwnedStatement;
 use super::super::{changes, run_planner, stored};
 use super::DefinitionStep;
 use super::atomic::AtomicOutcome;
@@ -25,7 +24,7 @@ use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 
 /// The size of the data statements of an atomic file.
 const STATEMENTS_BYTES_MAX: usize = 1 << 20;
@@ -44,14 +43,8 @@ pub(crate) fn check_can_validate_first(view: &StateView, message: &str) -> Resul
 }
 
 /// Whether a block that has failed with `problem` can validate its rows in the background instead.
-pub(crate) fn should_retry_block_online(
-    state: &ApiState,
-    statements: &[OwnedStatement],
-    problem: &Problem,
-) -> bool {
-    state.feature_level() < proto::FEATURE_LEVEL_11
-        && (problem.code() == Code::RateLimited || exceeds_limit(problem))
-        && !statements.iter().any(OwnedStatement::has_data)
+pub(crate) fn should_retry_block_online(state: &ApiState, problem: &Problem) -> bool {
+    state.feature_level() < proto::FEATURE_LEVEL_11 && exceeds_limit(problem)
 }
 
 /// The condition under which a file is atomic, if that depends on its rows.

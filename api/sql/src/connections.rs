@@ -162,7 +162,10 @@ impl TransactionDefinitions {
             Some(sender),
         )?;
 
-        let prefers_online = self.prefers_online(&plan)?;
+        // A `DO` block must stay atomic.
+        let needs_online = preview.needs_online_validation().map_err(QueryError::from)?
+            && self.statements.iter().all(|it| it.command != "DO");
+        let prefers_online = needs_online || self.prefers_online(&plan)?;
         let operation = planned.operation.clone();
         self.has_written |= plan.steps.iter().any(|it| matches!(it.action, StepAction::Run(_)));
         self.plan_bytes += prost::Message::encoded_len(&operation);

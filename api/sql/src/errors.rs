@@ -17,6 +17,8 @@ pub(super) const STATEMENT: &str = "index";
 pub(super) const OBJECT: &str = "object";
 /// The member of a problem that has the line of the failing step.
 pub(super) const STEP_LINE: &str = "step_line";
+/// The member of the planner's refusal of a block that has to run online. No client sees it.
+pub(super) const NEEDS_ONLINE: &str = "needs_online";
 
 /// A failure of a script.
 pub(super) struct ScriptFailure {

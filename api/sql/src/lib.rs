@@ -76,7 +76,7 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 use block::BlockScript;
 use definitions::run_definitions;
-use errors::{ScriptFailure, has_sqlstate};
+use errors::{NEEDS_ONLINE, ScriptFailure, has_sqlstate};
 use migrations::below_level_11;
 use replay::KeyedScript;
 use retries::retry_conflicts;
@@ -492,6 +492,7 @@ impl ScriptRunner<'_> {
             return Ok(());
         };
         let is_prevented = problem.code() == Code::RateLimited
+            || problem.member(NEEDS_ONLINE).is_some()
             || below_level_11::should_retry_block_online(self.state, &problem);
         if is_prevented && self.can_run_online(transaction) {
             return self.apply_definitions(transaction, response).await;
@@ -551,10 +552,16 @@ impl ScriptRunner<'_> {
         let script = block.clone();
         let statements = &self.script.statements[transaction.statements.clone()];
         let has_data = statements.iter().any(OwnedStatement::has_data);
+        let can_run_online = self.can_run_online(transaction);
         run_planner(self.state, self.caller, move || {
             let inputs = migrations::read_inputs(&state, &caller, &view)?;
             let plan = script.plan(&state, &view, &mut stored::read_catalog(&view), inputs)?;
-            let planned = PlannedTransaction::build(&state, &view, &plan.steps)
+            let built = if can_run_online {
+                PlannedTransaction::build_unless_online(&state, &view, &plan.steps)
+            } else {
+                PlannedTransaction::build(&state, &view, &plan.steps)
+            };
+            let planned = built
                 // Splitting discards the results, which only data statements have.
                 .and_then(|it| if has_data { Ok(it) } else { it.split_if_large(&state) })
                 .map_err(|problem| script.attribute(problem))?;

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::builds::StartedBuilds;
-use super::errors::{STATEMENT, STEP_LINE, sql_problem};
+use super::errors::{NEEDS_ONLINE, STATEMENT, STEP_LINE, sql_problem};
 use super::migrations::{self, below_level_11};
 use super::spool::RecordSpool;
 use super::stored::ConnectionSender;
@@ -238,6 +238,25 @@ impl PlannedTransaction {
     ) -> Result<Self, Problem> {
         let preview = state.handle().preview_catalog(view.clone());
         Ok(TransactionBuilder::build(state, preview, steps, SessionZone::default(), None)?.planned)
+    }
+
+    /// Like [`Self::build`], but fails with [`NEEDS_ONLINE`] if the rows need online validation.
+    pub(super) fn build_unless_online(
+        state: &ApiState,
+        view: &Arc<StateView>,
+        steps: &[MigrationStep],
+    ) -> Result<Self, Problem> {
+        let preview = state.handle().preview_catalog(view.clone());
+        let mut builder =
+            TransactionBuilder::build(state, preview, steps, SessionZone::default(), None)?;
+        // The leader reports an invalid last step, unless an earlier one fails first.
+        if builder.preview_latest().is_ok()
+            && builder.preview.needs_online_validation().map_err(QueryError::from)?
+        {
+            let problem = Problem::new(Code::TooLarge, "the rows can only be validated online");
+            return Err(problem.with(NEEDS_ONLINE, true));
+        }
+        Ok(builder.planned)
     }
 
     /// A transaction of one catalog change, which was planned on `view`.

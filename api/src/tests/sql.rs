@@ -553,3 +553,19 @@ async fn a_block_builds_an_index_that_is_larger_than_a_commit_on_a_small_table()
         assert_eq!(api.run_sql(&search).await, rows, "{part}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_block_runs_online_if_no_transaction_can_validate_its_table() {
+    let limits = Limits { large_documents_max: 100, ..Limits::default() };
+    let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
+    api.run_sql("create table notes (id int primary key, n int, code int)").await;
+    let index = r#"{"name":"by_time","fields":["n","_created_at"],"unique":true}"#;
+    api.write(Method::POST, "/admin/collections/notes/indexes", index).await;
+    for range in ["1, 60", "61, 120"] {
+        let insert = format!("insert into notes select g, g, g from generate_series({range}) g");
+        api.run_sql(&insert).await;
+    }
+    api.run_sql("begin; alter table notes add unique (code); commit").await;
+    let error = api.fail_sql("insert into notes values (0, 0, 1)", 409).await;
+    assert_eq!(error["sqlstate"], "23505", "{error}");
+}

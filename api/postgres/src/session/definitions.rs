@@ -41,7 +41,7 @@ impl DatabaseSession {
     }
 
     /// Runs DDL in the transaction. An autocommit statement is retried after a failover, and runs
-    /// online if it builds an index, or if `aerodb.batched_ddl` asks for that.
+    /// online if its plan or `aerodb.batched_ddl` asks for that.
     pub(super) async fn run_definition(&mut self, text: &str, tag: &str) -> SqlResult<()> {
         self.authorize_definition(tag)?;
         if !self.transaction.is_autocommit {

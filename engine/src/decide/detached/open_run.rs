@@ -423,18 +423,32 @@ fn collect_reads(
 
 /// Computes the catalog after each definition step of a transaction, on any node, so that the next
 /// step can be planned. It is a run that examines no rows and never commits.
-pub struct CatalogPreview(StepContext);
+pub struct CatalogPreview {
+    context: StepContext,
+    /// The tables to which the changes so far add constraints.
+    constrained_tables: BTreeSet<u32>,
+}
 
 impl CatalogPreview {
     /// Starts from the catalog of `view`.
     pub fn begin(engine: &Arc<Engine>, view: Arc<StateView>) -> Self {
         let now_ms = view.time_ms();
-        Self(OpenRun::begin(engine, view, now_ms, Arc::default()).context)
+        let context = OpenRun::begin(engine, view, now_ms, Arc::default()).context;
+        Self { context, constrained_tables: BTreeSet::new() }
     }
 
     /// The original view with the catalog that the changes so far leave.
     pub fn view(&self) -> StateView {
-        self.0.view.with_planned_catalog(self.0.decider.overlay.catalog().clone())
+        self.context.view.with_planned_catalog(self.context.decider.overlay.catalog().clone())
+    }
+
+    /// Whether only an online build can validate the changes so far: they constrain a large table
+    /// that cannot have hidden steps, for example because another constraint on it is being built.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn needs_online_validation(&self) -> Result<bool, Error> {
+        Ok(!builds::can_validate(&self.context.decider.overlay, &self.constrained_tables)?)
     }
 
     /// Makes `change`, or returns why the leader would refuse it.
@@ -442,8 +456,11 @@ impl CatalogPreview {
     /// # Errors
     /// When the storage fails.
     pub fn apply(&mut self, change: &ChangeCatalog) -> Result<Result<(), Refusal>, Error> {
-        match self.0.write(|writer| definitions::preview(writer, change)) {
-            Ok(()) => Ok(Ok(())),
+        match self.context.write(|writer| definitions::preview(writer, change)) {
+            Ok(tables) => {
+                self.constrained_tables.extend(tables);
+                Ok(Ok(()))
+            }
             Err(DecideError::Refused(refused)) => Ok(Err(refused)),
             Err(DecideError::Failed(error)) => Err(error),
         }

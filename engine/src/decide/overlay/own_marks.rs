@@ -129,6 +129,11 @@ impl Overlay {
 
     /// Whether steps can store the rows of `collection` with correct index entries.
     pub(super) fn can_mark_for_commit(&self, collection: u32) -> bool {
+        self.spill.is_allowed && self.supports_marks(collection)
+    }
+
+    /// Whether the definitions of `collection` allow a mark, whoever the caller is.
+    pub(in crate::decide) fn supports_marks(&self, collection: u32) -> bool {
         self.can_hide_rows(collection) && self.can_index_steps(collection)
     }
 
@@ -152,7 +157,7 @@ impl Overlay {
     /// Whether hidden steps can store the rows of `collection`. They cannot if the decide task must
     /// examine them for a unique index or foreign key that is being built online. Other builds
     /// pause while the table is marked.
-    pub(super) fn can_hide_rows(&self, collection: u32) -> bool {
+    fn can_hide_rows(&self, collection: u32) -> bool {
         let catalog = self.catalog();
         let Some(table) = catalog.by_id(collection) else { return false };
         let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {
@@ -166,8 +171,7 @@ impl Overlay {
                 && ((index.is_incomplete() && index.reference().is_some())
                     || (is_unique && !index.is_enforced_since(self.spill.first_revision)))
         };
-        self.spill.is_allowed
-            && table.restore().is_none()
+        table.restore().is_none()
             && !self.catalog.indexes(collection).iter().any(needs_check)
             && catalog.referrers(collection).iter().all(is_settled)
     }

@@ -95,7 +95,7 @@ pub struct PlannedDefinition {
     pub operation: SqlTransaction,
     /// The planner's messages.
     pub notices: Vec<SqlNotice>,
-    /// Whether it is a `CREATE INDEX` that should run online if it is outside a transaction.
+    /// Whether it should run online if it is outside a transaction.
     pub prefers_online: bool,
     /// The definitions once the leader has run the steps.
     pub staged: Arc<dyn StagedDefinitions>,

@@ -1,5 +1,7 @@
 //! Computes and sorts the entries of a new index, for online builds and for transactions.
 
+use std::collections::BinaryHeap;
+
 use aerodb_sql::{ExternalSorter, PrefixEncoder, SortSpace, SortedRecords, SqlError, SqlResult};
 
 use crate::document::body::BodyReader;
@@ -31,16 +33,70 @@ impl From<Error> for SortError {
     }
 }
 
+/// Selects the smallest records above a bound that fit in memory.
+struct RecordWindow {
+    after: Vec<u8>,
+    /// The number of records up to `after`.
+    skipped_count: u64,
+    /// The smallest record that did not fit.
+    end: Option<Vec<u8>>,
+    records: BinaryHeap<Vec<u8>>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl RecordWindow {
+    fn push(&mut self, record: &[u8]) {
+        if record <= self.after.as_slice() {
+            self.skipped_count += 1;
+            return;
+        }
+        if self.end.as_deref().is_some_and(|end| record >= end) {
+            return;
+        }
+        self.records.push(record.to_vec());
+        self.bytes += record.len() + size_of::<Vec<u8>>();
+        while self.bytes > self.bytes_max
+            && self.records.len() > 1
+            && let Some(largest) = self.records.pop()
+        {
+            self.bytes -= largest.len() + size_of::<Vec<u8>>();
+            self.end = Some(largest);
+        }
+    }
+}
+
 /// Collects the [records](crate::storage::state::entry_run) of one index.
 pub(crate) struct EntrySorter {
     sorter: ExternalSorter,
+    /// If present, only its records are sorted.
+    window: Option<RecordWindow>,
     entry_count: u64,
     scratch: Vec<u8>,
 }
 
 impl EntrySorter {
     pub(crate) fn new(space: Option<SortSpace>) -> Self {
-        Self { sorter: ExternalSorter::new(space), entry_count: 0, scratch: Vec::new() }
+        Self {
+            sorter: ExternalSorter::new(space),
+            window: None,
+            entry_count: 0,
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Creates a sorter that needs no files, because it keeps only the first `bytes_max` of the
+    /// records above `after`.
+    pub(crate) fn with_window(after: &[u8], bytes_max: usize) -> Self {
+        let window = RecordWindow {
+            after: after.to_vec(),
+            skipped_count: 0,
+            end: None,
+            records: BinaryHeap::new(),
+            bytes: 0,
+            bytes_max,
+        };
+        Self { window: Some(window), ..Self::new(None) }
     }
 
     /// Adds the entries of a row, using a `reader` for the members of `index`. The inner error says
@@ -71,14 +127,24 @@ impl EntrySorter {
     /// Adds the entry whose values are in `scratch`.
     fn push_entry(&mut self, id: &[u8], role: EntryRole) -> Result<(), SortError> {
         finish_record(id, role, &mut self.scratch)?;
-        self.sorter.push(&self.scratch)?;
+        match &mut self.window {
+            Some(window) => window.push(&self.scratch),
+            None => self.sorter.push(&self.scratch)?,
+        }
         self.entry_count += 1;
         Ok(())
     }
 
-    pub(crate) fn finish(self, is_cancelled: &dyn Fn() -> bool) -> SqlResult<SortedEntries> {
+    pub(crate) fn finish(mut self, is_cancelled: &dyn Fn() -> bool) -> SqlResult<SortedEntries> {
+        let mut taken_count = 0;
+        if let Some(window) = self.window {
+            taken_count = window.skipped_count;
+            for record in window.records {
+                self.sorter.push(&record)?;
+            }
+        }
         let records = self.sorter.finish(is_cancelled)?;
-        Ok(SortedEntries { records, entry_count: self.entry_count, taken_count: 0 })
+        Ok(SortedEntries { records, entry_count: self.entry_count, taken_count })
     }
 }
 
@@ -92,6 +158,11 @@ pub(crate) struct SortedEntries {
 impl SortedEntries {
     pub(crate) fn is_exhausted(&self) -> bool {
         self.records.peek().is_none()
+    }
+
+    /// Whether entries remain, including those beyond the sorter's window.
+    pub(crate) fn has_more(&self) -> bool {
+        self.taken_count < self.entry_count
     }
 
     /// The share of the entries that have been taken, from 0 to 1.

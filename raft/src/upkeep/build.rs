@@ -174,7 +174,6 @@ async fn build_index(node: &Arc<RaftNode>, builder: &SharedBuilder, mut step: Bu
             node.options.build_step_documents_max,
             &step,
         );
-        let was_sorted = step.sorted.is_some();
         in_flight.push_back(submit(&node.consensus, Op::BuildIndex(step)));
         tokio::pin!(reading);
         let next = loop {
@@ -195,9 +194,6 @@ async fn build_index(node: &Arc<RaftNode>, builder: &SharedBuilder, mut step: Bu
                 return false;
             }
         };
-        if was_sorted && next.as_ref().is_some_and(|next| next.sorted.is_none()) {
-            tracing::warn!("an index build cannot use temporary files and will be slower");
-        }
         // Wait until the pipeline has a free slot, or after the last step until it is empty.
         let pending_max = if next.is_some() { STEPS_IN_FLIGHT_MAX - 1 } else { 0 };
         while in_flight.len() > pending_max {

@@ -59,9 +59,14 @@ impl TestClients {
 
 #[test]
 fn an_index_built_during_writes_and_failovers_equals_a_fresh_one() {
-    for (seed, definition) in [(1, PLAIN), (2, UNIQUE)] {
+    let free: Arc<dyn SpoolDisk> = Arc::new(MemoryDisk);
+    let full: Arc<dyn SpoolDisk> = Arc::new(FullDisk);
+    for (seed, definition, disk) in
+        [(1, PLAIN, &free), (2, UNIQUE, &free), (3, PLAIN, &full), (4, UNIQUE, &full)]
+    {
         let mut random = SeededRandom::new(seed);
         let mut clients = start_with_rows();
+        clients.replace_builder(Arc::clone(disk));
         clients.leader.submit(&create_index("c", definition));
         let mut unused_value = 1_000;
         let mut reported = 0;
@@ -98,7 +103,7 @@ fn an_index_built_during_writes_and_failovers_equals_a_fresh_one() {
             clients.apply();
             if random.once_in(6) {
                 clients.leader.new_term();
-                clients.replace_builder(Arc::new(MemoryDisk));
+                clients.replace_builder(Arc::clone(disk));
             }
         }
         assert!(reported > 0);
@@ -268,18 +273,19 @@ fn a_build_skips_changed_rows_whose_events_have_expired() {
 }
 
 #[test]
-fn a_build_without_disk_space_uses_document_order_and_keeps_it() {
-    let mut clients = start_with_rows();
-    clients.leader.submit(&create_index("c", UNIQUE));
-    let sorted_step = clients.prepare_build_step().unwrap();
-    clients.replace_builder(Arc::new(FullDisk));
-    clients.leader.build_step(1);
-    clients.apply();
-    let verdict = clients.leader.decide(&command(Op::BuildIndex(sorted_step)));
-    assert!(matches!(verdict, CommandVerdict::Read { .. }));
-    clients.replace_builder(Arc::new(MemoryDisk));
-    assert!(clients.prepare_build_step().unwrap().sorted.is_none());
-    clients.finish_build(IndexState::Ready);
+fn a_build_resumes_in_key_order_without_disk_space() {
+    for (write, expected) in [
+        ("http delete from c where id = '4'", IndexState::Ready),
+        ("http insert into c (id, n) values ('x', 147)", IndexState::Failed),
+    ] {
+        let mut clients = start_with_rows();
+        clients.leader.submit(&create_index("c", UNIQUE));
+        clients.add_first_run();
+        clients.replace_builder(Arc::new(FullDisk));
+        clients.add_first_run();
+        clients.play(write);
+        clients.finish_build(expected);
+    }
 }
 
 #[test]

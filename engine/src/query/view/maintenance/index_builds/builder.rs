@@ -12,7 +12,6 @@ use crate::document::index::CompiledIndex;
 use crate::document::query_error::QueryError;
 use crate::query::entry_sorter::SORT_MEMORY_BYTES;
 use crate::query::view::StateView;
-use crate::storage::error::Error;
 
 /// The number of sorts that are kept. One build runs at a time, but a newer one can interrupt it.
 const SORTS_MAX: usize = 3;
@@ -93,7 +92,7 @@ impl IndexBuilder {
     /// documents. Returns `None` if no build can proceed.
     ///
     /// # Errors
-    /// When the storage or a temporary file fails.
+    /// When the storage fails.
     pub fn prepare_next(
         &mut self,
         view: &StateView,
@@ -114,7 +113,7 @@ impl IndexBuilder {
     /// build has ended, or must resume with [`Self::prepare_next`].
     ///
     /// # Errors
-    /// When the storage or a temporary file fails.
+    /// When the storage fails.
     pub fn prepare_at(
         &mut self,
         view: &StateView,
@@ -135,27 +134,19 @@ impl IndexBuilder {
             after: position.after_id.clone(),
             ..BuildIndex::default()
         };
-        if position.is_in_key_order(view) {
-            let known = self.sorts.remove(&build);
-            if self.sorts.len() >= SORTS_MAX {
-                self.sorts.pop_last();
-            }
-            let mut sort = known
-                .unwrap_or_else(|| SortedBuild::new(view, build.collection, self.space.clone()));
-            let range =
-                SortedRange { after: position.after_entry.clone(), ..SortedRange::default() };
-            let step = BuildIndex { sorted: Some(Box::new(range)), ..start.clone() };
-            match sort.prepare_step(view, index, step, limit) {
-                Ok(step) => {
-                    self.sorts.insert(build, sort);
-                    return Ok(step);
-                }
-                // A build in document order needs no space for temporary files.
-                Err(QueryError::Storage(Error::Files { .. }))
-                    if position.after_entry.is_empty() => {}
-                Err(error) => return Err(error),
-            }
+        if !position.is_in_key_order(view) {
+            return view.read_build_documents(index, start, limit).map(Some);
         }
-        view.read_build_documents(index, start, limit).map(Some)
+        let known = self.sorts.remove(&build);
+        if self.sorts.len() >= SORTS_MAX {
+            self.sorts.pop_last();
+        }
+        let mut sort =
+            known.unwrap_or_else(|| SortedBuild::new(view, build.collection, self.space.clone()));
+        let range = SortedRange { after: position.after_entry, ..SortedRange::default() };
+        let start = BuildIndex { sorted: Some(Box::new(range)), ..start };
+        let step = sort.prepare_step(view, index, start, limit)?;
+        self.sorts.insert(build, sort);
+        Ok(step)
     }
 }

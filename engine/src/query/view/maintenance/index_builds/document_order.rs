@@ -1,6 +1,6 @@
 //! Prepares the steps of a build in ID order, each with the entries for the IDs in `(after,
 //! up_to]`. This serves collections. An index of a SQL table uses it only if its build started
-//! below feature level 11 or without space for temporary files.
+//! below feature level 11.
 
 use aerodb_proto::{BuildIndex, IndexableDocument};
 use bytes::Bytes;

@@ -3,7 +3,8 @@
 //!
 //! The build adds exactly the rows that are older than the index. That set only shrinks, so each
 //! part of the scan can use a newer snapshot, and a new leader can sort again and resume after the
-//! last entry.
+//! last entry. Likewise, without space for temporary files, the build scans the table repeatedly,
+//! and each *pass* adds the next entries that fit in memory.
 
 use std::collections::VecDeque;
 
@@ -14,7 +15,7 @@ use super::changed_rows::ChangedRows;
 use crate::document::body::BodyReader;
 use crate::document::index::CompiledIndex;
 use crate::document::query_error::QueryError;
-use crate::query::entry_sorter::{EntrySorter, SortError, SortedEntries};
+use crate::query::entry_sorter::{EntrySorter, SORT_MEMORY_BYTES, SortError, SortedEntries};
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::entry_run::RunEntries;
@@ -122,21 +123,52 @@ enum BuildPhase {
     Adding(Box<RunQueue>),
 }
 
+impl BuildPhase {
+    fn start_scan(sorter: EntrySorter) -> Self {
+        Self::Scanning(Box::new(TableScan { sorter, next_id: Vec::new(), row_count: 0 }))
+    }
+}
+
 /// The leader's local state of one build. It must be dropped after an error.
 pub(super) struct SortedBuild {
     changed: ChangedRows,
     phase: BuildPhase,
+    memory_bytes: usize,
 }
 
 impl SortedBuild {
     pub(super) fn new(view: &StateView, table: u32, space: Option<SortSpace>) -> Self {
-        let scan = TableScan { sorter: EntrySorter::new(space), next_id: Vec::new(), row_count: 0 };
-        Self { changed: ChangedRows::new(view, table), phase: BuildPhase::Scanning(Box::new(scan)) }
+        let memory_bytes = space.as_ref().map_or(SORT_MEMORY_BYTES, |space| space.memory_bytes);
+        let phase = BuildPhase::start_scan(EntrySorter::new(space));
+        Self { changed: ChangedRows::new(view, table), phase, memory_bytes }
     }
 
     /// Completes `step`, which has only its index and its start. Returns `None` if that start is
     /// behind the applied progress or too far ahead of it.
     pub(super) fn prepare_step(
+        &mut self,
+        view: &StateView,
+        index: &CompiledIndex,
+        step: BuildIndex,
+        limit: usize,
+    ) -> Result<Option<BuildIndex>, QueryError> {
+        match self.fill_step(view, index, step.clone(), limit) {
+            Err(QueryError::Storage(error @ Error::Files { .. })) => {
+                tracing::warn!(%error, "an index build cannot use temporary files and will be slower");
+                let applied = view.walk_progress(step.collection_id, step.index_id)?.after_entry;
+                self.start_pass(&applied);
+                self.fill_step(view, index, step, limit)
+            }
+            result => result,
+        }
+    }
+
+    /// A pass starts at the applied progress, because any later step can still be refused.
+    fn start_pass(&mut self, applied: &[u8]) {
+        self.phase = BuildPhase::start_scan(EntrySorter::with_window(applied, self.memory_bytes));
+    }
+
+    fn fill_step(
         &mut self,
         view: &StateView,
         index: &CompiledIndex,
@@ -177,10 +209,16 @@ impl SortedBuild {
                 fill_range(&mut range, run, |id| {
                     self.changed.contains(view, id, index.definition.created_revision)
                 })?;
+            } else if queue.entries.has_more() {
+                if applied < range.after {
+                    return Ok(None);
+                }
+                self.start_pass(&applied);
+                return Ok(Some(BuildIndex { sorted: Some(range), ..step }));
             }
             let share = 0.5 + queue.entries.measure_progress() / 2.0;
             range.documents = (queue.row_count as f64 * share) as u64;
-            step.last = queue.entries.is_exhausted() && queue.find_run(&range.up_to).is_none();
+            step.last = !queue.entries.has_more() && queue.find_run(&range.up_to).is_none();
         }
         Ok(Some(BuildIndex { sorted: Some(range), ..step }))
     }

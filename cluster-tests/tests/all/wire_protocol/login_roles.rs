@@ -405,6 +405,7 @@ async fn a_login_role_controls_its_aggregates() -> Result<()> {
         )
         .await?;
     assert_denied(&postgres, "select cards('a'::text)").await;
+    wiki.batch_execute("revoke all on function public.cards(text) from public").await?;
     Ok(())
 }
 

@@ -289,11 +289,15 @@ impl LoginChange<'_> {
             }
             let facts = CodeFacts::of_script(&function.source);
             self.require_types(&facts)?;
+            // An owner can change the privileges on a routine that it could no longer define.
+            if self.before.functions.iter().any(|known| known.source == function.source) {
+                continue;
+            }
             // Like the calls of a view, support functions are resolved without further checks.
             if keyword == "aggregate" {
                 let can_advance = false;
                 facts.calls.iter().try_for_each(|call| self.authorize_call(call, can_advance))?;
-            } else if self.before.functions.iter().all(|known| known.source != function.source) {
+            } else {
                 self.require_language(&function.source)?;
             }
         }

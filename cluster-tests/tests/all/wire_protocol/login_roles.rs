@@ -444,3 +444,13 @@ async fn a_function_needs_usage_on_its_language() -> Result<()> {
     postgres.batch_execute("grant usage on language sql to public").await?;
     Ok(shop.batch_execute(CREATE).await?)
 }
+
+#[tokio::test]
+async fn grant_all_allows_only_operations_on_rows() -> Result<()> {
+    let SharedCluster { cluster: _cluster, wiki, shop, .. } = start_applications(1).await?;
+    shop.batch_execute("grant usage on schema shop to wiki; grant all on orders to wiki").await?;
+    assert_denied(&wiki, "truncate shop.orders").await;
+    assert_denied(&wiki, "create table links (id int references shop.orders)").await;
+    assert_eq!(read_text(&wiki, "select card from shop.orders").await?, "4242");
+    Ok(())
+}

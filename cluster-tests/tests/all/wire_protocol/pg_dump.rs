@@ -91,6 +91,14 @@ async fn grants_and_owners_survive_a_round_trip() -> Result<()> {
         grant select, update (body) on app.notes to reader;
         grant usage on sequence app.notes_id_seq to reader;
         grant select on app.bodies to public;
+        create table app.tags (id int primary key, label text);
+        create table app.events (id int primary key);
+        create table app.links (id int primary key, url text);
+        create view app.labels as select label from app.tags;
+        grant all on app.tags, app.events, app.labels to reader;
+        revoke select, insert, update, delete on app.events from reader;
+        grant truncate, references (id), trigger on app.links to reader;
+        grant all (url) on app.links to reader;
         revoke execute on function app.guarded() from public;
         grant execute on function app.guarded() to reader";
     let binaries = PostgresServer::find_binaries().inspect_err(|it| skip_test(&it.to_string()));

@@ -36,6 +36,7 @@ pub use relationships::{TableRelationship, list_relationships};
 pub use remainder::describe_remainder;
 
 use crate::commands::reader::DefinitionReader;
+use crate::model::grants::is_inert;
 use crate::model::{CopyOnWrite, DefinitionModel};
 use crate::planning::load::load_stored;
 use crate::planning::{StoredCatalog, run_guarded};
@@ -44,7 +45,7 @@ use crate::rendering::render_custom_defaults;
 /// Wraps `script` so that the default privileges of custom roles in `stored` do not apply to the
 /// objects that it creates. Its line numbers stay the same.
 pub fn suspend_custom_defaults(stored: &StoredCatalog, script: &str) -> SqlResult<String> {
-    let model = load_model(stored)?;
+    let model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
     let mut statements = render_custom_defaults(&model, "revoke");
     // The script can end with a comment.
     statements.push(format!("{script}\n"));
@@ -55,6 +56,12 @@ pub fn suspend_custom_defaults(stored: &StoredCatalog, script: &str) -> SqlResul
 fn load_model(stored: &StoredCatalog) -> SqlResult<DefinitionModel> {
     let mut model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
     join_materialized_views(&mut model);
+    // Exported SQL gives the access that roles have here. In PostgreSQL, `TRUNCATE` would bypass
+    // their policies, and `MAINTAIN` needs version 17.
+    model.edit_all_grants(|grants| grants.remove_if(|grant| is_inert(grant.privilege)));
+    model.roles.edit_all(|role| {
+        role.grants.remove_if(|grant| is_inert(grant.privilege));
+    });
     Ok(model)
 }
 

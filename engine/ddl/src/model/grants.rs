@@ -4,6 +4,9 @@
 //! their object through renames and drops. Each relation holds those on itself and its columns,
 //! each function its own, each role those on the objects that it will create, and the model holds
 //! the rest.
+//!
+//! An *inert* privilege allows nothing, and is recorded so that `pg_dump` returns it. The lists
+//! of grants in force omit it, so it cannot make a role count as a user of its table.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +15,19 @@ use super::roles::SERVICE_ROLE;
 /// The lowercase keyword of a privilege, such as `select`.
 pub(crate) type Privilege = &'static str;
 
+pub(crate) const TABLE_PRIVILEGES: [Privilege; 8] =
+    ["select", "insert", "update", "delete", "truncate", "references", "trigger", "maintain"];
+/// The privileges on a table whose operations only its owner can run.
+pub(crate) const INERT_PRIVILEGES: [Privilege; 4] =
+    ["truncate", "references", "trigger", "maintain"];
+pub(crate) const COLUMN_PRIVILEGES: [Privilege; 4] = ["select", "insert", "update", "references"];
 pub(crate) const SEQUENCE_PRIVILEGES: [Privilege; 3] = ["select", "update", "usage"];
 /// The languages in which functions can be written.
 pub(crate) const TRUSTED_LANGUAGES: [&str; 2] = ["plpgsql", "sql"];
+
+pub(crate) fn is_inert(privilege: &str) -> bool {
+    INERT_PRIVILEGES.contains(&privilege)
+}
 
 /// What a privilege applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,6 +115,11 @@ impl GrantSet {
 
     /// The grants that are in force.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Grant> {
+        self.iter_recorded().filter(|grant| !is_inert(grant.privilege))
+    }
+
+    /// Like [`Self::iter`], with the inert privileges.
+    pub(crate) fn iter_recorded(&self) -> impl Iterator<Item = &Grant> {
         self.entries().filter(|(_, state)| *state != GrantState::Revoked).map(|(grant, _)| grant)
     }
 
@@ -110,8 +128,16 @@ impl GrantSet {
         self.0.range(first..).take_while(move |(grant, _)| grant.object == object)
     }
 
-    /// The roles and privileges that are granted on `object`.
+    /// The roles and privileges that are in force on `object`.
     pub(crate) fn list(&self, object: GrantObject) -> impl Iterator<Item = (&str, Privilege)> {
+        self.list_recorded(object).filter(|(_, privilege)| !is_inert(privilege))
+    }
+
+    /// Like [`Self::list`], with the inert privileges.
+    pub(crate) fn list_recorded(
+        &self,
+        object: GrantObject,
+    ) -> impl Iterator<Item = (&str, Privilege)> {
         let held = self.entries_on(object).filter(|(_, state)| **state != GrantState::Revoked);
         held.map(|(grant, _)| (grant.role.as_str(), grant.privilege))
     }
@@ -137,8 +163,13 @@ impl GrantSet {
 
     /// The role, privilege and column of each grant on a column.
     pub(crate) fn list_columns(&self) -> impl Iterator<Item = (&str, Privilege, &str)> {
+        self.list_recorded_columns().filter(|(_, privilege, _)| !is_inert(privilege))
+    }
+
+    /// Like [`Self::list_columns`], with the inert privileges.
+    pub(crate) fn list_recorded_columns(&self) -> impl Iterator<Item = (&str, Privilege, &str)> {
         let mut entries: Vec<_> = self
-            .iter()
+            .iter_recorded()
             .filter_map(|it| Some((it.role.as_str(), it.privilege, it.object.column_name()?)))
             .collect();
         // Stored records list columns in this order.
@@ -146,10 +177,10 @@ impl GrantSet {
         entries.into_iter()
     }
 
-    /// The granted columns by role and privilege.
+    /// The recorded columns by role and privilege.
     pub(crate) fn group_columns(&self) -> BTreeMap<(&str, Privilege), Vec<String>> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for (role, privilege, column) in self.list_columns() {
+        for (role, privilege, column) in self.list_recorded_columns() {
             groups.entry((role, privilege)).or_default().push(column.to_owned());
         }
         groups
@@ -331,7 +362,7 @@ pub(crate) fn is_built_in_default(schema: &str, role: &str, privilege: &str) -> 
     matches!(
         (schema, role, privilege),
         ("public", "anon" | "authenticated", _) | ("", "public", "execute")
-    )
+    ) && !is_inert(privilege)
 }
 
 impl GrantSet {
@@ -361,6 +392,11 @@ impl GrantSet {
 
     /// The default privileges that are in force.
     pub(crate) fn list_defaults(&self) -> impl Iterator<Item = DefaultGrant<'_>> {
+        self.list_recorded_defaults().filter(|it| !is_inert(it.privilege))
+    }
+
+    /// Like [`Self::list_defaults`], with the inert privileges.
+    pub(crate) fn list_recorded_defaults(&self) -> impl Iterator<Item = DefaultGrant<'_>> {
         self.list_default_entries().into_iter().filter(|it| it.state != GrantState::Revoked)
     }
 }

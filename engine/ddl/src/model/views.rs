@@ -3,9 +3,8 @@
 use aerodb_proto::SqlViewSource;
 use aerodb_sql::FullName;
 
-use super::grants::{GrantObject, GrantSet, GrantState};
+use super::grants::{GrantObject, GrantSet, GrantState, TABLE_PRIVILEGES};
 use super::roles::SERVICE_ROLE;
-use super::table_parts::ROW_OPERATIONS;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ModelView {
@@ -38,7 +37,7 @@ impl ModelView {
         } = record.clone();
         let mut grants = GrantSet::EMPTY;
         grants.grant(GrantObject::Itself, grantees.into_iter().map(|role| (role, "select")));
-        for operation in ROW_OPERATIONS {
+        for operation in TABLE_PRIVILEGES {
             let writers = write_grants
                 .iter()
                 .filter_map(|entry| entry.strip_prefix(operation)?.strip_prefix(' '));
@@ -54,7 +53,7 @@ impl ModelView {
     pub(crate) fn encode(&self, key: &FullName) -> SqlViewSource {
         let mut grantees = Vec::new();
         let mut write_grants = Vec::new();
-        for (role, privilege) in self.grants.list(GrantObject::Itself) {
+        for (role, privilege) in self.grants.list_recorded(GrantObject::Itself) {
             if privilege == "select" {
                 grantees.push(role.to_owned());
             } else {

@@ -17,10 +17,12 @@ use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 pub(crate) use aerodb_sql::catalog::names::{quote_always, quote_key, quote_name, quote_string};
 pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
 
-use crate::model::grants::{DefaultGrant, FutureKind, GrantObject, GrantSet, GrantState};
+use crate::model::grants::{
+    DefaultGrant, FutureKind, GrantObject, GrantSet, GrantState, TABLE_PRIVILEGES,
+};
 use crate::model::publications::PUBLICATION;
 use crate::model::roles::SERVICE_ROLE;
-use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
+use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement};
 use crate::model::{
     API_ROLES, ColumnType, DefinitionModel, ElementType, FORM_CLASSES, IndexKey, ModelCheck,
     ModelColumn, ModelIndex, ModelTable, ModelView, ObjectName, ValueSource,
@@ -207,9 +209,9 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
     let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
     statements.extend(indexes.map(|index| render_index(index, &name)));
     statements.push(format!("revoke all on table {name} from public, anon, authenticated"));
-    let mut defaults = [key.schema.as_str(), ""]
-        .into_iter()
-        .flat_map(|scope| model.grants.list(GrantObject::future(FutureKind::Tables, scope)));
+    let mut defaults = [key.schema.as_str(), ""].into_iter().flat_map(|scope| {
+        model.grants.list_recorded(GrantObject::future(FutureKind::Tables, scope))
+    });
     if key.schema != "public" && defaults.any(|(role, _)| role == SERVICE_ROLE) {
         statements.push(format!("revoke all on table {name} from service_role"));
     }
@@ -244,14 +246,15 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
 /// Lists of privileges, each with the list of the roles that have exactly these.
 fn group_grants(grants: &GrantSet) -> impl Iterator<Item = (String, String)> {
     let mut by_role = BTreeMap::<_, BTreeSet<_>>::new();
-    for grant in grants.iter().filter(|grant| grant.object == GrantObject::Itself) {
+    for grant in grants.iter_recorded().filter(|grant| grant.object == GrantObject::Itself) {
         by_role.entry(&grant.role).or_default().insert(grant.privilege);
     }
     let mut by_privileges = BTreeMap::<_, Vec<_>>::new();
     for (role, privileges) in by_role {
         let ordered: Vec<_> =
-            ROW_OPERATIONS.into_iter().filter(|it| privileges.contains(it)).collect();
-        by_privileges.entry(ordered.join(", ")).or_default().push(role);
+            TABLE_PRIVILEGES.into_iter().filter(|it| privileges.contains(it)).collect();
+        let list = if ordered == TABLE_PRIVILEGES { "all".to_owned() } else { ordered.join(", ") };
+        by_privileges.entry(list).or_default().push(role);
     }
     by_privileges.into_iter().map(|(privileges, roles)| (privileges, list_names(roles)))
 }
@@ -485,7 +488,7 @@ pub(crate) fn render_default_revocations(model: &DefinitionModel) -> Vec<String>
 /// the API. A script does not reset these roles on its objects, so it must create them while these
 /// defaults are not in force.
 pub(crate) fn render_custom_defaults(model: &DefinitionModel, verb: &str) -> Vec<String> {
-    let custom = model.grants.list_defaults().filter(|it| !API_ROLES.contains(&it.role));
+    let custom = model.grants.list_recorded_defaults().filter(|it| !API_ROLES.contains(&it.role));
     custom.map(|default| render_default(verb, default)).collect()
 }
 
@@ -542,8 +545,9 @@ fn render_privileges(model: &DefinitionModel) -> Vec<String> {
                     .push(format!("{verb} {operation} on realtime.messages {preposition} {role}"));
             }
         }
-        let defaults =
-            first.list_defaults().filter(|it| !second.has(it.object(), it.role, it.privilege));
+        let defaults = first
+            .list_recorded_defaults()
+            .filter(|it| !second.has(it.object(), it.role, it.privilege));
         statements.extend(defaults.map(|default| render_default(verb, default)));
     }
     let declared = model.grants.list_defaults().filter(|it| it.state == GrantState::Declared);

@@ -131,3 +131,23 @@ fn records_and_diffs_keep_privileges_on_languages() {
     assert_eq!(model.grants.list_language_users("sql"), ["Editor"]);
     assert_eq!(model.grants.list_language_users("plpgsql"), ["public"]);
 }
+
+#[test]
+fn inert_privileges_need_level_11_and_are_never_in_force() {
+    let change = r#"alter default privileges grant trigger on tables to "Editor";
+        create table closed (id int);
+        revoke all on closed from anon, authenticated, dashboard_user;
+        grant all on closed, earlier_ids to anon;
+        grant references (id) on closed to authenticated;
+        revoke select, insert, update, delete on closed from anon, "Editor""#;
+    for (is_below_level_11, expected) in [(false, 6), (true, 0)] {
+        let mut stored = StoredCatalog { is_below_level_11, ..StoredCatalog::default() };
+        apply(&mut stored, SCHEMA);
+        apply(&mut stored, change);
+        let model = run_guarded(|| load_stored(&stored)).unwrap();
+        let grants = &model.tables[&FullName::new("public", "closed")].grants;
+        assert_eq!(grants.iter_recorded().count(), expected);
+        assert_eq!(grants.iter().next(), None);
+    }
+    assert!(!diff_change(SCHEMA, change).script.contains("truncate"));
+}

@@ -485,6 +485,15 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("create extension pgsodium", "pgsodium is not installed"),
         ("create publication audit for all tables", "publication audit publishes nothing"),
         ("alter publication audit add table notes", "publication audit publishes nothing"),
+        ("grant select on notes to anon with grant option", "GRANT OPTION has no effect"),
+        ("alter default privileges grant all on tables to anon with grant option", "GRANT OPTION"),
+        ("grant execute on function touch to anon with grant option", "GRANT OPTION has no effect"),
+        (
+            "create table visits (site text) partition by list (site);
+             create table other_visits partition of visits default;
+             grant select on other_visits to anon",
+            "grants on partitions have no effect",
+        ),
         ("grant select on notes to dashboard_user", "internal role dashboard_user"),
         ("grant usage on schema public to authenticator", "internal role authenticator"),
         ("alter default privileges grant all on tables to dashboard_user", "internal role"),

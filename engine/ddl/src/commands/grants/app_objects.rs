@@ -9,7 +9,7 @@ use aerodb_sql::{FullName, SqlResult};
 use super::change::PrivilegeChange;
 use crate::commands::ownership::CURRENT_ROLE_KEYWORDS;
 use crate::commands::reader::DefinitionReader;
-use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
+use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES, is_inert};
 use crate::model::names::is_app_schema;
 use crate::model::roles::{SERVICE_ROLE, is_internal_role};
 use crate::model::table_parts::ROW_OPERATIONS;
@@ -71,7 +71,9 @@ impl DefinitionReader {
         column_roles
             .retain(|role| self.model.behavior().enforces_service_grants || role != "service_role");
         let grants = change.list_table_grants();
-        let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
+        // A script that fits the budget below feature level 11 must still fit it.
+        let enforced = grants.iter().filter(|(_, privilege)| !is_inert(privilege)).count();
+        let entries = enforced + change.columns.len() * (1 + change.roles.len());
         self.spend(objects.len() * (1 + entries) / 8)?;
         self.change_service_revocations(&objects, change);
         let has_columns = !change.columns.is_empty();

@@ -9,9 +9,11 @@ use aerodb_sql::{SqlError, SqlResult};
 use crate::commands::ownership::DefinitionAuthor;
 use crate::commands::reader::DefinitionReader;
 use crate::model::ModelTable;
-use crate::model::grants::{GrantObject, SEQUENCE_PRIVILEGES};
+use crate::model::grants::{
+    COLUMN_PRIVILEGES, GrantObject, Privilege, SEQUENCE_PRIVILEGES, TABLE_PRIVILEGES,
+};
 use crate::model::roles::{DEFAULT_GRANTEES, is_internal_role};
-use crate::model::table_parts::{COLUMN_OPERATIONS, ROW_OPERATIONS};
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::cursor::{StatementCursor, exceed};
 
 /// The maximum number of roles in one statement.
@@ -44,6 +46,8 @@ pub(super) struct PrivilegeChange {
     /// The internal roles that the statement names, whose privileges are not stored.
     pub(super) omitted_roles: Vec<String>,
     pub(super) is_granted: bool,
+    /// The privileges on tables that the feature level can store.
+    storable: &'static [Privilege],
 }
 
 impl PrivilegeChange {
@@ -57,8 +61,7 @@ impl PrivilegeChange {
             if !cursor.is_at("(") {
                 return Ok(Some(if privilege == "temp" { "temporary" } else { privilege }));
             }
-            let is_known = COLUMN_OPERATIONS.contains(&privilege) || privilege == "references";
-            if !is_known && !privilege.starts_with("all") {
+            if !COLUMN_PRIVILEGES.contains(&privilege) && !privilege.starts_with("all") {
                 let message = format!("invalid privilege type {privilege} for column");
                 return Err(
                     cursor.locate(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message))
@@ -70,7 +73,14 @@ impl PrivilegeChange {
         })?;
         let privileges = privileges.into_iter().flatten().collect();
         cursor.expect("on")?;
-        Ok(Self { privileges, columns, roles: Vec::new(), omitted_roles: Vec::new(), is_granted })
+        Ok(Self {
+            privileges,
+            columns,
+            roles: Vec::new(),
+            omitted_roles: Vec::new(),
+            is_granted,
+            storable: &TABLE_PRIVILEGES,
+        })
     }
 
     /// Reads the roles and the rest of the statement.
@@ -79,6 +89,9 @@ impl PrivilegeChange {
         cursor: &mut StatementCursor<'_>,
         reader: &DefinitionReader,
     ) -> SqlResult<()> {
+        if self.is_granted && !reader.stores_owners() {
+            self.storable = &ROW_OPERATIONS;
+        }
         cursor.expect(if self.is_granted { "to" } else { "from" })?;
         for role in read_roles(cursor, &reader.author)? {
             if role == DEFAULT_GRANTEES && !self.is_granted {
@@ -101,9 +114,9 @@ impl PrivilegeChange {
         self.privileges.iter().any(|it| *it == privilege || it.starts_with("all"))
     }
 
-    /// The pairs of a role and an operation on rows.
+    /// The pairs of a role and a privilege on a table.
     pub(super) fn list_table_grants(&self) -> Vec<(String, &'static str)> {
-        let operations = ROW_OPERATIONS.into_iter().filter(|operation| self.includes(operation));
+        let operations = self.storable.iter().copied().filter(|operation| self.includes(operation));
         let roles = || self.roles.iter().filter(|role| *role != "service_role");
         operations.flat_map(|operation| roles().map(move |it| (it.clone(), operation))).collect()
     }
@@ -113,7 +126,7 @@ impl PrivilegeChange {
         if schema == "public" {
             return Vec::new();
         }
-        let operations = self.list_service_privileges(&ROW_OPERATIONS).into_iter();
+        let operations = self.list_service_privileges(self.storable).into_iter();
         operations.map(|operation| ("service_role".to_owned(), operation)).collect()
     }
 
@@ -150,7 +163,7 @@ impl PrivilegeChange {
         }
         for (privilege, column) in &self.columns {
             table.require_column(column)?;
-            let operations = COLUMN_OPERATIONS.into_iter();
+            let operations = COLUMN_PRIVILEGES.into_iter().filter(|it| self.storable.contains(it));
             for operation in operations.filter(|it| it == privilege || privilege.starts_with("all"))
             {
                 let entries = roles.iter().map(|role| (role, operation));

@@ -68,6 +68,7 @@ impl DefinitionReader {
         }
         let mut change = PrivilegeChange::read(cursor, is_granted)?;
         change.refuse_columns()?;
+        self.warn_of_grant_option(*cursor);
         let objects = FutureKind::read(cursor)?;
         change.read_grantees(cursor, self)?;
         if !is_granted

@@ -44,14 +44,14 @@ impl DefinitionReader {
         if let Some(login) = self.author.login() {
             let own = &self.model.roles.get(login).grants;
             let defaults =
-                own.list_defaults().filter(|it| it.kind == kind && it.applies_in(schema));
+                own.list_recorded_defaults().filter(|it| it.kind == kind && it.applies_in(schema));
             grants.grant(GrantObject::Itself, defaults.map(|it| (it.role, it.privilege)));
             if kind == FutureKind::Functions && !own.has_private_functions() {
                 grants.grant(GrantObject::Itself, [(BACKEND_ROLE, "execute")]);
             }
             return grants;
         }
-        let defaults = self.model.grants.list_defaults();
+        let defaults = self.model.grants.list_recorded_defaults();
         for default in defaults.filter(|it| it.kind == kind && it.applies_in(schema)) {
             let DefaultGrant { role, privilege, .. } = default;
             let applies = match self.initial_grants {

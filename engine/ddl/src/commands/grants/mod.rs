@@ -45,7 +45,9 @@ impl DefinitionReader {
         }
         let mut change = PrivilegeChange::read(cursor, is_granted)?;
         let target = GrantTarget::read(cursor)?;
-        if !is_granted {
+        if is_granted {
+            self.warn_of_grant_option(*cursor);
+        } else {
             self.review_revocation(*cursor, target, &change)?;
         }
         match target {
@@ -90,6 +92,7 @@ impl DefinitionReader {
         if objects.iter().any(|key| is_app_schema(target.find_schema(key))) {
             self.warn_of_omitted_roles(change);
         }
+        self.warn_of_partitions(&objects, target, change);
         match target {
             GrantTarget::Schema => self.change_schema_usage(&objects, change),
             GrantTarget::AllTables => {

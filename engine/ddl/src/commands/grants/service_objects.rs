@@ -5,7 +5,7 @@ use aerodb_sql::{FullName, SqlResult};
 use super::change::PrivilegeChange;
 use super::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
-use crate::model::grants::GrantObject;
+use crate::model::grants::{GrantObject, is_inert};
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::roles::{is_built_in, is_internal_role, is_server_role};
 use crate::model::{API_ROLES, CHANNEL_OPERATIONS};
@@ -84,6 +84,7 @@ impl DefinitionReader {
     /// Applies a statement about `storage.objects`, on which the API's roles start with everything.
     fn change_file_privileges(&mut self, change: &PrivilegeChange) {
         let mut grants = change.list_table_grants();
+        grants.retain(|(_, privilege)| !is_inert(privilege));
         // A statement that names only internal roles is skipped, so theirs would not load again.
         grants.retain(|(role, _)| !is_internal_role(role));
         let mut is_ignored = !change.columns.is_empty();

@@ -1,12 +1,13 @@
 //! Warns about or refuses the changes of privileges that are not enforced.
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
-use aerodb_sql::SqlResult;
+use aerodb_sql::{FullName, SqlResult};
 
 use super::change::{PrivilegeChange, read_roles};
 use super::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::model::roles::is_internal_role;
 use crate::syntax::cursor::{StatementCursor, refuse};
 
 const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced in SQL scripts and \
@@ -52,6 +53,42 @@ impl DefinitionReader {
                        the functions that call them";
         self.notify("warning", message.to_owned());
         Ok(())
+    }
+
+    /// Reports `WITH GRANT OPTION`. `cursor` is at the objects of the statement.
+    pub(super) fn warn_of_grant_option(&mut self, mut cursor: StatementCursor<'_>) {
+        cursor.take_until(&["to"]);
+        // Supabase's dumps give the option to its internal roles.
+        let names_app_role = cursor.eat("to")
+            && read_roles(&mut cursor, &self.author)
+                .is_ok_and(|roles| roles.iter().any(|role| !is_internal_role(role)));
+        if names_app_role && cursor.is_at("with grant option") {
+            let message = "WITH GRANT OPTION has no effect, and dumps omit it; only the owner of \
+                           an object can grant privileges on it";
+            self.notify("warning", message.to_owned());
+        }
+    }
+
+    /// Reports a grant that covers a partition, by its name or by its schema.
+    pub(super) fn warn_of_partitions(
+        &mut self,
+        objects: &[FullName],
+        target: GrantTarget,
+        change: &PrivilegeChange,
+    ) {
+        let covers_partition = |key: &FullName| match target {
+            GrantTarget::Table => self.model.find_parent(key).is_some(),
+            GrantTarget::AllTables => {
+                let mut tables = self.model.tables.values();
+                tables.any(|table| table.list_partitions().any(|it| it.schema == key.name))
+            }
+            _ => false,
+        };
+        if change.is_granted && !change.roles.is_empty() && objects.iter().any(covers_partition) {
+            let message = "grants on partitions have no effect, and dumps omit them; roles must \
+                           use the partitioned table";
+            self.notify("warning", message.to_owned());
+        }
     }
 
     pub(super) fn warn_of_service_role(&mut self) {

@@ -5,7 +5,7 @@ use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
 use super::deny;
 use crate::commands::reader::{DefinitionReader, read_owner, read_owner_role};
-use crate::model::grants::{GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES};
+use crate::model::grants::{GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES, is_inert};
 use crate::model::names::is_app_schema;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart};
@@ -74,6 +74,9 @@ impl DefinitionReader {
         );
         self.is_stale = true;
         let transfer = |grants: &mut GrantSet, target: GrantObject, privileges: &[Privilege]| {
+            grants.remove_if(|it| {
+                it.object == target && is_inert(it.privilege) && former.as_ref() == Some(&it.role)
+            });
             for &privilege in privileges {
                 grants.change(target.clone(), former.as_deref().map(|it| (it, privilege)), false);
                 grants.grant(target.clone(), owner.map(|it| (it, privilege)));

@@ -4,11 +4,16 @@ use aerodb_proto::{SqlAccess, SqlGrantEntry, SqlGrantObject, SqlGrantState, SqlR
 use aerodb_sql::SqlResult;
 
 use super::elements::{decode_keyword, report_invalid};
-use crate::model::grants::{FutureKind, Grant, GrantObject, GrantSet, GrantState, Privilege};
+use crate::model::grants::{
+    FutureKind, Grant, GrantObject, GrantSet, GrantState, Privilege, TABLE_PRIVILEGES,
+};
 use crate::model::roles::{Role, RoleSet};
 
 pub(super) fn decode_privilege(keyword: &str) -> SqlResult<Privilege> {
-    decode_keyword(keyword, &["select", "insert", "update", "delete", "execute", "usage", "create"])
+    match TABLE_PRIVILEGES.into_iter().find(|privilege| *privilege == keyword) {
+        Some(privilege) => Ok(privilege),
+        None => decode_keyword(keyword, &["execute", "usage", "create"]),
+    }
 }
 
 pub(super) fn encode_relation_access(grants: &GrantSet) -> SqlAccess {

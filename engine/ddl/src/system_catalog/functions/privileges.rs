@@ -11,6 +11,7 @@ use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlValue};
 
 use super::names::report_missing;
 use super::{FunctionCall, FunctionTable};
+use crate::model::grants::{COLUMN_PRIVILEGES, TABLE_PRIVILEGES};
 use crate::model::roles::READ_ONLY_ROLE;
 use crate::model::{AnnotationKind, ObjectName};
 use crate::syntax::cursor::refuse;
@@ -29,10 +30,6 @@ const COLUMN_SIGNATURES: &str = "text, text, text -> bool; text, int2, text -> b
 const ACLEXPLODE_SIGNATURE: &str =
     "text[] -> setof row grantor:oid grantee:oid privilege_type:text is_grantable:bool";
 
-/// `MAINTAIN` exists from PostgreSQL 17.
-const TABLE_PRIVILEGES: &[&str] =
-    &["select", "insert", "update", "delete", "truncate", "references", "trigger", "maintain"];
-const COLUMN_PRIVILEGES: &[&str] = &["select", "insert", "update", "references"];
 const SEQUENCE_PRIVILEGES: &[&str] = &["select", "update", "usage"];
 const FUNCTION_PRIVILEGES: &[&str] = &["execute"];
 const SCHEMA_PRIVILEGES: &[&str] = &["create", "usage"];
@@ -112,7 +109,7 @@ impl FunctionCall<'_> {
 }
 
 fn test_table(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
-    test_relation(call, TABLE_PRIVILEGES)
+    test_relation(call, &TABLE_PRIVILEGES)
 }
 
 fn test_sequence(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -138,7 +135,7 @@ fn test_any_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
         schema: it.schema(),
         grants: call.catalog.list_covering_grants(it, None),
     });
-    call.test_grants(position, COLUMN_PRIVILEGES, object)
+    call.test_grants(position, &COLUMN_PRIVILEGES, object)
 }
 
 fn test_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -160,7 +157,7 @@ fn test_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     }
     call.test_grants(
         position,
-        COLUMN_PRIVILEGES,
+        &COLUMN_PRIVILEGES,
         column.map(|it| TestedObject {
             schema: relation.schema(),
             grants: catalog.list_covering_grants(relation, Some(&it.name)),
@@ -264,7 +261,7 @@ fn explode_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 fn build_default_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let owner = call.catalog.find_role_name(call.oid(1)).unwrap_or(OWNER);
     let items = match call.text(0) {
-        "r" => vec![format!("{owner}=arwdDxt/{owner}")],
+        "r" => vec![format!("{owner}=arwdDxtm/{owner}")],
         "s" => vec![format!("{owner}=rwU/{owner}")],
         "n" => vec![format!("{owner}=UC/{owner}")],
         "f" => vec![format!("=X/{owner}"), format!("{owner}=X/{owner}")],

@@ -1,4 +1,4 @@
-//! The privileges that AeroDB records and enforces, as lists of grants.
+//! The privileges that AeroDB records, as lists of grants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,10 @@ use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
 use super::relations::{RelationEntry, RelationKind};
 use super::routines::RoutineEntry;
-use crate::model::grants::{FutureKind, GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
+use crate::model::grants::{
+    FutureKind, GrantObject, GrantSet, INERT_PRIVILEGES, SEQUENCE_PRIVILEGES, TABLE_PRIVILEGES,
+    is_inert,
+};
 use crate::model::roles::{AUTHENTICATOR, CLIENT_ROLES, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, is_key};
@@ -21,7 +24,7 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 pub(crate) type Grant = (String, &'static str);
 
 /// The privileges with their letters, in the order of an `aclitem`.
-pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 12] = [
+pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 13] = [
     ("insert", 'a'),
     ("select", 'r'),
     ("update", 'w'),
@@ -34,9 +37,9 @@ pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 12] = [
     ("create", 'C'),
     ("temporary", 'T'),
     ("connect", 'c'),
+    // From version 17, `pg_dump` writes `ALL` only with this letter. Earlier versions ignore it.
+    ("maintain", 'm'),
 ];
-const TABLE_PRIVILEGES: [&str; 7] =
-    ["insert", "select", "update", "delete", "truncate", "references", "trigger"];
 
 pub(crate) fn is_superuser(role: &str) -> bool {
     role == OWNER || role == "supabase_admin"
@@ -82,9 +85,12 @@ pub(crate) fn print_owned_acl(owner: &str, grants: &BTreeSet<Grant>) -> Vec<Stri
 /// Applies the grants and revocations on `object` to the implied privileges in `grants`.
 fn apply_recorded(grants: &mut BTreeSet<Grant>, recorded: &GrantSet, object: GrantObject) {
     for (role, privilege) in recorded.list_revoked(object.clone()) {
-        grants.remove(&(role.to_owned(), privilege));
+        // Inert privileges are implied only together with all others.
+        grants.retain(|(holder, held)| holder != role || (*held != privilege && !is_inert(held)));
     }
-    grants.extend(recorded.list(object).map(|(role, privilege)| (role.to_owned(), privilege)));
+    grants.extend(
+        recorded.list_recorded(object).map(|(role, privilege)| (role.to_owned(), privilege)),
+    );
 }
 
 impl CatalogSnapshot {
@@ -138,7 +144,7 @@ impl CatalogSnapshot {
             return grants;
         }
         let mut grants = grant_all(implied, &TABLE_PRIVILEGES);
-        grants.extend(grant_all(&[owner], &["truncate", "references", "trigger"]));
+        grants.extend(grant_all(&[owner], &INERT_PRIVILEGES));
         if let Some(table) = self.find_table(relation) {
             // Outside `public`, the service key needs a grant.
             if relation.schema() != "public" {
@@ -155,6 +161,9 @@ impl CatalogSnapshot {
         } else if is_key(key, "storage", "buckets") || self.model.is_native(key) {
             // Only policies restrict these.
             grants.extend(grant_all(&CLIENT_ROLES, &ROW_OPERATIONS));
+        } else {
+            // A partition has no recorded grants, but has the owner of its table.
+            grants.extend(grant_all(&[owner], &ROW_OPERATIONS));
         }
         grants
     }
@@ -165,8 +174,10 @@ impl CatalogSnapshot {
         relation: &RelationEntry,
         column: Option<&str>,
     ) -> BTreeSet<Grant> {
-        let all =
-            self.find_table(relation).into_iter().flat_map(|table| table.grants.list_columns());
+        let all = self
+            .find_table(relation)
+            .into_iter()
+            .flat_map(|table| table.grants.list_recorded_columns());
         let wanted = all.filter(|(_, _, name)| column.is_none_or(|column| column == *name));
         wanted.map(|(role, privilege, _)| (role.to_owned(), privilege)).collect()
     }
@@ -242,7 +253,7 @@ impl CatalogSnapshot {
             }
         };
         let mut grants = BTreeSet::new();
-        for default in self.model.grants.list_defaults() {
+        for default in self.model.grants.list_recorded_defaults() {
             let is_listed = schema.is_empty() || !default.is_built_in();
             if default.kind == kind && default.schema == schema && is_listed {
                 grants.insert((default.role.to_owned(), default.privilege));
@@ -279,7 +290,7 @@ impl CatalogSnapshot {
         held.map(|(_, privilege)| *privilege).collect()
     }
 
-    /// Whether `information_schema` shows a row to a role, which needs any privilege for that.
+    /// Whether `information_schema` shows a row to a role, which needs a privilege in force.
     pub(crate) fn can_see(&self, role: &str, subject: RowSubject) -> bool {
         let grants = match subject {
             RowSubject::Unrestricted => return true,
@@ -308,6 +319,6 @@ impl CatalogSnapshot {
                 self.find_schema_name(oid).map(|it| self.list_schema_grants(it))
             }
         };
-        grants.is_some_and(|grants| !self.list_held(role, &grants).is_empty())
+        grants.is_some_and(|grants| !self.list_held(role, &grants).into_iter().all(is_inert))
     }
 }

@@ -1,14 +1,13 @@
 //! The rows that describe roles, policies and the privileges on tables.
 
 use crate::model::PartKind;
+use crate::model::grants::COLUMN_PRIVILEGES;
 use crate::model::table_parts::PolicyStatement;
 use crate::system_catalog::declarations::find_declaration;
 use crate::system_catalog::objects::{Grant, OWNER, RelationEntry, is_superuser};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-
-const COLUMN_PRIVILEGES: [&str; 4] = ["insert", "references", "select", "update"];
 
 /// As in Supabase, `authenticator` is the login role of the API, which switches to client roles.
 fn can_log_in(catalog: &CatalogSnapshot, role: &str) -> bool {
@@ -145,7 +144,10 @@ pub(super) fn add_table_grants(
     if !relation.kind.is_table_or_view() {
         return;
     }
-    for grant in catalog.list_relation_grants(relation) {
+    let mut grants = catalog.list_relation_grants(relation);
+    // PostgreSQL omits it too.
+    grants.retain(|(_, privilege)| *privilege != "maintain");
+    for grant in grants {
         add_grant(catalog, &grant, rows);
         set_columns!(rows, {
             table_schema: relation.schema(),

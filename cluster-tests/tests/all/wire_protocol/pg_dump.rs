@@ -99,6 +99,7 @@ async fn grants_and_owners_survive_a_round_trip() -> Result<()> {
         revoke select, insert, update, delete on app.events from reader;
         grant truncate, references (id), trigger on app.links to reader;
         grant all (url) on app.links to reader;
+        alter default privileges for role author in schema app grant all on tables to reader;
         revoke execute on function app.guarded() from public;
         grant execute on function app.guarded() to reader";
     let binaries = PostgresServer::find_binaries().inspect_err(|it| skip_test(&it.to_string()));

@@ -237,13 +237,19 @@ impl CatalogSnapshot {
         grants
     }
 
-    /// The default privileges in `schema`, or the global ones if that is empty. Supabase's initial
-    /// grants to clients are omitted, because a restored dump would declare them.
-    pub(crate) fn list_future_grants(&self, kind: FutureKind, schema: &str) -> BTreeSet<Grant> {
+    /// The default privileges of `creator` in `schema`, or the global ones if that is empty.
+    /// Supabase's initial grants to clients are omitted: a restored dump would declare them.
+    pub(crate) fn list_future_grants(
+        &self,
+        creator: &str,
+        kind: FutureKind,
+        schema: &str,
+    ) -> BTreeSet<Grant> {
         let privileges: &[&str] = match kind {
             FutureKind::Tables => &TABLE_PRIVILEGES,
             FutureKind::Functions => &["execute"],
             FutureKind::Sequences => &SEQUENCE_PRIVILEGES,
+            FutureKind::Types if creator != OWNER => return BTreeSet::new(),
             FutureKind::Types => {
                 let holder = match schema {
                     "" => ObjectName::of_global_defaults(),
@@ -253,8 +259,11 @@ impl CatalogSnapshot {
             }
         };
         let mut grants = BTreeSet::new();
-        for default in self.model.grants.list_recorded_defaults() {
-            let is_listed = schema.is_empty() || !default.is_built_in();
+        let is_custom = creator != OWNER;
+        let recorded =
+            if is_custom { &self.model.roles.get(creator).grants } else { &self.model.grants };
+        for default in recorded.list_recorded_defaults() {
+            let is_listed = is_custom || schema.is_empty() || !default.is_built_in();
             if default.kind == kind && default.schema == schema && is_listed {
                 grants.insert((default.role.to_owned(), default.privilege));
             }
@@ -262,10 +271,13 @@ impl CatalogSnapshot {
         if schema.is_empty() {
             // A global list replaces PostgreSQL's initial one, and exists only if it differs.
             let initial: &[&str] = if kind == FutureKind::Functions { &["public"] } else { &[] };
+            if is_custom && !recorded.has_private_functions() {
+                grants.extend(grant_all(initial, privileges));
+            }
             if grants == grant_all(initial, privileges) {
                 return BTreeSet::new();
             }
-            grants.extend(grant_all(&[OWNER], privileges));
+            grants.extend(grant_all(&[creator], privileges));
         }
         grants
     }

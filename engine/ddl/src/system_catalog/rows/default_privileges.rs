@@ -1,7 +1,7 @@
 //! Builds `pg_default_acl`, which lists the effects of `ALTER DEFAULT PRIVILEGES`.
 
 use crate::model::grants::FutureKind;
-use crate::system_catalog::objects::{derive_oid, print_acl};
+use crate::system_catalog::objects::{OWNER, derive_oid, print_owned_acl};
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -14,16 +14,25 @@ const KINDS: [(FutureKind, &str); 4] = [
 ];
 
 pub(super) fn add_default_privileges(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for creator in catalog.roles().keys() {
+        if creator == OWNER || catalog.model.roles.get(creator).grants.entries().next().is_some() {
+            add_role_defaults(catalog, creator, rows);
+        }
+    }
+}
+
+fn add_role_defaults(catalog: &CatalogSnapshot, creator: &str, rows: &mut RowSet) {
     let schemas = catalog.schemas().iter().map(|(name, oid)| (name.as_str(), *oid));
     for (schema, schema_oid) in schemas.chain([("", 0)]) {
         for (kind, letter) in KINDS {
-            let grants = catalog.list_future_grants(kind, schema);
+            let grants = catalog.list_future_grants(creator, kind, schema);
             if !grants.is_empty() {
                 add_row!(rows, {
-                    oid: derive_oid(&["default privileges", schema, letter]),
+                    oid: derive_oid(&["default privileges", creator, schema, letter]),
+                    defaclrole: catalog.find_role_oid(creator),
                     defaclnamespace: schema_oid,
                     defaclobjtype: letter,
-                    defaclacl: print_acl(&grants),
+                    defaclacl: print_owned_acl(creator, &grants),
                 });
             }
         }

@@ -1,8 +1,7 @@
 //! Shows from the typed values of a SQL row that it satisfies the table's JSON Schema.
 //!
-//! The schema that DDL derives only restates the columns' types. Few values can violate it, such as
-//! a string that exceeds its length. Only those, and the rows under any other schema, need the
-//! validator.
+//! The schema that DDL derives only restates the columns' types, so a typed row satisfies it
+//! without the validator. That runs only under a stricter schema, or to describe a violation.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +27,8 @@ enum ValueRule {
     DateTime,
     Label(BTreeSet<String>),
     Array(Box<ValueRule>),
+    /// An array that can have further dimensions, whose elements are not checked.
+    NestedArray(Box<ValueRule>),
 }
 
 impl ValueRule {
@@ -57,27 +58,31 @@ impl ValueRule {
             ("string", Some(("enum", Value::Array(labels)))) if labels.contains(&Value::Null) => {
                 Self::Label(labels.iter().filter_map(Value::as_str).map(str::to_owned).collect())
             }
-            ("array", Some(("items", items))) => Self::Array(Box::new(Self::parse(items)?)),
+            ("array", Some(("items", items))) => match Self::parse(items)? {
+                rule @ (Self::Label(_) | Self::Array(_) | Self::NestedArray(_)) => {
+                    Self::Array(Box::new(rule))
+                }
+                rule if items["type"][2] == "array" => Self::NestedArray(Box::new(rule)),
+                rule => Self::Array(Box::new(rule)),
+            },
             _ => return None,
         })
     }
 
-    /// Whether the plain stored form of `value` is certain to be valid.
+    /// Whether the plain stored form of `value` is certain to be valid. An infinite number has none.
     fn admits(&self, value: &SqlValue) -> bool {
         match (self, value) {
             (Self::Any, _)
             | (_, SqlValue::Null)
             | (Self::Boolean, SqlValue::Bool(_))
             | (Self::Integer | Self::Number, SqlValue::Int(_))
-            | (Self::Number, SqlValue::Numeric(_))
+            | (Self::Number, SqlValue::Numeric(_) | SqlValue::Float(_) | SqlValue::Real(_))
             | (Self::Uuid | Self::Text, SqlValue::Uuid(_))
             | (Self::Date, SqlValue::Date(_))
             | (Self::DateTime, SqlValue::TimestampTz(_))
             | (Self::Text, SqlValue::Text(_) | SqlValue::Citext(_) | SqlValue::Bytes(_))
             | (Self::Text, SqlValue::Time(_) | SqlValue::Timestamp(_) | SqlValue::Interval(_))
             | (Self::Text, SqlValue::Vector(_) | SqlValue::Structured(_)) => true,
-            (Self::Number, SqlValue::Float(number)) => number.is_finite(),
-            (Self::Number, SqlValue::Real(number)) => number.is_finite(),
             (Self::ShortText(chars_max), SqlValue::Text(text)) => {
                 text.len() <= *chars_max || text.chars().count() <= *chars_max
             }
@@ -88,6 +93,9 @@ impl ValueRule {
                 labels.contains(&enum_type.labels[*at])
             }
             (Self::Array(rule), SqlValue::Array(items)) => items.iter().all(|it| rule.admits(it)),
+            (Self::NestedArray(rule), SqlValue::Array(items)) => {
+                items.iter().all(|it| matches!(it, SqlValue::Array(_)) || rule.admits(it))
+            }
             _ => false,
         }
     }
@@ -123,9 +131,11 @@ impl ColumnRules {
                 _ if storage.field == ID_FIELD => true,
                 (StoredForm::Plain, ..)
                 | (_, _, SqlValue::Null)
-                | (StoredForm::TextId, _, SqlValue::Text(_) | SqlValue::Uuid(_)) => {
+                | (StoredForm::TextId, _, SqlValue::Text(_) | SqlValue::Uuid(_))
+                | (StoredForm::TextId, ValueRule::ShortText(_) | ValueRule::Label(_), _) => {
                     rule.admits(value)
                 }
+                (StoredForm::TextId, ValueRule::Text, _) => !matches!(value, SqlValue::Json(_)),
                 (StoredForm::IntegerId, ValueRule::Integer, SqlValue::Int(_)) => {
                     numbers.contains(&storage.field)
                 }
@@ -158,7 +168,7 @@ mod tests {
             ("1.50", SqlType::Numeric(None)),
             ("1e300", SqlType::Float8),
             ("NaN", SqlType::Float8),
-            ("Infinity", SqlType::Float4),
+            ("NaN", SqlType::Float4),
             ("äö", SqlType::Text),
             ("abc", SqlType::Text),
             ("\\x00", SqlType::Bytea),
@@ -169,6 +179,7 @@ mod tests {
             ("1 day", SqlType::Interval),
             ("{1,NULL}", SqlType::Float8.to_array()),
             ("{1,NaN}", SqlType::Float8.to_array()),
+            ("{{1},{NaN}}", SqlType::Float8.to_array()),
         ];
         for property in [
             json!({ "type": ["boolean", "null"] }),
@@ -198,6 +209,19 @@ mod tests {
             }
             assert!(admitted_count > 0, "{property}");
         }
+    }
+
+    #[test]
+    fn nan_and_nested_arrays_need_no_validator() {
+        let items = json!({ "type": ["number", "null", "array"] });
+        let rule = ValueRule::parse(&json!({ "type": ["array", "null"], "items": items })).unwrap();
+        for literal in ["{NaN}", "{{1},{2}}"] {
+            assert!(rule.admits(&SqlValue::parse(literal, &SqlType::Float8.to_array()).unwrap()));
+        }
+        assert!(
+            write_value(&SqlValue::Float(f64::INFINITY), &SqlType::Float8, StoredForm::Plain)
+                .is_err()
+        );
     }
 
     #[test]

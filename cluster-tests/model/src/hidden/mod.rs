@@ -42,6 +42,8 @@ pub enum HiddenAction {
     Mark,
     /// It moves this row to the log.
     Spill(usize),
+    /// A step of its `TRUNCATE` deletes this stored row, which counts as a new version.
+    Clear(usize),
     /// It sets its savepoint.
     Save,
     /// It rolls back to the savepoint, and releases it.
@@ -135,6 +137,8 @@ pub struct HiddenModelState {
     /// The revision before the open mark.
     mark: Option<usize>,
     undo: Vec<StepUndo>,
+    /// The revision of a step that has written no change event.
+    step_without_event: Option<usize>,
     range: Option<ModelRange>,
     /// The oldest revision that is retained.
     watermark: usize,
@@ -199,6 +203,7 @@ impl Model for HiddenModel {
     fn actions(&self, _: &HiddenModelState, actions: &mut Vec<HiddenAction>) {
         actions.extend([SHARED_ROW, PARENT_ROW].map(HiddenAction::Write));
         actions.extend([SHARED_ROW, PARENT_ROW].map(HiddenAction::Spill));
+        actions.extend([SHARED_ROW, PARENT_ROW].map(HiddenAction::Clear));
         actions.extend([
             HiddenAction::LockTable,
             HiddenAction::Mark,

@@ -83,6 +83,9 @@ impl HiddenModel {
         } else {
             self.settle(state, cursor)
         };
-        find_change(state.stored[before], state.stored[revision])
+        let has_event = (before + 1..=revision).any(|at| {
+            state.stored[at] != state.stored[at - 1] && state.step_without_event != Some(at)
+        });
+        if has_event { find_change(state.stored[before], state.stored[revision]) } else { None }
     }
 }

@@ -47,6 +47,10 @@ pub enum OmittedHiddenRule {
     CursorNotSettled,
     /// Others conflict with the steps instead of the commit.
     ConflictAtStep,
+    /// `TRUNCATE` writes no change events.
+    TruncateWithoutEvents,
+    /// `TRUNCATE` keeps no earlier versions.
+    TruncateWithoutHistory,
 }
 
 impl OmittedHiddenRule {
@@ -55,14 +59,18 @@ impl OmittedHiddenRule {
     pub const fn property(self) -> &'static str {
         match self {
             Self::MarkInCatalog | Self::ConflictAtStep => CONFLICTS,
-            Self::HistoryNotReverted | Self::StepsDelivered | Self::CursorNotSettled => FEED,
+            Self::HistoryNotReverted
+            | Self::StepsDelivered
+            | Self::CursorNotSettled
+            | Self::TruncateWithoutEvents => FEED,
             Self::DeadlockUndetected | Self::MarkNotReverted => PROGRESS,
             Self::MarkIgnored
             | Self::HiddenRowCached
             | Self::RevisionShared
             | Self::RangeIgnored
             | Self::WatermarkNotPinned
-            | Self::RangeForgottenEarly => READS,
+            | Self::RangeForgottenEarly
+            | Self::TruncateWithoutHistory => READS,
             Self::SpilledParentUnlocked => REFERENCES,
             Self::MarkedTableWritten
             | Self::VersionUnchecked

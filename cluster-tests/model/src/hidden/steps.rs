@@ -45,6 +45,9 @@ impl HiddenModel {
             (HiddenAction::Spill(row), OwnerStage::Running) if state.mark.is_some() => {
                 self.spill_row(state, row)?;
             }
+            (HiddenAction::Clear(row), OwnerStage::Running) if state.mark.is_some() => {
+                self.clear_row(state, row)?;
+            }
             (HiddenAction::Save, OwnerStage::Running) if state.owner.savepoint.is_none() => {
                 state.owner.savepoint = Some(ModelSavepoint {
                     steps: state.undo.len(),
@@ -128,6 +131,22 @@ impl HiddenModel {
         }
         if self.omits(Rule::ConflictAtStep) {
             state.conflict_revision = revision;
+        }
+        Some(())
+    }
+
+    /// Apply turns the step into an ordinary deletion, so a correct one adds no states.
+    fn clear_row(self, state: &mut HiddenModelState, row: usize) -> Option<()> {
+        write_row(state, row)?;
+        self.spill_row(state, row)?;
+        if self.omits(Rule::TruncateWithoutEvents) {
+            state.step_without_event = Some(state.revision());
+        }
+        if self.omits(Rule::TruncateWithoutHistory) {
+            let deleted = state.stored_rows()[row];
+            for rows in &mut state.stored {
+                rows[row] = deleted;
+            }
         }
         Some(())
     }

@@ -316,7 +316,10 @@ async fn file_policies_notify_in_storage_reads() -> Result<()> {
 }
 
 /// Returns the payload of the next realtime message with this `event`.
-async fn receive_event(socket: &mut WebSocketStream<TcpStream>, event: &str) -> Result<Value> {
+pub(super) async fn receive_event(
+    socket: &mut WebSocketStream<TcpStream>,
+    event: &str,
+) -> Result<Value> {
     loop {
         let frame = timeout(SOON, socket.next()).await?.context("the socket has closed")??;
         let Message::Text(text) = frame else { continue };

@@ -1,8 +1,14 @@
 //! `TRUNCATE` clears tables by hidden steps.
 
-use anyhow::{Result, ensure};
-use serde_json::json;
+use anyhow::{Context, Result, ensure};
+use cluster_tests::SERVICE_KEY;
+use futures::SinkExt;
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+use tokio_tungstenite::client_async;
+use tokio_tungstenite::tungstenite::Message;
 
+use super::super::messages::receive_event;
 use super::readers::{VisibleChanges, check_readers};
 use super::{OK, SpillFixture, TOTALS, expect};
 
@@ -26,6 +32,55 @@ async fn a_truncation_is_hidden_until_it_commits() -> Result<()> {
     let search =
         "select count(*) from items where to_tsvector('english', body) @@ to_tsquery('apple')";
     expect(&owner, search, "1").await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn realtime_and_offline_sync_get_each_truncated_row() -> Result<()> {
+    const PULL: &str = "/offline/v1/items/pull";
+    let fixture = SpillFixture::start(1).await?;
+    fixture.cluster.define_sql("alter publication supabase_realtime add table items").await?;
+    let client = fixture.connect_http().await?;
+    let host = client.url().trim_start_matches("http://");
+    let url = format!("ws://{host}/realtime/v1/websocket?vsn=1.0.0&apikey={SERVICE_KEY}");
+    let (mut socket, _) = client_async(url, TcpStream::connect(host).await?).await?;
+    let changes = json!([{ "event": "*", "schema": "public", "table": "items" }]);
+    let join = json!({
+        "topic": "realtime:app", "event": "phx_join", "ref": "1", "join_ref": "1",
+        "payload": { "config": { "postgres_changes": changes } },
+    });
+    socket.send(Message::text(join.to_string())).await?;
+    assert_eq!(receive_event(&mut socket, "system").await?["status"], "ok");
+    let copy = client.post(PULL, &json!({})).await?.ok()?.body;
+    let documents = copy["documents"].as_array().context("no documents")?;
+    assert_eq!(documents.len(), 30);
+    let ids: Value = documents.iter().map(|document| document["id"].clone()).collect();
+
+    let owner = fixture.begin_with(&["truncate items cascade"]).await?;
+    expect(&owner, "rollback", OK).await?;
+    fixture.spill(&owner, "begin; truncate items cascade").await?;
+    let position = json!({ "since": copy["revision"], "access": copy["access"] });
+    let inside = client.post(PULL, &position).await?.ok()?.body;
+    ensure!(inside["removed"] == json!([]) && inside["compare"] == false, "{inside}");
+    expect(&owner, "commit", OK).await?;
+    for earlier in [&copy, &inside] {
+        let position = json!({ "since": earlier["revision"], "access": earlier["access"] });
+        let pulled = client.post(PULL, &position).await?.ok()?.body;
+        assert_eq!(pulled["removed"], ids, "{pulled}");
+    }
+
+    // This row follows all deletions, including any that the rollback has leaked.
+    expect(&owner, "insert into items values (31)", OK).await?;
+    let mut deleted = Vec::new();
+    loop {
+        let change = receive_event(&mut socket, "postgres_changes").await?["data"].clone();
+        if change["type"] != "DELETE" {
+            break;
+        }
+        deleted.push(change["old_record"]["id"].as_u64().with_context(|| change.to_string())?);
+    }
+    deleted.sort_unstable();
+    assert_eq!(deleted, (1..=30).collect::<Vec<u64>>());
     Ok(())
 }
 

@@ -1,6 +1,8 @@
 //! Rolling upgrades: nodes of each released program are replaced by today's one after the other,
 //! under writes. Backups of released programs are restored by today's.
 
+mod migrations;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -14,9 +14,7 @@ use super::super::transaction::PlannedTransaction;
 use super::super::{builds, run_planner};
 use super::below_level_11::{self, SimpleFile};
 use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState};
-use super::runner::{
-    BUILD_POLL_INTERVAL, MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow,
-};
+use super::runner::{BUILD_POLL_INTERVAL, MigrationRunner, describe_for_audit, exceeds_limit};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -25,6 +23,9 @@ pub(super) const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
 
 /// An atomic file is serializable, so only one that runs in steps depends on its locks.
 pub(super) const LOCK_WARNING: &str = "LOCK does not block writers between steps; stop them first";
+
+/// Why a file is not atomic after [`is_lock_conflict`].
+pub(super) const LOCK_CONFLICT: &str = "other transactions hold locks that it needs";
 
 /// Whether a file takes effect completely or not at all.
 #[derive(Serialize, ToSchema)]
@@ -104,6 +105,12 @@ pub(super) fn check_allows_steps(plan: &MigrationPlan, reason: &str) -> Result<(
     Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message))
 }
 
+/// Whether a transaction has failed with a lock timeout or a deadlock.
+pub(super) fn is_lock_conflict(problem: &Problem) -> bool {
+    has_sqlstate(problem, sqlstate::LOCK_NOT_AVAILABLE)
+        || has_sqlstate(problem, sqlstate::DEADLOCK_DETECTED)
+}
+
 /// Adds the remedy to the failure of a file that has too much work that stays in memory.
 pub(super) fn recommend_steps(problem: Problem) -> Problem {
     if exceeds_limit(&problem) {
@@ -165,12 +172,8 @@ impl MigrationRunner<'_> {
                 Err(Problem::new(Code::Conflict, "an index was being built: retry the request"))
             }
             Err(problem) if plan.script.restarts_identity => Err(problem),
-            // An attempt that timed out cannot commit once the steps have started, because that
-            // changes the ledger.
-            Err(problem)
-                if is_too_slow(&problem) || has_sqlstate(&problem, sqlstate::DEADLOCK_DETECTED) =>
-            {
-                Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
+            Err(problem) if is_lock_conflict(&problem) => {
+                Ok(AtomicOutcome::Prevented(LOCK_CONFLICT.to_owned()))
             }
             Err(problem) if view.feature_level() < proto::FEATURE_LEVEL_11 => {
                 below_level_11::fall_back_to_steps(problem)

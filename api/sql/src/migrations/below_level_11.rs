@@ -20,7 +20,7 @@ use super::super::{changes, run_planner, stored};
 use super::DefinitionStep;
 use super::atomic::AtomicOutcome;
 use super::records::{MigrationPlan, MigrationProgress};
-use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit};
+use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
@@ -77,8 +77,13 @@ pub(super) fn check_file_size(steps: &[MigrationStep]) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs a file in steps if `problem` means that it is too large for one command.
+/// Runs a file in steps if `problem` means that it is too large or too slow for one command.
 pub(super) fn fall_back_to_steps(problem: Problem) -> Result<AtomicOutcome, Problem> {
+    // An attempt that timed out cannot commit once the steps have started, because that changes the
+    // ledger.
+    if is_too_slow(&problem) {
+        return Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()));
+    }
     if !exceeds_limit(&problem) {
         return Err(problem);
     }

@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::SessionZone;
-use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
 use futures::StreamExt;
@@ -15,11 +14,13 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::super::errors::{STEP_LINE, has_sqlstate};
+use super::super::errors::STEP_LINE;
 use super::super::spool::RecordSpool;
 use super::super::transaction::PlannedTransaction;
 use super::super::{retries, run_planner};
-use super::atomic::{check_contents, check_settled, recommend_steps};
+use super::atomic::{
+    LOCK_CONFLICT, check_contents, check_settled, is_lock_conflict, recommend_steps,
+};
 use super::planning::SimulatedCluster;
 use super::records::{MigrationLedger, MigrationProgress, PART_PREFIX, RunState, compute_checksum};
 use super::runner::{MigrationRunner, describe_for_audit, is_started};
@@ -181,10 +182,8 @@ impl MigrationRunner<'_> {
                 return Ok(Vec::new());
             }
             if let Some(problem) = failure.take() {
-                let is_blocked = has_sqlstate(&problem, sqlstate::LOCK_NOT_AVAILABLE)
-                    || has_sqlstate(&problem, sqlstate::DEADLOCK_DETECTED);
-                if is_blocked {
-                    return Err(LargeFileFailure::NeedsParts(problem.detail().to_owned()));
+                if is_lock_conflict(&problem) {
+                    return Err(LargeFileFailure::NeedsParts(LOCK_CONFLICT.to_owned()));
                 }
                 if problem.code() != Code::Conflict || attempts == retries::ATTEMPTS_MAX {
                     return Err(recommend_steps(problem).into());

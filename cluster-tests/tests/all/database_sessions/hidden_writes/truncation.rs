@@ -107,3 +107,18 @@ async fn an_online_truncation_waits_for_a_writer_without_deleting_rows() -> Resu
     }
     expect(&writer, "select count(*) from notes", "0").await
 }
+
+#[tokio::test]
+async fn a_file_that_runs_in_steps_because_of_a_lock_says_so() -> Result<()> {
+    let fixture = SpillFixture::start_empty(1, &["--limit=request_ms_max=2000"]).await?;
+    let writer = fixture.connect().await?;
+    expect(&writer, "create table notes (id int primary key)", OK).await?;
+    expect(&writer, "insert into notes values (1)", OK).await?;
+    expect(&writer, "begin; insert into notes values (2)", OK).await?;
+    let file = json!({ "version": "1", "name": "clear", "sql": "truncate notes" });
+    let start = json!({ "action": "start", "file": file, "snapshot": "before" });
+    let client = fixture.connect_http().await?;
+    let status = client.post("/admin/sql/migrations", &start).await?.ok()?.body;
+    ensure!(status["notices"].to_string().contains("other transactions hold locks"), "{status}");
+    Ok(())
+}

@@ -17,7 +17,7 @@ use aerodb_proto::Refusal;
 use aerodb_sql::{LockMode, LockScope};
 use parking_lot::{Condvar, MutexGuard};
 
-use super::queues::LockState;
+use super::queues::{LockState, LockWaiter};
 use super::{
     CommandLocks, FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget, TransactionLocks,
 };
@@ -192,6 +192,15 @@ impl LockState {
         if held.is_empty() {
             self.end_work(MARK_OWNER);
         }
+    }
+
+    /// Whether `owner` waits for a mark whose transaction has ended, and which is being reverted.
+    pub(super) fn is_behind_rollback(&self, owner: u64) -> bool {
+        let awaited = self.owners.get(&owner).and_then(|it| it.awaited.as_ref());
+        let entry = awaited.and_then(|request| self.entries.get(&request.target));
+        // This mode conflicts with every holder of a mark's lock.
+        let waiter = LockWaiter { owner, mode: LockMode::Exclusive, skips_queue: true };
+        entry.is_some_and(|entry| entry.list_blockers(waiter).eq([MARK_OWNER]))
     }
 
     /// Ends the steps in flight that are applied.

@@ -45,6 +45,11 @@ impl LockWait {
         state.owners.get(&self.owner()).is_some_and(|it| state.is_waiting_for_holder(it))
     }
 
+    /// Whether only the rollback of a large transaction still has the lock.
+    pub fn is_behind_rollback(&self) -> bool {
+        self.0.table.state().is_behind_rollback(self.owner())
+    }
+
     /// Whether the wait is over.
     pub fn is_ready(&self) -> bool {
         self.0.table.state().is_ready(self.owner())

@@ -13,14 +13,14 @@ use aerodb_proto::{
 };
 use prost::Message;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{HostedConnection, RequestInterrupt, RequestResult};
 use crate::base::runtime::spawn::run_transaction_work;
 use crate::base::time::clock::Clock;
 use crate::base::time::sleep_until_deadline;
 use crate::connections::ConnectionHost;
-use crate::connections::limits::THREAD_SLOT_TIME_MAX;
+use crate::connections::limits::{RETRY_DELAY, THREAD_SLOT_TIME_MAX};
 use crate::node::RaftNode;
 
 /// A request that the engine runs in a transaction.
@@ -203,6 +203,10 @@ async fn wait_for_lock(
     let timeout = interrupt.lock_timeout.and_then(|time| began.checked_add(time));
     let timed_out = async {
         sleep_until_deadline(timeout).await;
+        // Otherwise the retry of a large transaction would time out behind its own rollback.
+        while wait.is_behind_rollback() {
+            sleep(interrupt.lock_timeout.unwrap_or_default().max(RETRY_DELAY)).await;
+        }
         // The timeout does not cover a wait for a commit to be applied.
         wait.is_queued()
     };

@@ -155,6 +155,18 @@ fn a_write_waits_until_a_rollback_is_complete() {
 }
 
 #[test]
+fn a_wait_for_a_rollback_differs_from_one_for_a_transaction() {
+    for (end, expected) in [("", false), ("a rollback", true)] {
+        let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+        clients.play(LOAD);
+        clients.play(end);
+        clients.play("http insert into c (id, n, code) values ('3', 0, 3) => waits");
+        let (_, wait) = clients.blocked_command.as_ref().unwrap();
+        assert_eq!(wait.is_behind_rollback(), expected);
+    }
+}
+
+#[test]
 fn a_load_that_waits_for_its_table_reuses_its_sequence_values() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play(

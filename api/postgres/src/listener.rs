@@ -47,7 +47,18 @@ pub struct PostgresListener {
 }
 
 /// Serves `listener` until the node shuts down, and then gives open transactions the time `drain`.
-pub async fn serve(listener: PostgresListener, state: ApiState, drain: Duration) {
+///
+/// The future is boxed, so that the connections' tasks are not compiled by the binary's crate,
+/// which is optimized only in production.
+pub fn serve(
+    listener: PostgresListener,
+    state: ApiState,
+    drain: Duration,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept_clients(listener, state, drain))
+}
+
+async fn accept_clients(listener: PostgresListener, state: ApiState, drain: Duration) {
     let PostgresListener { tcp, https, advertised_address } = listener;
     let tls = https.map(|https| {
         let mut config = Arc::unwrap_or_clone(https);

@@ -318,6 +318,7 @@ impl LeaderConnection {
         command: Command,
         control: &StatementControl,
     ) -> Result<Outcome, TransactionError> {
+        let command = Arc::new(command);
         let route = self.choose_commit_route(&command, control);
         self.give_up_transaction_locks();
         let result = if let CommitRoute::Offered(ticket) = route {
@@ -414,10 +415,10 @@ impl LeaderConnection {
     /// no ticket if the check fails or the transaction has written nothing.
     async fn prepare_and_commit(
         &mut self,
-        mut command: Command,
+        mut command: Arc<Command>,
         interrupt: &StatementInterrupt,
     ) -> Result<Outcome, TransactionError> {
-        let preparation = CommitPreparation { audit: command.audit.take() };
+        let preparation = CommitPreparation { audit: Arc::make_mut(&mut command).audit.take() };
         let mut request = Arc::new(build_request(Action::PrepareCommit(preparation)));
         let reply = self.exchange(&mut request, interrupt).await?;
         match reply.response.commit_ticket {
@@ -428,10 +429,10 @@ impl LeaderConnection {
 
     async fn submit_commit(
         &mut self,
-        mut command: Command,
+        mut command: Arc<Command>,
         ticket: u64,
     ) -> Result<Outcome, TransactionError> {
-        command.op = Some(Op::CommitTransaction(ticket));
+        Arc::make_mut(&mut command).op = Some(Op::CommitTransaction(ticket));
         self.set_committing(true);
         let node = self.handle.node();
         let metrics = &node.upkeep.metrics.transactions;

@@ -165,17 +165,18 @@ impl Handle {
     /// If there is no response within `timeout`. Each error says whether the command may have taken
     /// effect.
     pub async fn write(&self, command: Command, timeout: Duration) -> Result<Outcome, Error> {
-        Ok(self.write_with_stages(command, timeout).await?.0)
+        Ok(self.write_with_stages(Arc::new(command), timeout).await?.0)
     }
 
     /// Like [`Handle::write`], but also returns the leader's stage timings, unless the leader runs
-    /// an older version.
+    /// an older version. `command` is a pointer, because each nested future would otherwise hold
+    /// copies of its kilobyte.
     ///
     /// # Errors
     /// As for [`Handle::write`].
     pub async fn write_with_stages(
         &self,
-        command: Command,
+        command: Arc<Command>,
         timeout: Duration,
     ) -> Result<(Outcome, Option<LeaderStages>), Error> {
         self.node.check_fence()?;

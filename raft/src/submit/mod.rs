@@ -83,7 +83,7 @@ impl RaftNode {
     /// [`Error::OutcomeUnknown`].
     pub(crate) async fn submit_write(
         self: &Arc<Self>,
-        command: Command,
+        command: Arc<Command>,
         deadline: Instant,
     ) -> Result<(Outcome, Option<LeaderStages>), Error> {
         // Check this before taking a slot in the window. Without a quorum, retrying writes may hold
@@ -190,11 +190,10 @@ impl SubmitterState {
     async fn submit_with_retries(
         &self,
         node: &Arc<RaftNode>,
-        command: Command,
+        command: Arc<Command>,
         bytes: usize,
         mut deadline: Instant,
     ) -> Result<(Outcome, Option<LeaderStages>), Error> {
-        let command = Arc::new(command);
         let mut sequence = unless_quorum_lost(node, self.take_number(deadline)).await?;
         let mut attempt = 0;
         // True once an attempt may have reached the log.
@@ -403,23 +402,28 @@ impl SubmitterState {
                     });
                 }
             }
-            let opening = timeout_at(deadline, self.opening.lock()).await;
-            let _opening = opening.map_err(|_| Error::NoLeader)?;
-            if self.session.lock().id != 0 {
-                continue;
+            // Boxed, so that this rare path does not enlarge the future of every write.
+            Box::pin(self.open_session(deadline)).await?;
+        }
+    }
+
+    /// Opens a session, unless another task does so first.
+    async fn open_session(&self, deadline: Instant) -> Result<(), Error> {
+        let opening = timeout_at(deadline, self.opening.lock()).await;
+        let _opening = opening.map_err(|_| Error::NoLeader)?;
+        if self.session.lock().id != 0 {
+            return Ok(());
+        }
+        let open = proto::OpenSession { node_id: self.node_id };
+        let command = Command { op: Some(Op::OpenSession(open)), ..Command::default() };
+        match self.retry_internal(command, deadline).await?.result {
+            Some(outcome::Result::Session(opened)) => {
+                *self.session.lock() = SessionNumbers::new(opened.session);
+                Ok(())
             }
-            let open = proto::OpenSession { node_id: self.node_id };
-            let command = Command { op: Some(Op::OpenSession(open)), ..Command::default() };
-            match self.retry_internal(command, deadline).await?.result {
-                Some(outcome::Result::Session(opened)) => {
-                    *self.session.lock() = SessionNumbers::new(opened.session)
-                }
-                other => {
-                    return Err(Error::Fenced(format!(
-                        "unexpected response from the leader when opening a session: {other:?}"
-                    )));
-                }
-            }
+            other => Err(Error::Fenced(format!(
+                "unexpected response from the leader when opening a session: {other:?}"
+            ))),
         }
     }
 

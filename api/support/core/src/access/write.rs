@@ -169,7 +169,7 @@ impl CallerWriter<'_> {
         };
         let is_checked = self.key.is_none() && is_read_back;
         let command = proto::Command { idempotency, minimal, op: Some(op), ..Default::default() };
-        let mut outcome = self.state.submit_unmasked(self.caller, command).await?;
+        let mut outcome = self.state.submit_unmasked(self.caller, Arc::new(command)).await?;
         if self.caller.is_bound_by_policies() && outcome.documents_mut().next().is_some() {
             // Boxed to keep the future small for service keys, which send most requests.
             if !is_checked {

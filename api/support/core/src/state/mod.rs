@@ -676,7 +676,7 @@ impl ApiState {
         caller: &Caller,
         command: proto::Command,
     ) -> Result<proto::Outcome, Problem> {
-        let mut outcome = self.submit_unmasked(caller, command).await?;
+        let mut outcome = self.submit_unmasked(caller, Arc::new(command)).await?;
         if outcome.may_hide_fields && caller.is_bound_by_policies() {
             Box::pin(crate::access::mask_outcome(self, caller, &mut outcome)).await;
         }
@@ -687,13 +687,13 @@ impl ApiState {
     pub(crate) async fn submit_unmasked(
         &self,
         caller: &Caller,
-        command: proto::Command,
+        mut command: Arc<proto::Command>,
     ) -> Result<proto::Outcome, Problem> {
         caller.meter().count_command(command.op.as_ref())?;
-        let skips_triggers = command.skips_triggers || caller.skips_triggers;
-        let request_settings = caller.request_settings.as_deref().cloned().unwrap_or_default();
-        let command = proto::Command { skips_triggers, request_settings, ..command };
-        let command = proto::Command { caller: Some(caller.identity()), ..command };
+        let header = Arc::make_mut(&mut command);
+        header.skips_triggers |= caller.skips_triggers;
+        header.request_settings = caller.request_settings.as_deref().cloned().unwrap_or_default();
+        header.caller = Some(caller.identity());
         self.submit_command(Some(caller), command).await
     }
 
@@ -708,7 +708,7 @@ impl ApiState {
         command.skips_triggers = caller.is_some_and(|caller| caller.skips_triggers);
         let request_settings = caller.and_then(|caller| caller.request_settings.as_deref());
         command.request_settings = request_settings.cloned().unwrap_or_default();
-        self.submit_command(caller, command).await
+        self.submit_command(caller, Arc::new(command)).await
     }
 
     /// Runs the SQL of a scheduled job with the owner's rights, atomically with `record`.
@@ -719,18 +719,19 @@ impl ApiState {
     ) -> Result<proto::Outcome, Problem> {
         let (op, cron_run) = (Some(proto::command::Op::RunSql(sql)), Box::new(record.message()));
         let command = proto::Command { op, cron_run: Some(cron_run), ..Default::default() };
-        self.submit_command(None, command).await
+        self.submit_command(None, Arc::new(command)).await
     }
 
     async fn submit_command(
         &self,
         caller: Option<&Caller>,
-        mut command: proto::Command,
+        mut command: Arc<proto::Command>,
     ) -> Result<proto::Outcome, Problem> {
-        command.snapshot_first = caller.is_some();
-        let request_id = panics::request_id().unwrap_or_default();
+        let header = Arc::make_mut(&mut command);
+        header.snapshot_first = caller.is_some();
+        header.request_id = panics::request_id().unwrap_or_default();
         let stage = begin_stage(RequestStage::Write);
-        let command = proto::Command { request_id, traceparent: stage.traceparent(), ..command };
+        header.traceparent = stage.traceparent();
         budget::note_write();
         let mut timeout = self.live_limits().request_time_max();
         if caller.and_then(Caller::login).is_some() {

@@ -8,10 +8,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hashbrown::hash_map::Entry;
 
 use super::effects::put_counters;
-use crate::base::hash_maps::HashMap;
+use crate::base::hash_maps::IndexMap;
 use crate::base::shared_bytes::SharedBytes;
 use crate::document::index::EntryRole;
 use crate::storage::error::Error;
@@ -27,19 +26,34 @@ const PREFETCHED_ENTRIES_MIN: usize = 64;
 /// The number of entries read in one batch. Each pins a storage block during the read.
 pub(super) const PREFETCH_BATCH_ENTRIES: usize = 256;
 
+/// What a run knows about a key in [`INDEX`]. `None` means that it has no entry.
+#[derive(Clone, Copy)]
+enum KeyState {
+    Stored(Option<IndexEntry>),
+    Changed(Option<IndexEntry>),
+}
+
+/// An entry that moves to history.
+struct FormerEntry {
+    /// The position of its former key in [`IndexWrites::entries`], which orders the writes.
+    position: usize,
+    /// Its key in [`INDEX_HISTORY`].
+    key: Bytes,
+    entry: IndexEntry,
+}
+
 /// Changes to indexes by a run of log entries.
 #[derive(Default)]
 pub(super) struct IndexWrites {
-    /// The current entry for each key in [`INDEX`] (`None`: removed).
-    entries: HashMap<Bytes, Option<IndexEntry>>,
-    /// The stored values of the entries that the current command looks up (`None`: absent).
-    prefetched: HashMap<Bytes, Option<IndexEntry>>,
+    /// The keys that the run has read or changed. A large command adds its keys in ascending order,
+    /// so they and their history need little further sorting.
+    entries: IndexMap<Bytes, KeyState>,
     /// Entries of documents that had none before. Most entries are of this kind, so they are
     /// appended here and sorted once at the end. A change to an existing document first merges them
     /// into `entries`.
     fresh: Vec<(Bytes, IndexEntry)>,
-    /// Historical entries, with their keys in [`INDEX_HISTORY`].
-    historical: Vec<(Vec<u8>, IndexEntry)>,
+    /// The removed entries, in the order of their removal.
+    historical: Vec<FormerEntry>,
     /// The changes to the counters, by collection ID and index ID.
     counts: BTreeMap<(u32, u32), IndexDelta>,
     /// Whether the current log entry's feature level counts entries by role.
@@ -142,14 +156,13 @@ impl IndexWrites {
         })
     }
 
-    /// Loads the entries that `effects` remove or replace others with into `prefetched`. Reads them
+    /// Loads the entries that `effects` remove or replace others with into `entries`. Reads them
     /// in key order, so that adjacent keys share a block read.
     pub(super) fn prefetch(
         &mut self,
         store: &dyn KvStore,
         effects: &[Effect],
     ) -> Result<(), Error> {
-        self.prefetched.clear();
         let documents = effects.iter().filter_map(|effect| match &effect.kind {
             Some(Kind::PutDoc(it)) => Some((it.collection_id, &it.id, &it.indexes)),
             Some(Kind::DeleteDoc(it)) => Some((it.collection_id, &it.id, &it.indexes)),
@@ -168,7 +181,6 @@ impl IndexWrites {
             }
         }
         needed.sort_unstable();
-        self.prefetched.reserve(needed.len());
         self.entries.reserve(needed.len());
         self.historical.reserve(count);
         let snapshot = store.snapshot();
@@ -177,7 +189,7 @@ impl IndexWrites {
             let found = snapshot.get_many(INDEX, &batch_keys)?;
             for (key, stored) in batch.iter_mut().zip(found) {
                 let entry = stored.map(|bytes| IndexEntry::decode(&bytes)).transpose()?;
-                self.prefetched.insert(std::mem::take(key), entry);
+                self.entries.entry(std::mem::take(key)).or_insert(KeyState::Stored(entry));
             }
         }
         Ok(())
@@ -221,17 +233,16 @@ impl IndexWrites {
                 let (role, values) = split_entry(entry)?;
                 let key = self.build_key(collection, change, values, id);
                 let entry = IndexEntry { revision, role };
-                match fresh {
-                    true => self.fresh.push((key, entry)),
-                    false => {
-                        let stored = self.read_entry(store, &key)?;
-                        if stored.is_some() && self.can_rebuild {
-                            self.inconsistent.push(index);
-                            self.entries.insert(key, Some(entry));
-                        } else {
-                            self.add(key, entry, stored)?;
+                if fresh {
+                    self.fresh.push((key, entry));
+                } else {
+                    if self.read_entry(store, &key)?.is_some() {
+                        if !self.can_rebuild {
+                            return Err(duplicate_entry_error(&key));
                         }
+                        self.inconsistent.push(index);
                     }
+                    self.entries.insert(key, KeyState::Changed(Some(entry)));
                 }
                 self.counts.entry((collection, index)).or_default().add(role, self.counts_roles);
             }
@@ -261,8 +272,12 @@ impl IndexWrites {
         // The history key holds the revision that added the entry, and the value holds the revision
         // that removed it.
         let past = keys::index_history_key(&key, entry.revision);
-        self.historical.push((past.clone(), IndexEntry { revision, role: entry.role }));
-        self.entries.insert(key, None);
+        let (position, _) = self.entries.insert_full(key, KeyState::Changed(None));
+        self.historical.push(FormerEntry {
+            position,
+            key: self.shared.copy(&past),
+            entry: IndexEntry { revision, role: entry.role },
+        });
         let delta = self.counts.entry((collection, index)).or_default();
         delta.remove(entry.role, revision, self.counts_roles);
         past
@@ -273,32 +288,15 @@ impl IndexWrites {
         std::mem::take(&mut self.inconsistent)
     }
 
-    /// Adds an entry, and fails if it already exists. `stored` is the store's value for the key,
-    /// and is ignored if this run has changed the key.
-    fn add(
-        &mut self,
-        key: Bytes,
-        entry: IndexEntry,
-        stored: Option<IndexEntry>,
-    ) -> Result<(), Error> {
-        match self.entries.entry(key) {
-            Entry::Vacant(vacant) if stored.is_none() => {
-                vacant.insert(Some(entry));
-            }
-            Entry::Occupied(mut known) if known.get().is_none() => {
-                known.insert(Some(entry));
-            }
-            Entry::Vacant(vacant) => return Err(duplicate_entry_error(vacant.key())),
-            Entry::Occupied(known) => return Err(duplicate_entry_error(known.key())),
-        }
-        Ok(())
-    }
-
     /// Merges `fresh` into `entries`, so that later lookups find them.
     fn merge_fresh(&mut self) -> Result<(), Error> {
-        std::mem::take(&mut self.fresh)
-            .into_iter()
-            .try_for_each(|(key, entry)| self.add(key, entry, None))
+        for (key, entry) in std::mem::take(&mut self.fresh) {
+            if let Some(KeyState::Changed(Some(_))) = self.entries.get(&key) {
+                return Err(duplicate_entry_error(&key));
+            }
+            self.entries.insert(key, KeyState::Changed(Some(entry)));
+        }
+        Ok(())
     }
 
     /// Discards this run's changes to a dropped index.
@@ -306,7 +304,9 @@ impl IndexWrites {
         let prefix = keys::index_prefix(collection, index);
         self.fresh.retain(|(key, _)| !key.starts_with(&prefix));
         self.entries.retain(|key, _| !key.starts_with(&prefix));
-        self.historical.retain(|(key, _)| !key.starts_with(&prefix));
+        // The positions have shifted, and earlier removals must still be written first.
+        self.historical.iter_mut().for_each(|former| former.position = 0);
+        self.historical.retain(|former| !former.key.starts_with(&prefix));
         self.counts.remove(&(collection, index));
     }
 
@@ -333,12 +333,17 @@ impl IndexWrites {
             }
         }
         self.merge_fresh()?;
-        for (key, entry) in take_sorted(&mut self.entries) {
-            batch.set(INDEX, key, entry.map(|entry| values.copy(&entry.to_bytes())));
+        // Key order is the fastest to insert. A stable sort only merges the parts that have it.
+        let mut entries: Vec<_> = std::mem::take(&mut self.entries).into_iter().collect();
+        entries.sort_by(|(a, _), (b, _)| a.cmp(b));
+        for (key, known) in entries {
+            if let KeyState::Changed(entry) = known {
+                batch.set(INDEX, key, entry.map(|entry| values.copy(&entry.to_bytes())));
+            }
         }
-        self.historical.sort_by(|(a, _), (b, _)| a.cmp(b));
-        for (key, entry) in std::mem::take(&mut self.historical) {
-            batch.put(INDEX_HISTORY, key, values.copy(&entry.to_bytes()));
+        self.historical.sort_by_cached_key(|former| former.position);
+        for FormerEntry { key, entry, .. } in std::mem::take(&mut self.historical) {
+            batch.set(INDEX_HISTORY, key, Some(values.copy(&entry.to_bytes())));
         }
         for ((collection, index), delta) in std::mem::take(&mut self.counts) {
             if delta == IndexDelta::default() {
@@ -352,21 +357,11 @@ impl IndexWrites {
     }
 
     fn read_entry(&self, store: &dyn KvStore, key: &[u8]) -> Result<Option<IndexEntry>, Error> {
-        if let Some(entry) = self.entries.get(key) {
-            return Ok(*entry);
-        }
-        if let Some(entry) = self.prefetched.get(key) {
+        if let Some(KeyState::Stored(entry) | KeyState::Changed(entry)) = self.entries.get(key) {
             return Ok(*entry);
         }
         Ok(store.get(INDEX, key)?.map(|bytes| IndexEntry::decode(&bytes)).transpose()?)
     }
-}
-
-/// Empties `map` in key order, which is deterministic and the fastest to insert into the store.
-fn take_sorted<V>(map: &mut HashMap<Bytes, V>) -> Vec<(Bytes, V)> {
-    let mut pairs: Vec<_> = std::mem::take(map).into_iter().collect();
-    pairs.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
-    pairs
 }
 
 fn duplicate_entry_error(key: &[u8]) -> Error {

@@ -170,6 +170,11 @@ impl StructuredType {
 }
 
 impl StructuredValue {
+    /// The text form.
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
     pub(super) fn count_bytes(&self) -> usize {
         self.text.len() + SqlValue::count_bytes(&self.parts)
     }

@@ -86,8 +86,8 @@ impl ValueRule {
             (Self::ShortText(chars_max), SqlValue::Text(text)) => {
                 text.len() <= *chars_max || text.chars().count() <= *chars_max
             }
-            (Self::ShortText(chars_max), SqlValue::Structured(_)) => {
-                value.to_string().chars().count() <= *chars_max
+            (Self::ShortText(chars_max), SqlValue::Structured(value)) => {
+                value.as_str().chars().count() <= *chars_max
             }
             (Self::Label(labels), SqlValue::Enum(enum_type, at)) => {
                 labels.contains(&enum_type.labels[*at])

@@ -11,13 +11,15 @@ use crate::base::json_string::{needs_escapes, write_string};
 use crate::base::limits::Limits;
 use crate::document::input::{check_field, check_key};
 use crate::document::json::{self, Value, convert_cell};
-use crate::document::sql_values::{StoredForm, read_value_within};
+use crate::document::sql_values::{StoredForm, is_short_decimal, read_value_within};
 use crate::storage::state::body::{BodyView, PackedView, RecordBody};
 use crate::storage::state::packed_row::{PackedRow, RowPacker};
-use crate::storage::state::row_cell::{CELL_DAYS, CELL_MICROS, RowCell};
+use crate::storage::state::row_cell::{CELL_DAYS, CELL_MICROS, RowCell, write_decimal};
 
 /// The fixed cost of a row covers stored values up to this size.
 const PREPAID_VALUE_BYTES_MAX: usize = 64;
+/// With more decimal places, the JSON of a small float has an exponent.
+const PLAIN_SCALE_MAX: i64 = 4;
 
 impl MappedTable {
     fn has_typed_rows(&self) -> bool {
@@ -106,6 +108,22 @@ impl MappedTable {
             return Ok(true);
         }
 
+        // A short decimal is stored as a float, whose shortest form has the same digits.
+        if let SqlValue::Numeric(number) = &*value
+            && let SqlType::Numeric(Some((precision, scale))) =
+                &self.table.definition.columns[at].column_type
+            && self.columns[at].form == StoredForm::Plain
+            && number.scale() == i64::from(*scale)
+            && (1..=PLAIN_SCALE_MAX).contains(&number.scale())
+            && is_short_decimal(number, *precision)
+            && let Some(units) = number.small_units()
+        {
+            packer.push_json(field.as_bytes(), |out| {
+                write_decimal(units, number.scale() as u32, out)
+            });
+            return Ok(true);
+        }
+
         let depth_max = limits.json_depth_max.min(json::DEPTH_CEILING);
         if let SqlValue::Json(json @ (JsonValue::Object(_) | JsonValue::Array(_))) = &*value
             && self.table.definition.columns[at].column_type == SqlType::Jsonb
@@ -143,6 +161,9 @@ impl MappedTable {
             SqlValue::Uuid(uuid) => RowCell::Uuid(*uuid),
             SqlValue::Enum(kind, label) => RowCell::Text(kind.labels.get(*label)?.as_bytes()),
             _ if self.columns[at].form != StoredForm::Plain => return None,
+            SqlValue::Structured(structured) if value.check_storable().is_ok() => {
+                RowCell::Text(structured.as_str().as_bytes())
+            }
             SqlValue::Bool(value) => RowCell::Bool(*value),
             SqlValue::Int(number) => RowCell::Int(*number),
             SqlValue::Date(days) if CELL_DAYS.contains(days) => RowCell::Date(*days),

@@ -47,7 +47,7 @@ impl OverlayHost<'_, '_> {
 fn has_nul(value: &SqlValue) -> bool {
     match value {
         SqlValue::Text(text) | SqlValue::Citext(text) => text.contains('\0'),
-        SqlValue::Structured(_) => value.to_string().contains('\0'),
+        SqlValue::Structured(value) => value.as_str().contains('\0'),
         SqlValue::Json(json) => has_nul_in_json(json),
         SqlValue::Array(items) | SqlValue::Row(_, items) => items.iter().any(has_nul),
         _ => false,

@@ -157,6 +157,20 @@ pub(super) fn count_digits(number: u64) -> usize {
     number.checked_ilog10().map_or(1, |log| log as usize + 1)
 }
 
+/// Appends `units` divided by 10 to the power of `scale`, which must be positive. The fraction has
+/// no trailing zeros after its first digit.
+pub(crate) fn write_decimal(units: i64, scale: u32, out: &mut Vec<u8>) {
+    out.extend((units < 0).then_some(b'-'));
+    write_unsigned(units.unsigned_abs() / 10_u64.pow(scale), out);
+    out.push(b'.');
+    let fraction_start = out.len();
+    out.resize(fraction_start + scale as usize, 0);
+    fill_digits(&mut out[fraction_start..], units.unsigned_abs());
+    while out.len() > fraction_start + 1 && out.ends_with(b"0") {
+        out.pop();
+    }
+}
+
 pub(super) fn write_unsigned(number: u64, out: &mut Vec<u8>) {
     let mut buffer = [0; 20];
     let digits = &mut buffer[..count_digits(number)];

@@ -14,11 +14,9 @@ use prost::Message;
 
 use super::effects::EffectWriter;
 use super::indexes::PREFETCH_BATCH_ENTRIES;
-use crate::base::shared_bytes::SharedBytes;
 use crate::storage::before_mark::FormerPair;
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, EmptyScan, KvScan, KvSnapshot};
-use crate::storage::state::entry_run::{split_entry, visit_step_keys};
 use crate::storage::state::marks::{decode_marks, read_counters};
 use crate::storage::state::record::{ChangeRecord, IndexEntry};
 use crate::storage::state::{
@@ -140,7 +138,6 @@ impl EffectWriter<'_> {
         collection: u32,
         effects: Vec<Effect>,
     ) -> Result<(), Error> {
-        self.record_undo(raw, collection, list_added_index_keys(collection, &effects)?)?;
         self.prefetch_replaced(&effects)?;
         self.indexes.prefetch(self.store, &effects)?;
         for (position, effect) in effects.into_iter().enumerate() {
@@ -159,7 +156,9 @@ impl EffectWriter<'_> {
                 _ => return Err(mark_error(collection, "has an irreversible hidden effect")),
             }
         }
-        Ok(())
+        // The step starts its run, so all added keys are its own.
+        let added_index_keys = self.indexes.sort_added_keys();
+        self.record_undo(raw, collection, added_index_keys)
     }
 
     fn revert(&mut self, raw: &dyn KvSnapshot, collection: u32) -> Result<(), Error> {
@@ -331,39 +330,6 @@ impl EffectWriter<'_> {
         self.put_marks(collection, marks);
         self.meta.marks_version += 1;
     }
-}
-
-/// The keys that `effects` add to `index`, sorted.
-fn list_added_index_keys(collection: u32, effects: &[Effect]) -> Result<Vec<Bytes>, Error> {
-    let mut added: Vec<Bytes> = Vec::new();
-    let mut shared = SharedBytes::default();
-    let mut key = Vec::new();
-    for effect in effects {
-        match &effect.kind {
-            Some(Kind::PutDoc(put)) => {
-                for change in &put.indexes {
-                    for entry in &change.added {
-                        let (_, values) = split_entry(entry)?;
-                        keys::write_index_entry(
-                            collection,
-                            change.index_id,
-                            values,
-                            &put.id,
-                            change.id_form(),
-                            &mut key,
-                        );
-                        added.push(shared.copy(&key));
-                    }
-                }
-            }
-            Some(Kind::IndexStep(step)) => {
-                visit_step_keys(step, |key, _| added.push(shared.copy(key)))?
-            }
-            _ => {}
-        }
-    }
-    added.sort_unstable();
-    Ok(added)
 }
 
 fn unmarked_error(collection: u32) -> Error {

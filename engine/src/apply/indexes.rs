@@ -283,6 +283,19 @@ impl IndexWrites {
         past
     }
 
+    /// The keys that this run has added, sorted. [`Self::finish`] finds `fresh` in order then.
+    pub(super) fn sort_added_keys(&mut self) -> Vec<Bytes> {
+        self.fresh.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        let mut added: Vec<Bytes> = self.fresh.iter().map(|(key, _)| key.clone()).collect();
+        for (key, known) in &self.entries {
+            if matches!(known, KeyState::Changed(Some(_))) {
+                added.push(key.clone());
+            }
+        }
+        added.sort();
+        added
+    }
+
     /// Takes the IDs of the indexes that the last change found to be inconsistent.
     pub(super) fn take_inconsistent(&mut self) -> Vec<u32> {
         std::mem::take(&mut self.inconsistent)

@@ -71,6 +71,8 @@ const LAST_LEVEL_ZSTD: &str = "bottommost_compression_opts={enabled=true;level=1
 /// Makes each memtable insertion search from the previous one, instead of from the top of the skip
 /// list, because batches are sorted. RocksDB remembers one position for each first byte of a key.
 const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.1";
+/// The same for the sorted keys of a batched lookup.
+const LOOKUP_HINTS: &str = "memtable_batch_lookup_optimization=true";
 /// The bounds on concurrent flushes and compactions, of which there is one per two cores. More
 /// would compete with the log's fsync and with requests.
 const BACKGROUND_JOBS: (usize, usize) = (2, 8);
@@ -163,7 +165,7 @@ impl RocksEnv {
         block.set_format_version(5);
         let mut settings = vec![LAST_LEVEL_DELAY, LAST_LEVEL_ZSTD];
         if spec.logging == WalMode::None {
-            settings.push(INSERT_HINTS);
+            settings.extend([INSERT_HINTS, LOOKUP_HINTS]);
         }
         let parsed = Options::default().get_options_from_string(settings.join(";"));
         let mut options = parsed.expect("the column family options must be valid");

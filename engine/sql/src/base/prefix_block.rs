@@ -11,12 +11,13 @@ use crate::base::{SqlResult, sqlstate};
 pub struct PrefixEncoder {
     block: Vec<u8>,
     last: Vec<u8>,
+    record_count: usize,
 }
 
 impl PrefixEncoder {
     /// Appends `record`.
     pub fn push(&mut self, record: &[u8]) {
-        let shared = self.last.iter().zip(record).take_while(|(a, b)| a == b).count();
+        let shared = count_shared_bytes(&self.last, record);
         let rest = &record[shared..];
         for mut length in [shared, rest.len()] {
             while length >= 0x80 {
@@ -28,6 +29,12 @@ impl PrefixEncoder {
         self.block.extend_from_slice(rest);
         self.last.truncate(shared);
         self.last.extend_from_slice(rest);
+        self.record_count += 1;
+    }
+
+    /// The number of records so far.
+    pub fn record_count(&self) -> usize {
+        self.record_count
     }
 
     /// The block so far.
@@ -44,6 +51,19 @@ impl PrefixEncoder {
     pub fn finish(self) -> Vec<u8> {
         self.block
     }
+}
+
+/// The length of the common prefix, compared eight bytes at a time.
+fn count_shared_bytes(a: &[u8], b: &[u8]) -> usize {
+    let mut count = 0;
+    for (a, b) in a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0) {
+        let difference = u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b);
+        count += difference.trailing_zeros() as usize / 8;
+        if difference != 0 {
+            return count;
+        }
+    }
+    count + a[count..].iter().zip(&b[count..]).take_while(|(a, b)| a == b).count()
 }
 
 /// Reads a block.

@@ -51,6 +51,20 @@ fn a_merge_can_be_cancelled() {
 }
 
 #[test]
+fn blocks_share_prefixes_of_every_length() {
+    for length in 0..20_u8 {
+        let mut record = [1_u8; 20];
+        let mut encoder = PrefixEncoder::default();
+        encoder.push(&record);
+        let second = encoder.block().len();
+        record[usize::from(length)] = 0x81;
+        encoder.push(&record);
+        assert_eq!(encoder.block()[second], length);
+        assert_eq!(encoder.record_count(), 2);
+    }
+}
+
+#[test]
 fn blocks_keep_their_format_and_report_corruption() {
     let mut encoder = PrefixEncoder::default();
     encoder.push(b"xyz");

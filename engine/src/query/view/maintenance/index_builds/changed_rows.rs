@@ -21,6 +21,7 @@ pub(super) struct ChangedRows {
     /// The filter has the events up to this revision.
     revision: u64,
     hasher: DefaultHashBuilder,
+    /// Empty until a row changes.
     filter: Vec<u8>,
 }
 
@@ -35,7 +36,12 @@ impl ChangedRows {
     pub(super) fn new(view: &StateView, table: u32) -> Self {
         let revision = find_visible_revision(view, table);
         let hasher = DefaultHashBuilder::default();
-        Self { table, revision, hasher, filter: vec![0; FILTER_BYTES] }
+        Self { table, revision, hasher, filter: Vec::new() }
+    }
+
+    /// Whether no row has changed up to the last [`Self::catch_up`].
+    pub(super) fn is_empty(&self) -> bool {
+        self.filter.is_empty()
     }
 
     /// The position and the mask of the bit for `id`.
@@ -47,7 +53,7 @@ impl ChangedRows {
     /// Adds the changes up to `view`.
     pub(super) fn catch_up(&mut self, view: &StateView) -> Result<(), Error> {
         if !self.add_events(view)? {
-            self.filter.fill(u8::MAX);
+            self.filter = vec![u8::MAX; FILTER_BYTES];
         }
         self.revision = find_visible_revision(view, self.table);
         Ok(())
@@ -64,6 +70,7 @@ impl ChangedRows {
         for _ in 0..EVENTS_MAX {
             let Some((_, event)) = events.next()? else { return Ok(true) };
             let (position, mask) = self.locate(&ChangeRecord::decode(event)?.id);
+            self.filter.resize(FILTER_BYTES, 0);
             self.filter[position] |= mask;
         }
         Ok(false)
@@ -78,7 +85,7 @@ impl ChangedRows {
         revision: u64,
     ) -> Result<bool, Error> {
         let (position, mask) = self.locate(id.as_bytes());
-        if self.filter[position] & mask == 0 {
+        if self.is_empty() || self.filter[position] & mask == 0 {
             return Ok(false);
         }
         let stored = view.read_stored_document(&keys::doc(self.table, id.as_bytes()))?;

@@ -206,9 +206,15 @@ impl SortedBuild {
                 return Ok(None);
             }
             if let Some(run) = queue.find_run(&range.after) {
-                fill_range(&mut range, run, |id| {
-                    self.changed.contains(view, id, index.definition.created_revision)
-                })?;
+                if self.changed.is_empty() && starts_after(run, &range.after)? {
+                    range.entry_count = run.record_count() as u32;
+                    range.run = run.block().to_vec().into();
+                } else {
+                    fill_range(&mut range, run, |id| {
+                        self.changed.contains(view, id, index.definition.created_revision)
+                    })?;
+                }
+                range.up_to = run.last_record().to_vec().into();
             } else if queue.entries.has_more() {
                 if applied < range.after {
                     return Ok(None);
@@ -224,7 +230,12 @@ impl SortedBuild {
     }
 }
 
-/// Extends `range` to the end of `run`, without the entries of changed rows.
+fn starts_after(run: &PrefixEncoder, record: &[u8]) -> Result<bool, Error> {
+    let mut entries = RunEntries::new(run.block());
+    Ok(entries.read_next()?.is_some_and(|first| first.record > record))
+}
+
+/// Gives `range` the rest of `run`, without the entries of changed rows.
 fn fill_range(
     range: &mut SortedRange,
     run: &PrefixEncoder,
@@ -239,6 +250,5 @@ fn fill_range(
         }
     }
     range.run = kept.finish().into();
-    range.up_to = run.last_record().to_vec().into();
     Ok(())
 }

@@ -139,15 +139,10 @@ pub(crate) fn render(form: KeyForm, ordinal: i128) -> OrdinalText {
 
 /// The inverse of [`render`]. Any other spelling is `None`.
 pub(crate) fn parse(form: KeyForm, text: &[u8]) -> Option<i128> {
-    // These conversions are lenient, because the result is rendered and compared.
+    // Numbers and times are read leniently, because the result is rendered and compared.
     let ordinal = match form {
         KeyForm::Plain | KeyForm::Integer => return None,
-        KeyForm::Uuid => {
-            let text: &[u8; UUID_PATTERN.len()] = text.try_into().ok()?;
-            // `a` is 0x61, and `0` is 0x30.
-            let read_digit = |at: usize| (text[at] & 0xf) + 9 * (text[at] >> 6);
-            from_uuid(UUID_OFFSETS.map(|at| (read_digit(at) << 4) | read_digit(at + 1)))
-        }
+        KeyForm::Uuid => return parse_uuid(text).map(from_uuid),
         KeyForm::IntegerId => {
             let digits = std::str::from_utf8(text).ok()?.trim_start_matches(':');
             i128::from(digits.parse::<i64>().ok()?)
@@ -155,6 +150,23 @@ pub(crate) fn parse(form: KeyForm, text: &[u8]) -> Option<i128> {
         KeyForm::Timestamp | KeyForm::TimestampTz => parse_micros(text)?,
     };
     (is_valid(form, ordinal) && *render(form, ordinal) == *text).then_some(ordinal)
+}
+
+/// Every index entry of a row with a UUID key gets here, so the checks have no early exit.
+fn parse_uuid(text: &[u8]) -> Option<[u8; UUID_BYTES]> {
+    let text: &[u8; UUID_PATTERN.len()] = text.try_into().ok()?;
+    let mut is_canonical = true;
+    for (&byte, &pattern) in text.iter().zip(UUID_PATTERN) {
+        let is_digit = matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        is_canonical &= if pattern == b'-' { byte == b'-' } else { is_digit };
+    }
+    // `a` is 0x61, and `0` is 0x30.
+    let read_digit = |at: usize| (text[at] & 0xf) + 9 * (text[at] >> 6);
+    let mut uuid = [0; UUID_BYTES];
+    for (byte, at) in uuid.iter_mut().zip(UUID_OFFSETS) {
+        *byte = (read_digit(at) << 4) | read_digit(at + 1);
+    }
+    is_canonical.then_some(uuid)
 }
 
 fn parse_micros(text: &[u8]) -> Option<i128> {
@@ -211,4 +223,25 @@ pub(crate) fn read(form: KeyForm, bytes: &[u8], flip: u8) -> Option<(i128, usize
     let add_byte = |sum: i128, byte: &u8| (sum << 8) | i128::from(byte ^ flip);
     let ordinal = bytes.get(1..end)?.iter().fold(-i128::from(is_negative), add_byte);
     is_valid(form, ordinal).then_some((ordinal, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_canonical_spelling_of_a_uuid_has_an_ordinal() {
+        for at in 0..UUID_PATTERN.len() {
+            let mut text = *UUID_PATTERN;
+            let mut count = 0;
+            for byte in 0..=u8::MAX {
+                text[at] = byte;
+                if let Some(ordinal) = parse(KeyForm::Uuid, &text) {
+                    assert_eq!(render(KeyForm::Uuid, ordinal).bytes, text);
+                    count += 1;
+                }
+            }
+            assert_eq!(count, if UUID_PATTERN[at] == b'-' { 1 } else { 16 });
+        }
+    }
 }

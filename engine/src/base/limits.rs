@@ -104,8 +104,8 @@ pub struct Limits {
     pub idempotency_ms: u64,
     /// The size of the cache of recently written or read documents.
     pub document_cache_bytes_max: usize,
-    /// Memory for the search structures that are derived from text and vector indexes, in bytes.
-    /// With 0, every search scans the stored index entries.
+    /// Memory for the structures of text and vector searches, and for the column cache, in bytes.
+    /// With 0, every search and scan reads the store.
     pub derived_cache_bytes_max: usize,
     /// The history retention of a collection that specifies none.
     pub history_seconds_default: u64,

@@ -11,7 +11,7 @@ const MEMTABLE_BYTES_MAX: usize = 128 << 20;
 pub(super) struct CacheSizes {
     /// Cached documents, without the tables that find them.
     pub(super) document_bytes: usize,
-    /// Text and vector search structures.
+    /// Text and vector search structures, and cached columns.
     pub(super) search_bytes: usize,
     /// RocksDB's block cache.
     pub(super) block_bytes: usize,

@@ -151,7 +151,14 @@ impl SqlMeter {
     /// Counts a row of `bytes` that the host examined, whether or not it matched.
     #[inline]
     pub fn count_read(&mut self, bytes: usize) -> SqlResult<()> {
-        self.read_rows += 1;
+        self.count_read_rows(1)?;
+        self.charge_read(bytes)
+    }
+
+    /// Counts rows that the host examined, without charging for them.
+    #[inline]
+    pub fn count_read_rows(&mut self, count: u64) -> SqlResult<()> {
+        self.read_rows += count;
         if self.read_rows > self.limits.read_rows_max {
             return Err(SqlError::limit(
                 sqlstate::PROGRAM_LIMIT_EXCEEDED,
@@ -159,7 +166,7 @@ impl SqlMeter {
                 self.limits.read_rows_max,
             ));
         }
-        self.charge_read(bytes)
+        Ok(())
     }
 
     /// Charges for reading a row of this size, without counting it as another row.

@@ -1,9 +1,12 @@
-//! A node-local cache of search structures that are derived from index entries.
+//! A node-local cache of search structures and table columns, which are derived from the store.
 //!
 //! A *segment* is an immutable in-memory form of all entries of one index that share a key prefix,
 //! such as the postings of a term or an IVF list. A query builds it from its snapshot. From then
 //! on, apply appends each change to those entries to the segment's *tail*, with its revision. The
 //! segment and its tail together give the exact entries at every later revision.
+//!
+//! The columns of a table are the segment of an imaginary index ([`encode_rows_prefix`]), whose
+//! entries are the IDs. Writing a row removes its entry, so readers take that row from the store.
 //!
 //! Two rules keep this correct without making queries and apply wait for each other's I/O:
 //! - Apply records a batch before it writes it, so a tail is complete for every existing view.
@@ -27,13 +30,18 @@ use crate::document::index::EntryRole;
 use crate::storage::error::Error;
 use crate::storage::kv::{StoreWrite, WriteBatch};
 use crate::storage::state::record::IndexEntry;
-use crate::storage::state::{INDEX, INDEX_HISTORY, keys};
+use crate::storage::state::{DOC, INDEX, INDEX_HISTORY, keys};
 pub(crate) use memory::ChargedSegment;
 use memory::{MemoryCharge, MemoryUsage};
 use slots::SlotTable;
 
 /// The fixed cost of a rebuild, expressed as a number of entries scanned.
 const REBUILD_OVERHEAD_ENTRIES: usize = 64;
+
+/// The prefix of the segment with the rows of `collection`. No index has its ID.
+pub(crate) fn encode_rows_prefix(collection: u32) -> [u8; 8] {
+    keys::encode_index_prefix(collection, u32::MAX)
+}
 
 /// Converts index entries into a segment.
 pub(crate) trait SegmentBuilder {
@@ -141,7 +149,31 @@ impl DerivedCache {
         })
     }
 
-    /// Appends the index changes in `batch`, which ends at `revision`, to the tails. Must be called
+    /// Like [`Self::look_up`], for a caller that builds nothing, and that reads a tail of at most
+    /// `events_max`.
+    pub(crate) fn find_built<S: Send + Sync + 'static>(
+        &self,
+        prefix: &[u8],
+        revision: u64,
+        events_max: usize,
+    ) -> Option<SegmentRead<S>> {
+        let mut table = self.table.lock();
+        let slot = table.touch(prefix)?;
+        if revision < slot.since || slot.count_events() > events_max {
+            return None;
+        }
+        let base = slot.base.clone()?.downcast::<ChargedSegment<S>>().ok()?;
+        let events = slot.read_tail(revision);
+        table.hits += 1;
+        drop(table);
+        Some(SegmentRead { base, changes: slots::net_changes(events) })
+    }
+
+    pub(crate) fn segment_bytes_max(&self) -> usize {
+        self.bytes_max / 2
+    }
+
+    /// Appends the changes in `batch`, which ends at `revision`, to the tails. Must be called
     /// before the batch is written.
     pub(crate) fn record(&self, batch: &WriteBatch, revision: u64) -> Result<(), Error> {
         let mut table = self.table.lock();
@@ -168,6 +200,14 @@ impl DerivedCache {
                 StoreWrite::DeleteRange { cf, from, to } if *cf == INDEX => {
                     table.retain(|prefix| prefix < from.as_slice() || prefix >= to.as_slice());
                 }
+                // No view lies within a batch, so its last revision serves for all of its rows.
+                StoreWrite::Put { cf, key, .. } | StoreWrite::Delete { cf, key } if *cf == DOC => {
+                    let prefix = encode_rows_prefix(keys::doc_collection(key));
+                    if table.contains(&prefix) {
+                        let entry = [&prefix[..], keys::doc_id(key)].concat();
+                        table.append(&entry, &[(revision, None)]);
+                    }
+                }
                 _ => {}
             }
         }
@@ -181,7 +221,8 @@ impl DerivedCache {
         self.table.lock().retain(|prefix| keys::doc_collection(prefix) != collection);
     }
 
-    /// Frees the segments of indexes that are not in `catalog`.
+    /// Frees the segments of indexes that are not in `catalog`, and those of all rows, whose
+    /// columns may have changed.
     pub(crate) fn retain_indexes(&self, catalog: &Catalog) {
         self.table.lock().retain(|prefix| {
             let Some(collection) = prefix.first_chunk::<4>() else { return false };
@@ -234,6 +275,11 @@ pub(crate) struct SegmentBuild<'a> {
 }
 
 impl SegmentBuild<'_> {
+    /// Whether the segment is new enough to serve other queries.
+    pub(crate) fn will_be_cached(&self) -> bool {
+        self.serial.is_some()
+    }
+
     /// Accounts for one more entry, which brought the segment to `bytes`. Returns false if the
     /// segment does not fit.
     pub(crate) fn grow(&mut self, bytes: usize) -> bool {
@@ -241,7 +287,7 @@ impl SegmentBuild<'_> {
         if bytes <= self.charge.bytes() {
             return true;
         }
-        let segment_bytes_max = self.cache.bytes_max / 2;
+        let segment_bytes_max = self.cache.segment_bytes_max();
         let mut table = self.cache.table.lock();
         if bytes <= segment_bytes_max {
             // Reserve ahead, so that the lock is rarely needed.
@@ -256,17 +302,25 @@ impl SegmentBuild<'_> {
         false
     }
 
-    /// Completes the segment, and caches it if its slot still exists.
+    /// Completes the segment, and stores it.
     pub(crate) fn finish<B: SegmentBuilder>(mut self, builder: B) -> SegmentRead<B::Segment> {
+        let bytes = builder.bytes();
+        self.store(builder.finish(), bytes)
+    }
+
+    /// Caches `segment` if its slot still exists.
+    pub(crate) fn store<S: Send + Sync + 'static>(
+        &mut self,
+        segment: S,
+        bytes: usize,
+    ) -> SegmentRead<S> {
         let mut charge = std::mem::replace(&mut self.charge, self.cache.usage.start_charge());
-        charge.set(builder.bytes().min(charge.bytes()));
-        let base = Arc::new(ChargedSegment::new(builder.finish(), charge));
+        charge.set(bytes.min(charge.bytes()));
+        let base = Arc::new(ChargedSegment::new(segment, charge));
         let mut table = self.cache.table.lock();
         if let Some(slot) = table.find(&self.prefix, self.serial) {
             slot.replace_base(base.clone(), self.revision, self.entries);
         }
-        // Dropping `self` takes the lock again.
-        drop(table);
         SegmentRead { base, changes: Vec::new() }
     }
 }

@@ -57,6 +57,10 @@ pub(super) struct SegmentSlot {
 }
 
 impl SegmentSlot {
+    pub(super) fn count_events(&self) -> usize {
+        self.tail.len()
+    }
+
     /// The events up to `revision`.
     pub(super) fn read_tail(&mut self, revision: u64) -> Vec<TailEvent> {
         let events = self.tail.iter().filter(|event| event.revision <= revision);

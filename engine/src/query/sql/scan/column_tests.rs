@@ -156,9 +156,9 @@ pub(super) struct ColumnTest {
     pub(super) column: usize,
     /// Whether the column is stored as the document's ID.
     pub(super) is_id: bool,
-    operator: ScanOperator,
+    pub(super) operator: ScanOperator,
     /// Sorted, of one type, and without nulls. Only `IN`, `@>` and `&&` can have more than one.
-    operands: Vec<SqlValue>,
+    pub(super) operands: Vec<SqlValue>,
     /// Set for `LIKE` and `ILIKE`.
     literals: Option<PatternLiterals>,
 }

@@ -7,6 +7,7 @@ use aerodb_sql::{
     ConversionCharge, KeyFilter, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
 };
 
+use super::column_cache::CachedRow;
 use super::column_tests::{CONDITIONS_MAX, ColumnCondition, ColumnTest};
 use super::members::ColumnLocator;
 use crate::base::time::RFC3339_BYTES;
@@ -58,7 +59,7 @@ pub(super) struct ColumnDecoder {
     /// The column that holds the ID, if it is needed.
     id_column: Option<usize>,
     /// The other needed columns.
-    columns: Vec<usize>,
+    pub(super) columns: Vec<usize>,
     locator: ColumnLocator,
     cells: CellDecoder,
     /// Rows that the interpreter has used.
@@ -187,6 +188,21 @@ impl ColumnDecoder {
         // If the fast path gave up, decode the whole document. That handles escaped names and IDs,
         // and reports errors.
         row.map_or_else(|| decode_row(table, body, meter), Ok)
+    }
+
+    /// The row with the cached `cells`, or `None` if the document is needed.
+    pub(super) fn decode_cached(
+        &mut self,
+        table: &MappedTable,
+        id: &str,
+        mut cells: CachedRow<'_>,
+    ) -> Option<StoredRow> {
+        let mut charge = aerodb_sql::limit_conversion();
+        let mut row = self.begin_row(table, id, &mut charge)?;
+        for &at in &self.columns {
+            cells.decode_column(table, at, &mut self.cells, &mut row.values[at], &mut charge)?;
+        }
+        Some(row)
     }
 
     /// The row with the `fields` of an index entry, or `None` if the document is needed.

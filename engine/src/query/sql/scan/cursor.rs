@@ -7,6 +7,7 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ErrorKind, MemoryLease, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter};
 
 use super::ScanError;
+use super::column_cache::{CacheFill, CachedScan};
 use super::column_tests::ColumnCondition;
 use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP};
 use super::gather::IdCollector;
@@ -14,6 +15,7 @@ use super::key_walk::KeyWalk;
 use super::page::{PageReader, RowSelection};
 use super::parallel::ParallelScan;
 use super::planning::{ID_LOOKUP, ScannedTable, describe_access};
+use super::statistics::MeteredStatistics;
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::errors::with_hint;
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
@@ -35,6 +37,19 @@ const UNSORTED_ROWS_MAX: u64 = 1_024;
 const RUN_GROWTH: u64 = 32;
 /// The rows that a scan reads before it can be split, so that a short one starts no thread.
 const SERIAL_ROWS_MAX: u64 = 4_096;
+/// A smaller table does not use the column cache.
+const CACHED_ROWS_MIN: usize = 10_000;
+/// The column cache replaces no index scan with fewer entries.
+const REPLACED_ENTRIES_MIN: usize = 1_000;
+/// The cached rows that are tested for one range in the time that fetching a row by an index takes.
+const CACHED_ROWS_PER_FETCH: usize = 128;
+/// Replaces that if the index scan fetches no rows, or has several ranges, which are slower to test.
+const CACHED_ROWS_PER_ENTRY: usize = 32;
+/// The column cache is used only while it lacks at most one write for this many rows of the planned
+/// scan, because each written row is fetched singly.
+const ROWS_PER_UNCACHED_WRITE: usize = 8;
+/// How `EXPLAIN` shows a scan of the column cache that has replaced an index scan.
+const CACHE_SCAN: &str = "column cache scan";
 
 /// The unread keys of a scan.
 enum RemainingKeys {
@@ -44,6 +59,8 @@ enum RemainingKeys {
     Walk(KeyWalk),
     /// A long range of IDs, which other threads help to read.
     Parallel(ParallelScan),
+    /// All rows, from the column cache.
+    Cached(Box<CachedScan>),
     /// An index scan whose order does not matter. Once it proves long, it sorts a *run* of IDs
     /// before it fetches their documents. In index order, a table that is larger than the cache
     /// would have one block decompressed for each row.
@@ -74,6 +91,8 @@ pub(super) struct TableScan {
     matched: u64,
     /// Keeps the collected IDs counted against the memory budget until the scan is dropped.
     lease: MemoryLease,
+    /// Set while a full scan copies its rows to the column cache.
+    fill: Option<Box<CacheFill>>,
 }
 
 impl TableScan {
@@ -103,7 +122,10 @@ impl TableScan {
         // rows for a write (its `purpose`) always reads documents.
         let columns =
             decoder.as_ref().filter(|_| request.purpose.is_none()).map(|it| it.list_fields(table));
-        let mut access = scanned.choose_access(&query, columns.as_deref(), meter)?;
+        let plan = scanned.choose_access(&query, columns.as_deref(), meter)?;
+        let chosen = plan.candidates.iter().find(|candidate| candidate.chosen);
+        let entries = chosen.map_or(0, |candidate| candidate.rows as usize);
+        let mut access = plan.access;
 
         let (lease, mut path) = (MemoryLease::default(), describe_access(&access));
         // Ranges are read incrementally; other paths collect their IDs now. If those are too many,
@@ -171,7 +193,7 @@ impl TableScan {
         };
         // IDs are unique, so rows that are sorted by ID also satisfy all later `ORDER BY` columns.
         let is_total_order = query.order.keys()[..ordered_keys].iter().any(|key| key.is_id());
-        Ok(Self {
+        let mut scan = Self {
             keys,
             selection: RowSelection { filter, residual, decoder, changed_ids: BTreeSet::new() },
             is_index_only: access.is_index_only(),
@@ -190,7 +212,71 @@ impl TableScan {
             examined: 0,
             matched: 0,
             lease,
-        })
+            fill: None,
+        };
+        // A limit does not stop a scan whose rows must be sorted first.
+        let reads_all = request.limit.is_none() || (order_by_len > 0 && ordered_keys == 0);
+        if reads_all
+            && meter.is_timed()
+            && source.as_view().is_some()
+            && matches!(policies, DocumentAccess::Open)
+            && !collection.full_scans_forbidden
+        {
+            scan.use_column_cache(scanned, request, &access, entries)?;
+        }
+        Ok(scan)
+    }
+
+    /// Switches to the column cache if that is cheaper than `access`, which has about `entries` if
+    /// it is an index scan. A full scan that cannot switch fills the cache instead.
+    fn use_column_cache(
+        &mut self,
+        scanned: ScannedTable<'_>,
+        request: &ScanRequest<'_>,
+        access: &PlannedAccess,
+        entries: usize,
+    ) -> Result<(), ScanError> {
+        let index_scan = match access {
+            PlannedAccess::Ids(by_id) if !by_id.bounded && !by_id.reverse => None,
+            PlannedAccess::Index(scan)
+                if entries >= REPLACED_ENTRIES_MIN && self.ordered_keys == 0 =>
+            {
+                Some(scan)
+            }
+            _ => return Ok(()),
+        };
+        let statistics = MeteredStatistics::new(scanned.source, scanned.collection);
+        let row_count = statistics.count_table_rows()? as usize;
+        let is_index_cheaper = index_scan.is_some_and(|scan| {
+            let fetches_one_range = scan.ranges.len() == 1 && !scan.index_only;
+            let cost =
+                if fetches_one_range { CACHED_ROWS_PER_FETCH } else { CACHED_ROWS_PER_ENTRY };
+            entries < row_count / cost
+        });
+        if row_count < CACHED_ROWS_MIN || is_index_cheaper {
+            return Ok(());
+        }
+        let filter = &self.selection.filter;
+        let conditions = if filter.conditions.is_empty() {
+            Some(Vec::new())
+        } else {
+            ColumnCondition::replace_filter(scanned.table, filter, request.conditions)
+        };
+        let Some((decoder, conditions)) = self.selection.decoder.as_ref().zip(conditions) else {
+            return Ok(());
+        };
+        let planned_rows = if index_scan.is_some() { entries } else { row_count };
+        let writes_max = planned_rows / ROWS_PER_UNCACHED_WRITE;
+        if let Some(cached) = CachedScan::open(scanned, &decoder.columns, conditions, writes_max) {
+            self.keys = RemainingKeys::Cached(cached);
+            if index_scan.is_some() {
+                self.path = ScanPath { access: CACHE_SCAN, index: None };
+            }
+        } else if index_scan.is_none() && request.columns.is_some() {
+            // A scan of whole rows is usually an export, which is not repeated soon.
+            self.fill = CacheFill::begin(scanned, row_count);
+        }
+        Ok(())
     }
 
     /// The scan of one document, which needs neither a filter nor the planner.
@@ -212,6 +298,7 @@ impl TableScan {
             examined: 0,
             matched: 0,
             lease: MemoryLease::default(),
+            fill: None,
         }
     }
 
@@ -239,9 +326,11 @@ impl TableScan {
         self.refill_run(scanned, meter)?;
         let mut page = PageReader::new(scanned, &mut self.selection, rows_wanted, meter);
         page.key_filters = &request.key_filters;
+        page.fill = self.fill.take();
         let is_complete = match &mut self.keys {
             RemainingKeys::Ids(ids) => page.read_ids(ids),
             RemainingKeys::Parallel(scan) => scan.read_page(scanned, &mut page),
+            RemainingKeys::Cached(scan) => scan.read_page(scanned.table, &mut page),
             // The walk can have more keys after this run.
             RemainingKeys::SortedRuns { run, .. } if !run.is_empty() => {
                 page.read_ids(run).map(|_| false)
@@ -254,12 +343,18 @@ impl TableScan {
         let (examined, rows) = (page.examined as u64, std::mem::take(&mut page.rows));
         let bytes = Some(page.row_bytes);
         self.matched += (rows.len() + page.excluded) as u64;
+        match (page.fill.take(), &is_complete) {
+            (Some(fill), Ok(true)) => fill.finish(),
+            (fill, Ok(false)) => self.fill = fill,
+            _ => {}
+        }
         drop(page);
         let was_short = self.examined < SERIAL_ROWS_MAX;
         self.examined += examined;
         if was_short
             && self.examined >= SERIAL_ROWS_MAX
             && meter.is_timed()
+            && self.fill.is_none()
             && let RemainingKeys::Walk(walk) = &self.keys
             && let Some(scan) = ParallelScan::try_from_walk(scanned, walk, &self.selection)
         {
@@ -292,7 +387,7 @@ impl TableScan {
     }
 
     fn suggest_index(&self, scanned: ScannedTable<'_>) -> Option<IndexAdvice> {
-        if self.examined < ADVISED_ROWS_MIN {
+        if self.examined < ADVISED_ROWS_MIN || self.path.access == CACHE_SCAN {
             return None;
         }
         let scan = MeasuredScan {

@@ -3,11 +3,12 @@
 //!
 //! `planning` turns a request into a query, `cursor` keeps the scan between pages, `key_walk` and
 //! `gather` produce its keys, and `page` and `columns` turn those into rows. `parallel` and
-//! `prefetch` let other threads help with a large scan.
+//! `prefetch` let other threads help with a large scan, and `column_cache` serves repeated ones.
 //!
 //! On the leader, a scan also sees *changed* documents, which are not applied yet: *pending* ones
 //! from earlier commands, and *staged* ones from the running command.
 
+mod column_cache;
 mod column_tests;
 mod columns;
 mod cursor;
@@ -272,7 +273,7 @@ pub(crate) fn estimate_rows(
 ) -> Result<Option<usize>, ScanError> {
     let Some(scanned) = open_table(source, table, access) else { return Ok(Some(0)) };
     let query = scanned.build_query(request, access, meter)?;
-    let path = scanned.choose_access(&query, None, meter)?;
+    let path = scanned.choose_access(&query, None, meter)?.access;
     if scanned.forbids(&path) {
         return Ok(None);
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use aerodb_proto::ColumnChange;
 use aerodb_sql::{KeyFilter, SqlMeter, SqlValue, StoredRow};
 
+use super::column_cache::{CacheFill, CachedRow};
 use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP, decode_row, has_exact_types};
 use super::key_walk::{KeyWalk, WalkedKey, parse_id};
 use super::planning::ScannedTable;
@@ -80,6 +81,8 @@ pub(super) struct PageReader<'a> {
     /// The number of rows that met the conditions, but that `key_filters` excluded.
     pub(super) excluded: usize,
     pub(super) row_bytes: usize,
+    /// Receives every row of a scan by ID.
+    pub(super) fill: Option<Box<CacheFill>>,
 }
 
 impl<'a> PageReader<'a> {
@@ -105,6 +108,7 @@ impl<'a> PageReader<'a> {
             key_filters: &[],
             excluded: 0,
             row_bytes: 0,
+            fill: None,
         }
     }
 
@@ -198,6 +202,25 @@ impl<'a> PageReader<'a> {
         Ok(rows.verdicts.is_empty())
     }
 
+    /// Counts rows that were tested in the column cache.
+    pub(super) fn count_cached_rows(&mut self, count: usize) -> Result<(), ScanError> {
+        self.examined += count;
+        self.meter.count_read_rows(count as u64)?;
+        Ok(self.meter.spend(count)?)
+    }
+
+    pub(super) fn add_cached_row(
+        &mut self,
+        id: &str,
+        cells: CachedRow<'_>,
+    ) -> Result<(), ScanError> {
+        let table = self.scanned.table;
+        match self.decoder.as_mut().and_then(|decoder| decoder.decode_cached(table, id, cells)) {
+            Some(row) => self.add_row(row),
+            None => self.fetch_alone(id),
+        }
+    }
+
     #[inline]
     fn visit_record(
         &mut self,
@@ -211,6 +234,11 @@ impl<'a> PageReader<'a> {
         // Apply the column changes made since the document was written.
         let upgraded = upgrade_body(changes, record.revision, body)?;
         let body = upgraded.as_ref().map_or(body, RecordBody::view);
+        if let Some(fill) = &mut self.fill
+            && fill.push_row(self.scanned.table, id, body).is_none()
+        {
+            self.fill = None;
+        }
         self.visit_document(id, body, false)
     }
 
@@ -229,7 +257,7 @@ impl<'a> PageReader<'a> {
     }
 
     /// Fetches the queued documents and then `id`, which is checked against the whole filter.
-    fn fetch_alone(&mut self, id: &str) -> Result<(), ScanError> {
+    pub(super) fn fetch_alone(&mut self, id: &str) -> Result<(), ScanError> {
         self.fetch_batch(false)?;
         self.push_key(id.as_bytes());
         self.fetch_batch(true)

@@ -19,7 +19,7 @@ use crate::document::order::{SortDirection, SortKey, SortOrder, StringOrder};
 use crate::query::sql::narrowing::{StoredField, narrow_conditions};
 use crate::query::view::ListQuery;
 use crate::query::view::plan::{
-    ALL, MergeKind, PlanReader, PlannedAccess, QueryPlanner, remove_implied,
+    ALL, AccessPlan, MergeKind, PlanReader, PlannedAccess, QueryPlanner, remove_implied,
 };
 
 /// How `EXPLAIN` shows a scan of known IDs.
@@ -118,7 +118,7 @@ impl ScannedTable<'_> {
         query: &ListQuery,
         columns: Option<&[&str]>,
         meter: &mut SqlMeter,
-    ) -> Result<PlannedAccess, ScanError> {
+    ) -> Result<AccessPlan, ScanError> {
         let statistics = MeteredStatistics::new(self.source, self.collection);
         let planner = QueryPlanner {
             collection: self.collection,
@@ -129,9 +129,9 @@ impl ScannedTable<'_> {
             rounds: statistics.list_rounds(query.limit < ALL && query.order.keys().is_empty()),
             explains: false,
         };
-        let access = planner.choose_plan()?.access;
+        let plan = planner.choose_plan()?;
         meter.spend(statistics.steps.get())?;
-        Ok(access)
+        Ok(plan)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::document::json::{Value, convert_cell};
 use crate::document::query_error::QueryError;
 use crate::document::sql_values::{StoredForm, read_value};
 use crate::storage::state::row_cell::RowCell;
-use crate::testing::{count_allocations, create_index, insert, sign_in};
+use crate::testing::{count_allocations, create_index, delete, insert, patch, sign_in};
 
 /// Several pages, so that rows are reused.
 const ROWS: usize = 1_500;
@@ -154,6 +154,51 @@ fn parallel_and_serial_scans_give_equal_results() {
     // Without helpers the scan is still split, so check separately that its parts are complete.
     let numbers: Vec<_> = (0..6 * ROWS).map(|n| [n]).collect();
     assert_eq!(query(&leader, "select n from c"), json!(numbers).to_string());
+}
+
+#[test]
+fn cached_columns_give_the_rows_of_the_store() {
+    // The first has no cache.
+    let mut leaders = [0, 64 << 20].map(|derived_cache_bytes_max| {
+        let mut leader = create_sales(Limits { derived_cache_bytes_max, ..Limits::default() });
+        accept(&mut leader, &create_index("c", r#"{"name":"by_n","fields":["n"]}"#));
+        leader.build(ROWS);
+        add_sales(&mut leader, ROWS..7 * ROWS);
+        leader
+    });
+    let compare = |leaders: &[TestLeader; 2]| {
+        for source in [
+            "select id, n, price, day, note, quote, tags from c",
+            "select id from c where day > '2026-03-15' and day <= '2026-05-15' and flag <> '1'",
+            "select n from c where note is null or price < 2 and (id = 'r05001' or quote <> 'x')",
+            "select count(*), sum(price) from c where n >= 4000 and n < 5500",
+            "select sum(a.n) from c a join c b on b.day = a.day where b.n % 9000 = 1",
+        ] {
+            let expected = query(&leaders[0], source);
+            assert!(expected.starts_with("[["), "{source}: {expected}");
+            assert!(query(&leaders[1], source) == expected, "{source}");
+        }
+    };
+    compare(&leaders);
+    let total = "select count(*), sum(n), sum(price) from c";
+    let old_total = query(&leaders[0], total);
+    let old_view = leaders[1].node.view();
+    for leader in &mut leaders {
+        accept(leader, &delete("c", "r00000"));
+        accept(leader, &delete("c", "r04096"));
+        accept(leader, &patch("c", "r04095", r#"{"n":1,"day":"2026-12-15"}"#));
+        accept(leader, &patch("c", "r09000", r#"{"n":4500,"day":"2026-04-15"}"#));
+        add_sales(leader, 7 * ROWS..7 * ROWS + 5);
+    }
+    compare(&leaders);
+
+    let is_cancelled = &|| false;
+    let context =
+        SqlReadContext { who: &Principal::Service, now_ms: START_MS, seed: [7; 32], is_cancelled };
+    assert_eq!(show(&old_view.run_sql(&statement(total), &context).unwrap()), old_total);
+    let figures = leaders[1].node.engine().figures();
+    assert!(figures.contains(&("derived_cache_builds", 1.0)), "{figures:?}");
+    assert!(!figures.contains(&("derived_cache_hits", 0.0)), "{figures:?}");
 }
 
 #[test]

@@ -1,0 +1,148 @@
+//! Copies the rows of a full scan into the column cache. It takes all columns that fit, because
+//! reading the rows again for another column would cost more than copying it.
+
+use std::sync::Arc;
+
+use self_cell::self_cell;
+
+use super::chunk::{ColumnChunk, RowGroup};
+use super::{CachedTable, CellLayout};
+use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
+use crate::query::derived_cache::{DerivedCache, SegmentBuild, SegmentLookup, encode_rows_prefix};
+use crate::query::sql::scan::members::ColumnLocator;
+use crate::query::sql::scan::planning::ScannedTable;
+use crate::storage::state::body::BodyView;
+use crate::storage::state::row_cell::RowCell;
+
+/// The rows of a full group.
+const GROUP_ROWS: usize = 4_096;
+/// A column with a larger cell is not cached.
+const CELL_BYTES_MAX: usize = 512;
+/// The memory of an unfinished group is measured after this many rows.
+const MEASURED_ROWS: usize = 64;
+
+self_cell!(
+    /// A build together with the cache that it borrows from.
+    struct OwnedBuild {
+        owner: Arc<DerivedCache>,
+        #[not_covariant]
+        dependent: SegmentBuild,
+    }
+);
+
+/// A table that is being cached. Dropping it discards the rows.
+pub(in crate::query::sql::scan) struct CacheFill {
+    build: OwnedBuild,
+    cached: CachedTable,
+    /// The group that receives rows.
+    open: RowGroup,
+    locator: ColumnLocator,
+    /// The average size of a group with which the whole table fits.
+    group_bytes_max: usize,
+    /// The size of the groups in `cached`, and the latest measurement of `open`.
+    closed_bytes: usize,
+    open_bytes: usize,
+}
+
+impl CacheFill {
+    /// Returns `None` if the table is cached already, is being cached, or cannot be.
+    pub(in crate::query::sql::scan) fn begin(
+        scanned: ScannedTable<'_>,
+        row_count: usize,
+    ) -> Option<Box<Self>> {
+        let view = scanned.source.as_view()?;
+        let cache = view.find_column_cache(scanned.collection.id)?;
+        let prefix = encode_rows_prefix(scanned.collection.id);
+        let revision = view.revision();
+        let build = OwnedBuild::try_new(cache.clone(), |cache| {
+            match cache.look_up::<CachedTable>(&prefix, revision) {
+                SegmentLookup::Miss(build) if build.will_be_cached() => Ok(build),
+                _ => Err(()),
+            }
+        })
+        .ok()?;
+        let layout = CellLayout::new(scanned);
+        let has_column: Vec<bool> = layout.fields.iter().map(|field| field != ID_FIELD).collect();
+        // The open group needs space too, and takes several times as much as a closed one.
+        let group_count = row_count.div_ceil(GROUP_ROWS) + 4;
+        Some(Box::new(Self {
+            build,
+            open: open_group(&has_column),
+            cached: CachedTable { layout, has_column, groups: Vec::new() },
+            locator: ColumnLocator::default(),
+            group_bytes_max: cache.segment_bytes_max() / group_count,
+            closed_bytes: 0,
+            open_bytes: 0,
+        }))
+    }
+
+    /// Adds the next row. After `None`, the fill must be dropped.
+    pub(in crate::query::sql::scan) fn push_row(
+        &mut self,
+        table: &MappedTable,
+        id: &str,
+        body: BodyView<'_>,
+    ) -> Option<()> {
+        self.locator.begin_document(table, &body);
+        self.open.ids.cells.push(Some(RowCell::Text(id.as_bytes())));
+        for at in 0..table.columns.len() {
+            let Some(chunk) = &mut self.open.columns[at] else { continue };
+            match self.locator.find_cell(table, &body, at)? {
+                Some(RowCell::Text(it) | RowCell::Json(it)) if it.len() > CELL_BYTES_MAX => {
+                    self.remove_column(at)?;
+                }
+                cell => chunk.cells.push(cell),
+            }
+        }
+        if self.open.count_rows() == GROUP_ROWS {
+            self.close_group();
+            while self.closed_bytes > self.group_bytes_max * self.cached.groups.len() {
+                let widest = self.find_widest_column()?;
+                self.remove_column(widest)?;
+            }
+        }
+        if self.open.count_rows().is_multiple_of(MEASURED_ROWS) {
+            self.open_bytes = self.open.count_bytes();
+        }
+        let bytes = self.closed_bytes + self.open_bytes;
+        self.build.with_dependent_mut(|_, build| build.grow(bytes)).then_some(())
+    }
+
+    /// Caches the table. All its rows must have been added.
+    pub(in crate::query::sql::scan) fn finish(mut self) {
+        self.close_group();
+        let Self { mut build, cached, closed_bytes, .. } = self;
+        build.with_dependent_mut(move |_, build| {
+            build.store(cached, closed_bytes);
+        });
+    }
+
+    fn close_group(&mut self) {
+        let mut group = std::mem::replace(&mut self.open, open_group(&self.cached.has_column));
+        group.ids.cells.shrink_to_fit();
+        group.columns.iter_mut().flatten().for_each(ColumnChunk::compress);
+        self.closed_bytes += group.count_bytes();
+        self.cached.groups.push(group);
+    }
+
+    fn find_widest_column(&self) -> Option<usize> {
+        let columns = self.cached.groups.last()?.columns.iter().enumerate();
+        let sizes = columns.filter_map(|(at, chunk)| Some((chunk.as_ref()?.count_bytes(), at)));
+        sizes.max().map(|(_, at)| at)
+    }
+
+    /// Returns `None` if no column is left.
+    fn remove_column(&mut self, at: usize) -> Option<()> {
+        self.cached.has_column[at] = false;
+        self.open.columns[at] = None;
+        for group in &mut self.cached.groups {
+            self.closed_bytes -= group.columns[at].take().map_or(0, |chunk| chunk.count_bytes());
+        }
+        self.cached.has_column.contains(&true).then_some(())
+    }
+}
+
+fn open_group(has_column: &[bool]) -> RowGroup {
+    let columns = has_column.iter().map(|is_cached| is_cached.then(ColumnChunk::default));
+    RowGroup { ids: ColumnChunk::default(), columns: columns.collect() }
+}

@@ -1,0 +1,41 @@
+//! Keeps the cells of a large table by column, as a segment of the derived cache.
+//!
+//! A full scan copies the rows that it reads (`fill`) into row groups (`chunk`). Later scans test
+//! one column of a group at a time (`selection`), and decode the rows that pass (`reader`). The
+//! segment's tail names the rows that have been written since, which are read from the snapshot.
+
+mod chunk;
+mod fill;
+mod reader;
+mod selection;
+
+use aerodb_proto::ColumnChange;
+
+use self::chunk::RowGroup;
+pub(super) use self::fill::CacheFill;
+pub(super) use self::reader::{CachedRow, CachedScan};
+use super::planning::ScannedTable;
+
+/// The rows of a table at one revision, in the order of their IDs.
+struct CachedTable {
+    layout: CellLayout,
+    /// Whether each column is present.
+    has_column: Vec<bool>,
+    groups: Vec<RowGroup>,
+}
+
+/// The definitions that determine the cells of a stored row. Cells do not depend on column types.
+#[derive(PartialEq)]
+struct CellLayout {
+    fields: Vec<String>,
+    changes: Vec<ColumnChange>,
+}
+
+impl CellLayout {
+    fn new(scanned: ScannedTable<'_>) -> Self {
+        Self {
+            fields: scanned.table.columns.iter().map(|column| column.field.clone()).collect(),
+            changes: scanned.source.catalog().column_changes(scanned.collection.id).to_vec(),
+        }
+    }
+}

@@ -466,7 +466,7 @@ impl StateView {
         Ok(self.pins.get_or_init(|| pins))
     }
 
-    /// The cache for the columns of `collection`, unless uncommitted changes affect this view of it.
+    /// The cache for the columns of `collection`, unless uncommitted changes affect this view.
     pub(crate) fn find_column_cache(&self, collection: u32) -> Option<&Arc<DerivedCache>> {
         let is_settled = self.find_marked_read(collection).is_none() && !self.has_planned_catalog();
         is_settled.then_some(&self.derived_cache)

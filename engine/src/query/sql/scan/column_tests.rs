@@ -72,6 +72,19 @@ impl ColumnCondition {
         builder.build_all(conditions)
     }
 
+    /// Translates all `conditions`, if they are simple tests.
+    pub(super) fn from_tests(
+        table: &MappedTable,
+        conditions: &[ScanCondition<'_>],
+    ) -> Option<Vec<Self>> {
+        let mut built = Vec::with_capacity(conditions.len());
+        for (position, condition) in conditions.iter().enumerate() {
+            let ScanCondition::Test(test) = condition else { return None };
+            built.push(Self::Test(ColumnTest::new(table, test)?, position));
+        }
+        (built.len() <= CONDITIONS_MAX).then_some(built)
+    }
+
     /// Whether all `conditions` hold. Returns `None` as soon as `accepts` does.
     pub(super) fn test_all(
         conditions: &[Self],

@@ -43,11 +43,14 @@ const CACHED_ROWS_MIN: usize = 10_000;
 const REPLACED_ENTRIES_MIN: usize = 1_000;
 /// The cached rows that are tested for one range in the time that fetching a row by an index takes.
 const CACHED_ROWS_PER_FETCH: usize = 128;
-/// Replaces that if the index scan fetches no rows, or has several ranges, which are slower to test.
+/// Replaces that if the index scan fetches no rows, or has several ranges, which test slowly.
 const CACHED_ROWS_PER_ENTRY: usize = 32;
 /// The column cache is used only while it lacks at most one write for this many rows of the planned
 /// scan, because each written row is fetched singly.
 const ROWS_PER_UNCACHED_WRITE: usize = 8;
+/// The rows that a call reads before its lookups use the column cache, whose lock would slow down
+/// short statements.
+const UNCACHED_LOOKUP_ROWS: u64 = 1_024;
 /// How `EXPLAIN` shows a scan of the column cache that has replaced an index scan.
 const CACHE_SCAN: &str = "column cache scan";
 
@@ -59,7 +62,7 @@ enum RemainingKeys {
     Walk(KeyWalk),
     /// A long range of IDs, which other threads help to read.
     Parallel(ParallelScan),
-    /// All rows, from the column cache.
+    /// Rows of the column cache.
     Cached(Box<CachedScan>),
     /// An index scan whose order does not matter. Once it proves long, it sorts a *run* of IDs
     /// before it fetches their documents. In index order, a table that is larger than the cache
@@ -109,7 +112,29 @@ impl TableScan {
             && let Some(id) = scanned.find_single_id(request)
         {
             meter.spend(request.conditions[0].count_bytes() / DECODED_BYTES_PER_STEP)?;
-            return Ok(Self::look_up(id, decoder));
+            return Ok(Self::look_up(
+                RemainingKeys::Ids(vec![id.into_bytes()]),
+                ID_LOOKUP,
+                decoder,
+            ));
+        }
+        let can_use_cache = meter.is_timed()
+            && source.as_view().is_some()
+            && matches!(policies, DocumentAccess::Open)
+            && !collection.full_scans_forbidden;
+        if can_use_cache
+            && meter.read_rows() >= UNCACHED_LOOKUP_ROWS
+            && request.order.is_none()
+            && let Some(cached) =
+                decoder.as_ref().and_then(|it| CachedScan::look_up(scanned, &it.columns, request))
+        {
+            let needs_filter = cached.has_changes();
+            let mut scan = Self::look_up(RemainingKeys::Cached(cached), CACHE_SCAN, decoder);
+            if needs_filter {
+                let query = scanned.build_query(request, policies, meter)?;
+                scan.selection.filter = query.filter.unwrap_or_default();
+            }
+            return Ok(scan);
         }
         let mut query = scanned.build_query(request, policies, meter)?;
         query.order = request.order.map(|it| scanned.translate_order(it)).unwrap_or_default();
@@ -216,12 +241,7 @@ impl TableScan {
         };
         // A limit does not stop a scan whose rows must be sorted first.
         let reads_all = request.limit.is_none() || (order_by_len > 0 && ordered_keys == 0);
-        if reads_all
-            && meter.is_timed()
-            && source.as_view().is_some()
-            && matches!(policies, DocumentAccess::Open)
-            && !collection.full_scans_forbidden
-        {
+        if reads_all && can_use_cache {
             scan.use_column_cache(scanned, request, &access, entries)?;
         }
         Ok(scan)
@@ -279,10 +299,10 @@ impl TableScan {
         Ok(())
     }
 
-    /// The scan of one document, which needs neither a filter nor the planner.
-    fn look_up(id: String, decoder: Option<ColumnDecoder>) -> Self {
+    /// A scan that needs no planner.
+    fn look_up(keys: RemainingKeys, access: &'static str, decoder: Option<ColumnDecoder>) -> Self {
         Self {
-            keys: RemainingKeys::Ids(vec![id.into_bytes()]),
+            keys,
             selection: RowSelection {
                 filter: Filter::default(),
                 residual: Filter::default(),
@@ -290,7 +310,7 @@ impl TableScan {
                 changed_ids: BTreeSet::new(),
             },
             is_index_only: false,
-            path: ScanPath { access: ID_LOOKUP, index: None },
+            path: ScanPath { access, index: None },
             ordered_keys: 0,
             rows_allowed: usize::MAX,
             order: SortOrder::default(),

@@ -168,11 +168,14 @@ fn cached_columns_give_the_rows_of_the_store() {
     });
     let compare = |leaders: &[TestLeader; 2]| {
         for source in [
-            "select id, n, price, day, note, quote, tags from c",
+            "select id, n, price, day, note, quote, tags from c where n % 3 <> 2",
             "select id from c where day > '2026-03-15' and day <= '2026-05-15' and flag <> '1'",
             "select n from c where note is null or price < 2 and (id = 'r05001' or quote <> 'x')",
             "select count(*), sum(price) from c where n >= 4000 and n < 5500",
             "select sum(a.n) from c a join c b on b.day = a.day where b.n % 9000 = 1",
+            "select sum(b.price) from c a left join c b on b.n = a.n * 3 where a.n % 20 = 0",
+            "select (select sum(price) from c where n = a.n + 1 and flag <> '0') from c a
+             where a.n % 89 = 0",
         ] {
             let expected = query(&leaders[0], source);
             assert!(expected.starts_with("[["), "{source}: {expected}");

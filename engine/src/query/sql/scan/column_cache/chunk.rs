@@ -54,6 +54,12 @@ pub(super) struct ColumnChunk {
 }
 
 impl ColumnChunk {
+    /// The position of a row's cell in the dictionary, if there is one.
+    #[inline]
+    pub(super) fn find_code(&self, row: usize) -> Option<usize> {
+        self.codes.as_ref().map(|codes| usize::from(codes[row]))
+    }
+
     /// Applies the dictionary encoding if it fits. No cell can be added afterwards.
     pub(super) fn compress(&mut self) {
         if let CellList::Tagged(cells) = &self.cells
@@ -267,7 +273,7 @@ mod tests {
                 }
                 chunk.compress();
                 for (row, cell) in cells.into_iter().enumerate() {
-                    let position = chunk.codes.as_ref().map_or(row, |it| usize::from(it[row]));
+                    let position = chunk.find_code(row).unwrap_or(row);
                     assert_eq!(chunk.cells.get(position), cell);
                 }
             }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use self_cell::self_cell;
 
 use super::chunk::{ColumnChunk, RowGroup};
-use super::{CachedTable, CellLayout};
+use super::key_index::{KeyColumn, KeyIndex};
+use super::{CachedTable, CellLayout, GROUP_ROWS};
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
 use crate::query::derived_cache::{DerivedCache, SegmentBuild, SegmentLookup, encode_rows_prefix};
 use crate::query::sql::scan::members::ColumnLocator;
@@ -14,8 +15,6 @@ use crate::query::sql::scan::planning::ScannedTable;
 use crate::storage::state::body::BodyView;
 use crate::storage::state::row_cell::RowCell;
 
-/// The rows of a full group.
-const GROUP_ROWS: usize = 4_096;
 /// A column with a larger cell is not cached.
 const CELL_BYTES_MAX: usize = 512;
 /// The memory of an unfinished group is measured after this many rows.
@@ -37,6 +36,7 @@ pub(in crate::query::sql::scan) struct CacheFill {
     /// The group that receives rows.
     open: RowGroup,
     locator: ColumnLocator,
+    key_columns: Vec<KeyColumn>,
     /// The average size of a group with which the whole table fits.
     group_bytes_max: usize,
     /// The size of the groups in `cached`, and the latest measurement of `open`.
@@ -68,7 +68,8 @@ impl CacheFill {
         Some(Box::new(Self {
             build,
             open: open_group(&has_column),
-            cached: CachedTable { layout, has_column, groups: Vec::new() },
+            cached: CachedTable { layout, has_column, groups: Vec::new(), key_indexes: Vec::new() },
+            key_columns: list_key_columns(scanned),
             locator: ColumnLocator::default(),
             group_bytes_max: cache.segment_bytes_max() / group_count,
             closed_bytes: 0,
@@ -111,7 +112,18 @@ impl CacheFill {
     /// Caches the table. All its rows must have been added.
     pub(in crate::query::sql::scan) fn finish(mut self) {
         self.close_group();
-        let Self { mut build, cached, closed_bytes, .. } = self;
+        let Self { mut build, mut cached, mut closed_bytes, key_columns, .. } = self;
+        let bytes_max = build.borrow_owner().segment_bytes_max();
+        for key in key_columns {
+            let bytes = closed_bytes + KeyIndex::measure(cached.groups.len());
+            if bytes <= bytes_max
+                && build.with_dependent_mut(|_, build| build.grow(bytes))
+                && let Some(index) = KeyIndex::build(&cached.groups, key)
+            {
+                cached.key_indexes.push(index);
+                closed_bytes = bytes;
+            }
+        }
         build.with_dependent_mut(move |_, build| {
             build.store(cached, closed_bytes);
         });
@@ -140,6 +152,20 @@ impl CacheFill {
         }
         self.cached.has_column.contains(&true).then_some(())
     }
+}
+
+fn list_key_columns(scanned: ScannedTable<'_>) -> Vec<KeyColumn> {
+    let mut keys: Vec<KeyColumn> = Vec::new();
+    for index in scanned.source.catalog().indexes(scanned.collection.id) {
+        if let Some(first) = index.fields.first()
+            && let [segment] = first.path.segments()
+            && let Some(column) = scanned.table.find_stored_column(segment.name().as_bytes(), 0)
+            && keys.iter().all(|key| key.column != column)
+        {
+            keys.push(KeyColumn { column, index_id: index.definition.id });
+        }
+    }
+    keys
 }
 
 fn open_group(has_column: &[bool]) -> RowGroup {

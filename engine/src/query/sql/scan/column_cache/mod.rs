@@ -3,9 +3,11 @@
 //! A full scan copies the rows that it reads (`fill`) into row groups (`chunk`). Later scans test
 //! one column of a group at a time (`selection`), and decode the rows that pass (`reader`). The
 //! segment's tail names the rows that have been written since, which are read from the snapshot.
+//! The lookups of joins and subqueries find their rows through `key_index`.
 
 mod chunk;
 mod fill;
+mod key_index;
 mod reader;
 mod selection;
 
@@ -13,8 +15,12 @@ use aerodb_proto::ColumnChange;
 
 use self::chunk::RowGroup;
 pub(super) use self::fill::CacheFill;
+use self::key_index::KeyIndex;
 pub(super) use self::reader::{CachedRow, CachedScan};
 use super::planning::ScannedTable;
+
+/// The rows of each group but the last.
+const GROUP_ROWS: usize = 4_096;
 
 /// The rows of a table at one revision, in the order of their IDs.
 struct CachedTable {
@@ -22,10 +28,10 @@ struct CachedTable {
     /// Whether each column is present.
     has_column: Vec<bool>,
     groups: Vec<RowGroup>,
+    key_indexes: Vec<KeyIndex>,
 }
 
 /// The definitions that determine the cells of a stored row. Cells do not depend on column types.
-#[derive(PartialEq)]
 struct CellLayout {
     fields: Vec<String>,
     changes: Vec<ColumnChange>,
@@ -37,5 +43,10 @@ impl CellLayout {
             fields: scanned.table.columns.iter().map(|column| column.field.clone()).collect(),
             changes: scanned.source.catalog().column_changes(scanned.collection.id).to_vec(),
         }
+    }
+
+    fn applies_to(&self, scanned: ScannedTable<'_>) -> bool {
+        self.fields.iter().eq(scanned.table.columns.iter().map(|column| &column.field))
+            && self.changes == scanned.source.catalog().column_changes(scanned.collection.id)
     }
 }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::{ConversionCharge, SqlValue};
+use aerodb_sql::{ConversionCharge, ScanRequest, SqlValue};
 
 use super::chunk::RowGroup;
+use super::key_index::find_keys;
 use super::selection::{GroupSelector, is_number_range};
-use super::{CachedTable, CellLayout};
+use super::{CachedTable, GROUP_ROWS};
 use crate::catalog::sql::packed_rows::CellDecoder;
 use crate::catalog::sql::tables::MappedTable;
 use crate::query::derived_cache::{ChargedSegment, EntryChange, SegmentRead, encode_rows_prefix};
@@ -16,6 +17,16 @@ use crate::query::sql::scan::key_walk::parse_id;
 use crate::query::sql::scan::page::PageReader;
 use crate::query::sql::scan::planning::ScannedTable;
 
+/// A lookup that finds more rows for each key is left to the planner if it has a limit, or further
+/// conditions, which another index may serve.
+const ROWS_PER_KEY_MAX: usize = 128;
+/// The maximum number of rows that any lookup finds.
+const LOOKUP_ROWS_MAX: usize = 65_536;
+/// A lookup fetches every written row, so the cache may lack only this many writes for each key.
+const WRITES_PER_KEY_MAX: usize = 2;
+/// With fewer selected rows in a group, keeping its decoded dictionary entries does not pay.
+const DICTIONARY_ROWS_MIN: usize = 32;
+
 /// A scan of the column cache.
 pub(in crate::query::sql::scan) struct CachedScan {
     cached: Arc<ChargedSegment<CachedTable>>,
@@ -23,11 +34,14 @@ pub(in crate::query::sql::scan) struct CachedScan {
     changes: Vec<EntryChange>,
     conditions: Vec<ColumnCondition>,
     decoder: CellDecoder,
+    /// In a lookup, the numbers of the rows in later groups that it tests. The next one is last.
+    candidates: Option<Vec<u32>>,
     /// The position of the group after the current one.
     next_group: usize,
     /// The unread rows of the current group that can match. The next one is last.
     selected: Vec<usize>,
     /// The dictionary entries of the current group that have been decoded, by column and code.
+    /// Empty if they are not kept.
     dictionaries: Vec<Vec<Option<SqlValue>>>,
 }
 
@@ -44,9 +58,7 @@ impl CachedScan {
         let prefix = encode_rows_prefix(scanned.collection.id);
         let SegmentRead { base: cached, mut changes } =
             cache.find_built::<CachedTable>(&prefix, view.revision(), writes_max)?;
-        if cached.layout != CellLayout::new(scanned)
-            || !columns.iter().all(|at| cached.has_column[*at])
-        {
+        if !cached.layout.applies_to(scanned) || !columns.iter().all(|at| cached.has_column[*at]) {
             return None;
         }
         changes.reverse();
@@ -56,10 +68,41 @@ impl CachedScan {
             changes,
             conditions,
             decoder: CellDecoder::new(),
+            candidates: None,
             next_group: 0,
             selected: Vec::new(),
-            dictionaries: vec![Vec::new(); scanned.table.columns.len()],
+            dictionaries: Vec::new(),
         }))
+    }
+
+    /// Like [`Self::open`], if a condition of `request` has keys that few cached rows have.
+    pub(in crate::query::sql::scan) fn look_up(
+        scanned: ScannedTable<'_>,
+        columns: &[usize],
+        request: &ScanRequest<'_>,
+    ) -> Option<Box<Self>> {
+        let conditions = request.conditions;
+        let key_count =
+            conditions.iter().filter_map(find_keys).map(|(_, keys)| keys.len()).max()?;
+        let mut scan = Self::open(scanned, columns, Vec::new(), key_count * WRITES_PER_KEY_MAX)?;
+        let (index_id, rows) = conditions.iter().find_map(|condition| {
+            let (column, keys) = find_keys(condition)?;
+            let index = scan.cached.key_indexes.iter().find(|it| it.key.column == column)?;
+            let rows_max = match conditions {
+                [_] if request.limit.is_none() => LOOKUP_ROWS_MAX,
+                _ => LOOKUP_ROWS_MAX.min(keys.len() * ROWS_PER_KEY_MAX),
+            };
+            Some((index.key.index_id, index.list_rows(keys, rows_max)?))
+        })?;
+        scan.conditions = ColumnCondition::from_tests(scanned.table, conditions)?;
+        scan.candidates = Some(rows);
+        scanned.source.index_usage().record_use(scanned.collection.id, index_id);
+        Some(scan)
+    }
+
+    /// Whether some rows will be read from the store.
+    pub(in crate::query::sql::scan) fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
     }
 
     /// Fills `page`. Returns whether the scan is complete.
@@ -82,8 +125,8 @@ impl CachedScan {
                     let cells = CachedRow { group, row, dictionaries: &mut self.dictionaries };
                     page.add_cached_row(parse_id(id)?, cells)?;
                 }
-            } else if self.next_group < self.cached.groups.len() {
-                self.select_next_group(table, page)?;
+            } else if self.enter_next_group().is_some() {
+                self.narrow_selection(table, page)?;
             } else if let Some(change) = self.changes.pop() {
                 page.fetch_alone(parse_id(&change.key)?)?;
             } else {
@@ -93,16 +136,29 @@ impl CachedScan {
         Ok(false)
     }
 
-    fn select_next_group(
+    /// Selects the rows to test in the next group. Returns `None` after the last one.
+    fn enter_next_group(&mut self) -> Option<()> {
+        if let Some(candidates) = &mut self.candidates {
+            let position = *candidates.last()? as usize / GROUP_ROWS;
+            while let Some(row) = candidates.pop_if(|row| *row as usize / GROUP_ROWS == position) {
+                self.selected.push(row as usize % GROUP_ROWS);
+            }
+            self.next_group = position + 1;
+        } else {
+            let group = self.cached.groups.get(self.next_group)?;
+            self.selected.extend(0..group.count_rows());
+            self.next_group += 1;
+        }
+        Some(())
+    }
+
+    fn narrow_selection(
         &mut self,
         table: &MappedTable,
         page: &mut PageReader<'_>,
     ) -> Result<(), ScanError> {
-        let group = &self.cached.groups[self.next_group];
-        self.next_group += 1;
-        self.dictionaries.iter_mut().for_each(Vec::clear);
-        self.selected.extend(0..group.count_rows());
-
+        let group = &self.cached.groups[self.next_group - 1];
+        let tested_count = self.selected.len();
         let mut selector = GroupSelector { table, group, decoder: &mut self.decoder };
         selector.apply_conditions(&self.conditions, &mut self.selected);
         let match_count = self.selected.len();
@@ -110,8 +166,13 @@ impl CachedScan {
             selector.apply_key_filter(filter, &mut self.selected);
         }
         self.selected.reverse();
+        self.dictionaries.clear();
+        if self.selected.len() >= DICTIONARY_ROWS_MIN {
+            self.dictionaries.resize_with(group.columns.len(), Vec::new);
+        }
         page.excluded += match_count - self.selected.len();
-        page.count_cached_rows(group.count_rows())
+        // Joins price a lookup by the rows that it reads, and rejecting one here is almost free.
+        page.count_cached_rows(if self.candidates.is_some() { match_count } else { tested_count })
     }
 }
 
@@ -135,9 +196,9 @@ impl CachedRow<'_> {
     ) -> Option<()> {
         let group = self.group;
         let chunk = group.columns[at].as_ref()?;
-        let code = chunk.codes.as_ref().map(|codes| usize::from(codes[self.row]));
-        let dictionary = &mut self.dictionaries[at];
+        let code = chunk.find_code(self.row);
         if let Some(code) = code
+            && let Some(dictionary) = self.dictionaries.get(at)
             && let Some(Some(value)) = dictionary.get(code)
         {
             target.clone_from(value);
@@ -147,7 +208,9 @@ impl CachedRow<'_> {
             Some(cell) => decoder.decode(table, at, cell, target, charge)?,
             None => decoder.values.replace_value(target, SqlValue::Null),
         }
-        if let Some(code) = code {
+        if let Some(code) = code
+            && let Some(dictionary) = self.dictionaries.get_mut(at)
+        {
             dictionary.resize(chunk.cells.count(), None);
             dictionary[code] = Some(target.clone());
         }

@@ -76,6 +76,7 @@ impl GroupSelector<'_> {
     ) {
         for condition in conditions {
             match condition {
+                _ if rows.is_empty() => return,
                 ColumnCondition::Test(test, _) => self.apply_test(test, rows),
                 ColumnCondition::AnyOf(branches) => {
                     let mut is_met = vec![false; self.group.count_rows()];
@@ -130,7 +131,7 @@ impl GroupSelector<'_> {
             !self.decoder.decode_directly(cell, column_type, &mut value) || accepts(&value)
         };
         let Some(codes) = &chunk.codes else { return retain_rows(rows, keeps) };
-        let mut verdicts: Vec<Option<bool>> = vec![None; chunk.cells.count()];
+        let mut verdicts: [Option<bool>; 1 << u8::BITS] = [None; 1 << u8::BITS];
         retain_rows(rows, |row| {
             let code = usize::from(codes[row]);
             *verdicts[code].get_or_insert_with(|| keeps(code))

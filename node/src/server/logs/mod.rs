@@ -76,6 +76,9 @@ pub(crate) fn start_with_records(
         .with(records)
         .try_init()
         .map_err(|error| UserError::failed("cannot start logging").why(error.to_string()))?;
+    if !is_unlimited.load(Ordering::Relaxed) {
+        disable_library_debug_logs();
+    }
     let usual = filter.to_owned();
     Ok(LogLevelControl::new(usual.clone(), move |filter| {
         let shown = parse(filter).map_err(|error| error.to_string())?;
@@ -86,8 +89,18 @@ pub(crate) fn start_with_records(
         if let Some(kept_level) = &kept_level {
             kept_level.reload(kept).map_err(|error| error.to_string())?;
         }
-        shown_level.reload(shown).map_err(|error| error.to_string())
+        shown_level.reload(shown).map_err(|error| error.to_string())?;
+        if !is_unlimited.load(Ordering::Relaxed) {
+            disable_library_debug_logs();
+        }
+        Ok(())
     }))
+}
+
+/// The `log` crate has one level for all targets, which each change of a filter raises to `debug`
+/// because of [`KEPT`]. `sqlparser` would then pass several lines per expression to the filters.
+fn disable_library_debug_logs() {
+    tracing::log::set_max_level(tracing::log::LevelFilter::Info);
 }
 
 /// Whether the filter lets nothing through.

@@ -68,10 +68,8 @@ pub const WRITE_BUDGET_MEMTABLES: usize = 4;
 const LAST_LEVEL_DELAY: &str = "bottommost_file_compaction_delay=3600";
 /// Higher zstd levels take longer and save at most 1% more.
 const LAST_LEVEL_ZSTD: &str = "bottommost_compression_opts={enabled=true;level=1}";
-/// Makes each memtable insertion search from the previous one, instead of from the top of the skip
-/// list, because batches are sorted. RocksDB remembers one position for each first byte of a key.
-const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.1";
-/// The same for the sorted keys of a batched lookup.
+/// Makes a batched lookup search the memtable from the previous key, instead of from the top of the
+/// skip list.
 const LOOKUP_HINTS: &str = "memtable_batch_lookup_optimization=true";
 /// The bounds on concurrent flushes and compactions, of which there is one per two cores. More
 /// would compete with the log's fsync and with requests.
@@ -165,7 +163,7 @@ impl RocksEnv {
         block.set_format_version(5);
         let mut settings = vec![LAST_LEVEL_DELAY, LAST_LEVEL_ZSTD];
         if spec.logging == WalMode::None {
-            settings.extend([INSERT_HINTS, LOOKUP_HINTS]);
+            settings.push(LOOKUP_HINTS);
         }
         let parsed = Options::default().get_options_from_string(settings.join(";"));
         let mut options = parsed.expect("the column family options must be valid");
@@ -356,7 +354,7 @@ impl KvStore for RocksStore {
         }
         // Do not enable `memtable_insert_hint_per_batch`. With a concurrent writer, RocksDB reuses
         // the hints of point keys for range deletes, which have a separate list, and loses what it
-        // inserts into the wrong list (which is fixed only for `INSERT_HINTS`:
+        // inserts into the wrong list (as it did with prefixes:
         // https://github.com/facebook/rocksdb/pull/12558).
         let mut options = WriteOptions::default();
         match self.logging {

@@ -37,6 +37,8 @@ use slots::SlotTable;
 
 /// The fixed cost of a rebuild, expressed as a number of entries scanned.
 const REBUILD_OVERHEAD_ENTRIES: usize = 64;
+/// The longest backoff between two attempts to cache a table, in full scans.
+const BACKOFF_SCANS_MAX: u64 = 64;
 
 /// The prefix of the segment with the rows of `collection`. No index has its ID.
 pub(crate) fn encode_rows_prefix(collection: u32) -> [u8; 8] {
@@ -165,8 +167,31 @@ impl DerivedCache {
         let base = slot.base.clone()?.downcast::<ChargedSegment<S>>().ok()?;
         let events = slot.read_tail(revision);
         table.hits += 1;
+        table.missed_scans.remove(&keys::doc_collection(prefix));
         drop(table);
         Some(SegmentRead { base, changes: slots::net_changes(events) })
+    }
+
+    /// Starts to cache the rows of `collection`, for a full scan that the cache could not serve.
+    /// Attempts back off exponentially until one leads to a hit. Otherwise every scan would copy a
+    /// table that is too large, is written too often, or is evicted before its next scan.
+    pub(crate) fn begin_rows_build<S: Send + Sync + 'static>(
+        &self,
+        collection: u32,
+        revision: u64,
+    ) -> Option<SegmentBuild<'_>> {
+        let mut table = self.table.lock();
+        let misses: &mut u64 = table.missed_scans.entry(collection).or_default();
+        *misses += 1;
+        let is_due = misses.is_power_of_two() || misses.is_multiple_of(BACKOFF_SCANS_MAX);
+        drop(table);
+        if !is_due {
+            return None;
+        }
+        match self.look_up::<S>(&encode_rows_prefix(collection), revision) {
+            SegmentLookup::Miss(build) if build.will_be_cached() => Some(build),
+            _ => None,
+        }
     }
 
     pub(crate) fn segment_bytes_max(&self) -> usize {
@@ -224,7 +249,9 @@ impl DerivedCache {
     /// Frees the segments of indexes that are not in `catalog`, and those of all rows, whose
     /// columns may have changed.
     pub(crate) fn retain_indexes(&self, catalog: &Catalog) {
-        self.table.lock().retain(|prefix| {
+        let mut table = self.table.lock();
+        table.missed_scans.retain(|collection, _| catalog.by_id(*collection).is_some());
+        table.retain(|prefix| {
             let Some(collection) = prefix.first_chunk::<4>() else { return false };
             let collection = u32::from_be_bytes(*collection);
             catalog.indexes(collection).iter().any(|index| {
@@ -275,9 +302,9 @@ pub(crate) struct SegmentBuild<'a> {
 }
 
 impl SegmentBuild<'_> {
-    /// Whether the segment is new enough to serve other queries.
+    /// Whether the segment is new enough to serve other queries, and its slot still exists.
     pub(crate) fn will_be_cached(&self) -> bool {
-        self.serial.is_some()
+        self.cache.table.lock().find(&self.prefix, self.serial).is_some()
     }
 
     /// Accounts for one more entry, which brought the segment to `bytes`. Returns false if the

@@ -113,6 +113,8 @@ pub(super) struct SlotTable {
     pub(super) revision: u64,
     pub(super) hits: u64,
     pub(super) builds: u64,
+    /// By collection, the full scans since its cached columns were last found. It outlives slots.
+    pub(super) missed_scans: BTreeMap<u32, u64>,
     /// The slots by key prefix. Prefixes can nest, such as the term `cart` and the prefix search
     /// `car`.
     slots: BTreeMap<Arc<[u8]>, SegmentSlot>,

@@ -144,3 +144,40 @@ fn segments_count_against_the_limit_while_they_are_held() {
     cache.clear();
     assert_eq!(cache.usage.bytes(), 0);
 }
+
+#[test]
+fn attempts_to_cache_a_table_back_off_until_a_hit() {
+    let cache = DerivedCache::new(1 << 20, 1);
+    let begin = || cache.begin_rows_build::<u8>(7, 1);
+    let attempts: Vec<u32> = (1..256).filter(|_| begin().is_some()).collect();
+    assert_eq!(attempts, [1, 2, 4, 8, 16, 32, 64, 128, 192]);
+
+    begin().unwrap().store(0_u8, 0);
+    assert!(cache.find_built::<u8>(&encode_rows_prefix(7), 1, 0).is_some());
+    cache.evict_collection(7);
+    assert!(begin().is_some());
+}
+
+#[test]
+fn a_table_has_one_build_which_notices_its_eviction() {
+    let cache = DerivedCache::new(1 << 20, 1);
+    let build = cache.begin_rows_build::<u8>(7, 1).unwrap();
+    assert!(cache.begin_rows_build::<u8>(7, 1).is_none());
+    assert!(build.will_be_cached());
+    cache.evict_collection(7);
+    assert!(!build.will_be_cached());
+}
+
+#[test]
+fn a_row_that_is_written_during_a_build_is_changed_for_later_views() {
+    let cache = DerivedCache::new(1 << 20, 1);
+    let mut build = cache.begin_rows_build::<u8>(7, 1).unwrap();
+    let mut batch = WriteBatch::new();
+    batch.delete(DOC, keys::doc(7, b"a"));
+    cache.record(&batch, 2).unwrap();
+    build.store(0_u8, 0);
+    let counts = [0, 1, 2].map(|revision| {
+        cache.find_built::<u8>(&encode_rows_prefix(7), revision, 1).map(|it| it.changes.len())
+    });
+    assert_eq!(counts, [None, Some(0), Some(1)]);
+}

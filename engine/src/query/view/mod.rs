@@ -472,6 +472,10 @@ impl StateView {
         is_settled.then_some(&self.derived_cache)
     }
 
+    pub(crate) fn query_memory_rows_max(&self) -> usize {
+        self.limits.query_memory_rows_max
+    }
+
     /// Returns the store's snapshot and the matching catalog.
     pub(crate) fn storage(&self) -> (&dyn KvSnapshot, &Catalog) {
         (&*self.snapshot, &*self.catalog)

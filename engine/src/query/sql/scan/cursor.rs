@@ -45,12 +45,12 @@ const REPLACED_ENTRIES_MIN: usize = 1_000;
 const CACHED_ROWS_PER_FETCH: usize = 128;
 /// Replaces that if the index scan fetches no rows, or has several ranges, which test slowly.
 const CACHED_ROWS_PER_ENTRY: usize = 32;
-/// The column cache is used only while it lacks at most one write for this many rows of the planned
+/// The column cache is used only while it lacks at most one write for this many rows of an index
 /// scan, because each written row is fetched singly.
 const ROWS_PER_UNCACHED_WRITE: usize = 8;
 /// The rows that a call reads before its lookups use the column cache, whose lock would slow down
 /// short statements.
-const UNCACHED_LOOKUP_ROWS: u64 = 1_024;
+const UNCACHED_LOOKUP_ROWS: usize = 1_024;
 /// How `EXPLAIN` shows a scan of the column cache that has replaced an index scan.
 const CACHE_SCAN: &str = "column cache scan";
 
@@ -123,7 +123,7 @@ impl TableScan {
             && matches!(policies, DocumentAccess::Open)
             && !collection.full_scans_forbidden;
         if can_use_cache
-            && meter.read_rows() >= UNCACHED_LOOKUP_ROWS
+            && meter.read_rows() >= cap_threshold(scanned, UNCACHED_LOOKUP_ROWS) as u64
             && request.order.is_none()
             && let Some(cached) =
                 decoder.as_ref().and_then(|it| CachedScan::look_up(scanned, &it.columns, request))
@@ -273,7 +273,7 @@ impl TableScan {
                 if fetches_one_range { CACHED_ROWS_PER_FETCH } else { CACHED_ROWS_PER_ENTRY };
             entries < row_count / cost
         });
-        if row_count < CACHED_ROWS_MIN || is_index_cheaper {
+        if row_count < cap_threshold(scanned, CACHED_ROWS_MIN) || is_index_cheaper {
             return Ok(());
         }
         let filter = &self.selection.filter;
@@ -285,8 +285,9 @@ impl TableScan {
         let Some((decoder, conditions)) = self.selection.decoder.as_ref().zip(conditions) else {
             return Ok(());
         };
-        let planned_rows = if index_scan.is_some() { entries } else { row_count };
-        let writes_max = planned_rows / ROWS_PER_UNCACHED_WRITE;
+        // A table is evicted before its writes cost as much as a full scan.
+        let writes_max =
+            if index_scan.is_some() { entries / ROWS_PER_UNCACHED_WRITE } else { usize::MAX };
         if let Some(cached) = CachedScan::open(scanned, &decoder.columns, conditions, writes_max) {
             self.keys = RemainingKeys::Cached(cached);
             if index_scan.is_some() {
@@ -346,6 +347,7 @@ impl TableScan {
         self.refill_run(scanned, meter)?;
         let mut page = PageReader::new(scanned, &mut self.selection, rows_wanted, meter);
         page.key_filters = &request.key_filters;
+        let was_serial = self.examined < SERIAL_ROWS_MAX || self.fill.is_some();
         page.fill = self.fill.take();
         let is_complete = match &mut self.keys {
             RemainingKeys::Ids(ids) => page.read_ids(ids),
@@ -369,9 +371,9 @@ impl TableScan {
             _ => {}
         }
         drop(page);
-        let was_short = self.examined < SERIAL_ROWS_MAX;
         self.examined += examined;
-        if was_short
+        if was_serial
+            && matches!(is_complete, Ok(false))
             && self.examined >= SERIAL_ROWS_MAX
             && meter.is_timed()
             && self.fill.is_none()
@@ -419,6 +421,12 @@ impl TableScan {
         };
         scan.suggest_index(scanned.source.catalog(), scanned.collection)
     }
+}
+
+/// Lowers a threshold of the column cache to `query_memory_rows_max`, so that tests reach it with
+/// small tables.
+fn cap_threshold(scanned: ScannedTable<'_>, rows: usize) -> usize {
+    scanned.source.as_view().map_or(rows, |view| rows.min(view.query_memory_rows_max()))
 }
 
 /// `filter` without its `id = value` conditions, which the ranges of a scan by ID already

@@ -9,7 +9,7 @@ use super::chunk::{ColumnChunk, RowGroup};
 use super::key_index::{KeyColumn, KeyIndex};
 use super::{CachedTable, CellLayout, GROUP_ROWS};
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
-use crate::query::derived_cache::{DerivedCache, SegmentBuild, SegmentLookup, encode_rows_prefix};
+use crate::query::derived_cache::{DerivedCache, SegmentBuild};
 use crate::query::sql::scan::members::ColumnLocator;
 use crate::query::sql::scan::planning::ScannedTable;
 use crate::storage::state::body::BodyView;
@@ -45,20 +45,16 @@ pub(in crate::query::sql::scan) struct CacheFill {
 }
 
 impl CacheFill {
-    /// Returns `None` if the table is cached already, is being cached, or cannot be.
+    /// Returns `None` if the table is cached already, is being cached, or cannot be now.
     pub(in crate::query::sql::scan) fn begin(
         scanned: ScannedTable<'_>,
         row_count: usize,
     ) -> Option<Box<Self>> {
         let view = scanned.source.as_view()?;
         let cache = view.find_column_cache(scanned.collection.id)?;
-        let prefix = encode_rows_prefix(scanned.collection.id);
         let revision = view.revision();
         let build = OwnedBuild::try_new(cache.clone(), |cache| {
-            match cache.look_up::<CachedTable>(&prefix, revision) {
-                SegmentLookup::Miss(build) if build.will_be_cached() => Ok(build),
-                _ => Err(()),
-            }
+            cache.begin_rows_build::<CachedTable>(scanned.collection.id, revision).ok_or(())
         })
         .ok()?;
         let layout = CellLayout::new(scanned);
@@ -96,6 +92,9 @@ impl CacheFill {
             }
         }
         if self.open.count_rows() == GROUP_ROWS {
+            if !self.build.with_dependent(|_, build| build.will_be_cached()) {
+                return None;
+            }
             self.close_group();
             while self.closed_bytes > self.group_bytes_max * self.cached.groups.len() {
                 let widest = self.find_widest_column()?;

@@ -69,7 +69,7 @@ impl ValueRule {
         })
     }
 
-    /// Whether the plain stored form of `value` is certain to be valid. An infinite number has none.
+    /// Whether the plain stored form of `value` is certain to be valid. Infinity has none.
     fn admits(&self, value: &SqlValue) -> bool {
         match (self, value) {
             (Self::Any, _)

@@ -1,8 +1,8 @@
 //! Empties tables for `TRUNCATE`, without firing triggers.
 //!
 //! Hidden steps clear a large table (`overlay/truncation.rs`). Otherwise, the deletion of each row
-//! is staged, within the caller's limits. That includes partitions, whose rows and index entries are
-//! interleaved with the others of their table.
+//! is staged, within the caller's limits. That includes partitions, whose rows and index entries
+//! are interleaved with the others of their table.
 //!
 //! A top-level `TRUNCATE` includes the tables that have foreign keys to its own, but keeps document
 //! collections. Their references follow their deletion rules once all tables are empty.

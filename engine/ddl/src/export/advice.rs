@@ -3,6 +3,7 @@
 
 mod open_objects;
 mod policies;
+mod upgrade;
 mod usage;
 mod views;
 
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{FullName, PlanFacts, SqlFunction, SqlResult};
 
+pub use upgrade::{UpgradeAdvice, list_upgrade_advice};
 pub use usage::NativePredicate;
 pub use views::ViewExposure;
 

@@ -4,6 +4,7 @@
 //! client `http` sends ordinary commands, and any other one has a connection. An action is SQL, or
 //! one of those in [`TestClients::act`]. One that `waits` is continued by `resume`.
 
+mod column_cache;
 mod definitions;
 mod hazards;
 mod hermitage;

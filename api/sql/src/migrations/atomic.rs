@@ -14,7 +14,9 @@ use super::super::transaction::PlannedTransaction;
 use super::super::{builds, run_planner};
 use super::below_level_11::{self, SimpleFile};
 use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState};
-use super::runner::{BUILD_POLL_INTERVAL, MigrationRunner, describe_for_audit, exceeds_limit};
+use super::runner::{
+    BUILD_POLL_INTERVAL, MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow,
+};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -105,10 +107,11 @@ pub(super) fn check_allows_steps(plan: &MigrationPlan, reason: &str) -> Result<(
     Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// Whether a transaction has failed with a lock timeout or a deadlock.
+/// Whether a transaction has failed with a lock timeout or a deadlock. A refused `NOWAIT` has the
+/// SQLSTATE of a timeout, but must fail the file.
 pub(super) fn is_lock_conflict(problem: &Problem) -> bool {
-    has_sqlstate(problem, sqlstate::LOCK_NOT_AVAILABLE)
-        || has_sqlstate(problem, sqlstate::DEADLOCK_DETECTED)
+    let is_timeout = is_too_slow(problem) && has_sqlstate(problem, sqlstate::LOCK_NOT_AVAILABLE);
+    is_timeout || has_sqlstate(problem, sqlstate::DEADLOCK_DETECTED)
 }
 
 /// Adds the remedy to the failure of a file that has too much work that stays in memory.

@@ -16,7 +16,7 @@ const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(50);
 /// How often mimalloc returns what it has, also while the node idles.
 const COLLECT_EVERY: Duration = Duration::from_secs(60);
 /// Bytes beside the cache up to which freed memory is kept: using it again causes no page faults.
-const KEPT_BYTES_MAX: u64 = 384 << 20;
+const KEPT_BYTES_MAX: u64 = 256 << 20;
 /// Bytes by which a node grows between two trims at least. Some of its memory may be in use.
 const GROWTH_BYTES_MIN: u64 = 48 << 20;
 
@@ -72,9 +72,9 @@ mod tests {
         let mut trims = TrimSchedule::new(1_000 << 20);
         // Resident MiB, and how many are left after the trim, if one is due.
         for (resident, left) in [
-            (1_384, None),
-            (1_385, Some(1_200)),
-            (1_384, None),
+            (1_256, None),
+            (1_257, Some(1_200)),
+            (1_256, None),
             // Functions take memory: it is in use.
             (2_000, Some(2_000)),
             (2_040, None),

@@ -1,5 +1,7 @@
-//! Below feature level 11, the leader expects all rows of `COPY FROM` in one array parameter, and
-//! DDL that does not fit into one transaction runs online.
+//! The fallbacks for clusters below feature level 11, where a transaction must fit into one log
+//! entry. The leader then expects all rows of `COPY FROM` in one array parameter. DDL that is too
+//! large for a transaction runs *online*: the catalog change commits first, and existing rows are
+//! indexed and validated afterwards.
 //!
 //! Delete this module, its calls and `CopyInput::Parameter` when a node can no longer run below
 //! level 11.
@@ -25,7 +27,9 @@ fn exceeds_limit(error: &SqlError) -> bool {
     [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY].contains(&error.code)
 }
 
-/// Whether an autocommit statement runs online after `error`. A `DO` block must stay atomic.
+/// Whether autocommit DDL that has failed with `error` should be retried online. This applies only
+/// if it has exceeded a limit and the caller may run online DDL. A `DO` block is never retried that
+/// way, because it must stay atomic.
 pub(crate) fn should_retry_online(
     state: &ApiState,
     caller: &Caller,

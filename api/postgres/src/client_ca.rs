@@ -5,12 +5,13 @@ use std::path::Path;
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
 
-/// Returns the certificates of a PEM file. They are not cached, because the CA can be rotated.
+/// Returns the certificates of a PEM file. The file is read on every call, because the CA can be
+/// rotated.
 pub(crate) async fn read_certificates(file: &Path) -> std::io::Result<String> {
     Ok(extract_certificates(&String::from_utf8_lossy(&tokio::fs::read(file).await?)))
 }
 
-/// Omits everything else, because a PEM file can also hold a private key.
+/// Returns only the certificate blocks of `pem`, because the file can also hold a private key.
 fn extract_certificates(pem: &str) -> String {
     let mut certificates = String::new();
     for (body, _) in pem.split(BEGIN).skip(1).filter_map(|section| section.split_once(END)) {

@@ -1,4 +1,5 @@
-//! Describes the scripts and migration files of HTTP requests as connections.
+//! Lists the SQL scripts and migration files that HTTP requests run in `pg_stat_activity`, as if
+//! each were a connection.
 
 use aerodb_api_core::sql::ListedScript;
 use aerodb_api_core::state::ApiState;
@@ -8,8 +9,8 @@ use aerodb_proto::sql_transaction_step::Action;
 use super::registry::{ActivityState, ConnectionActivity, ScriptEntry};
 use crate::limits::ACTIVITY_QUERY_BYTES_MAX;
 
-/// Lists the script that runs `operation`. It does not name the caller, because read-only logins
-/// see the list but must not learn about admin accounts.
+/// Adds the script that runs `operation` to `pg_stat_activity`. The user is always shown as
+/// `postgres`, because read-only logins see the list but must not learn about admin accounts.
 pub(crate) fn register_script(state: &ApiState, operation: &SqlTransaction) -> ListedScript {
     let now_ms = state.now_ms();
     let activity = ConnectionActivity {
@@ -32,7 +33,8 @@ pub(crate) fn register_script(state: &ApiState, operation: &SqlTransaction) -> L
     }
 }
 
-/// The start of the data statements of `operation`. Its definitions are no longer SQL.
+/// Joins the data statements of `operation` for the `query` column, up to its size limit. DDL is
+/// omitted, because it has already been translated from SQL to catalog changes.
 fn join_statements(operation: &SqlTransaction) -> String {
     let mut query = String::new();
     for step in &operation.steps {

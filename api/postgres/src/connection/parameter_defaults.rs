@@ -4,7 +4,8 @@ use aerodb_api_core::state::ApiState;
 
 use super::AuthenticatedClient;
 
-/// The names and values of the defaults of `client`. A later entry overrides an earlier one.
+/// Lists the default settings of `client` as names and values. A later entry overrides an earlier
+/// one.
 pub(super) fn list_parameter_defaults(
     state: &ApiState,
     client: &AuthenticatedClient,
@@ -13,7 +14,9 @@ pub(super) fn list_parameter_defaults(
     let Some(definitions) = catalog.sql_definitions() else { return Vec::new() };
     let mut settings = Vec::new();
     let login = client.user.as_str();
-    // `None` is the database. The login of a key also has the settings of `postgres`.
+    // From lowest to highest precedence: `ALTER ROLE ALL`, `ALTER DATABASE` (stored without a
+    // role), the role `postgres`, and the login's own role. The defaults of `postgres` apply only
+    // to logins that use an API key, and not to SQL roles that log in with their own password.
     let mut roles = vec![Some("all"), None, Some("postgres"), Some(login)];
     if client.caller.login_role().is_some() {
         roles.retain(|role| *role != Some("postgres"));

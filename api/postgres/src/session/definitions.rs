@@ -1,8 +1,9 @@
 //! Runs DDL and `TRUNCATE`. This node plans each statement while its transaction holds the lock on
-//! the catalog, and the leader stages the plan.
+//! the catalog, and the leader stages the planned change.
 //!
 //! A *definition* is a DDL statement. A *staged* change is visible only to its own transaction
-//! until that commits.
+//! until that commits. *Online* DDL runs outside a transaction so that it blocks no writers: it
+//! commits first, and indexes or validates the existing rows afterwards.
 
 use aerodb_api_core::sql::definitions::{
     DefinitionSource, OnlineStatement, PlannedDefinition, RewriteMode,
@@ -21,7 +22,8 @@ use super::interrupt::FailoverRetries;
 use crate::below_level_11;
 
 impl DatabaseSession {
-    /// Refuses DDL in a read-only transaction, and after `SET ROLE`.
+    /// Refuses DDL in a read-only transaction, and after `SET ROLE` to a role other than the one
+    /// that has logged in.
     pub(super) fn authorize_definition(&self, tag: &str) -> SqlResult<()> {
         if self.is_read_only() {
             return Err(self.refuse_write(tag));
@@ -48,7 +50,8 @@ impl DatabaseSession {
             let planned = self.plan_definition(text).await?;
             return self.stage_definition(planned).await;
         }
-        // Only the plans of transactions check what a login role owns.
+        // Login roles cannot run DDL online, because ownership is checked only when DDL is planned
+        // for a transaction.
         let is_developer = self.caller.is_developer();
         let can_run_online = is_developer && self.state.feature_level() >= FEATURE_LEVEL_11;
         let is_batched = self.read_rewrite_mode() == RewriteMode::Batched;
@@ -77,6 +80,7 @@ impl DatabaseSession {
             }
             self.prepare_retry(error, &mut retries).await?;
         }
+        // The loop ends only if the statement must run online, so discard the transaction first.
         self.roll_back_on_leader().await;
         self.transaction.effects = Default::default();
         self.run_without_transaction(text).await
@@ -87,8 +91,8 @@ impl DatabaseSession {
         if is_on { RewriteMode::Batched } else { RewriteMode::Atomic }
     }
 
-    /// Runs a statement as a series of separate commands. A server error closes the connection,
-    /// because the outcome is then unknown.
+    /// Runs a statement online, as a series of separately committed commands. A server error closes
+    /// the connection, because the outcome is then unknown.
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
         if !self.caller.is_developer() {
             let message = "permission denied to run this statement as a login role";
@@ -143,12 +147,14 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// Creates missing system collections before the catalog is locked. The one for the snapshots
-    /// that precede destructive DDL is required. Otherwise a commit would create it without waiting
-    /// for that lock, and the lock's holder would fail.
+    /// Creates missing system collections before the catalog is locked.
+    ///
+    /// Those of the services are created on a best-effort basis. `SNAPSHOTS`, which records the
+    /// snapshots taken before destructive DDL, must exist. Otherwise a commit would create it
+    /// without waiting for the catalog lock, and the transaction that holds the lock would fail.
     async fn create_system_collections(&self) -> Result<(), Problem> {
-        // It is too late once this transaction is on the leader: it may hold the catalog lock, or
-        // read from a fixed snapshot.
+        // Skip this once the transaction has started on the leader: it may already hold the catalog
+        // lock, or read from a snapshot that would not include the new collections.
         if self.transaction.leader.is_some() {
             return Ok(());
         }
@@ -176,7 +182,7 @@ impl DatabaseSession {
             }
         };
         let path = self.search_path(&earlier.view()).unwrap_or_else(|| vec!["public".to_owned()]);
-        // `pg_dump` starts every file by turning this off.
+        // Recognize a dump by this setting, which `pg_dump` turns off at the start of every file.
         let source = if self.variables.settings.get("check_function_bodies") == Some("off") {
             DefinitionSource::Dump
         } else {
@@ -188,7 +194,7 @@ impl DatabaseSession {
         planned.map_err(|problem| self.report_problem(&problem))
     }
 
-    /// Runs the steps of `planned` in the transaction on the leader.
+    /// Sends the planned change to the leader, which stages it in the open transaction.
     pub(super) async fn stage_definition(&mut self, planned: PlannedDefinition) -> SqlResult<()> {
         let PlannedDefinition { mut operation, notices, staged, .. } = planned;
         operation.time_zone = self.variables.settings.encode_zone();

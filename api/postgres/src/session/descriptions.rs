@@ -1,7 +1,11 @@
-//! Describes queries, where possible without a linearizable read.
+//! Determines the parameter and column types of queries (their *description*), where possible
+//! without the round trip of a linearizable read.
 //!
-//! A follower's catalog can lack DDL that has just committed. In a writing transaction, it still
-//! describes an unnamed statement locally, because the next step reveals the leader's catalog.
+//! A follower's catalog can lack DDL that has just committed. In a transaction that has written,
+//! the follower still describes an unnamed statement from its own catalog. That description is
+//! *unconfirmed* until the statement runs, because the leader's response to each request (*step*)
+//! of the transaction includes its catalog revision. If the description turns out to be wrong, the
+//! statement fails with a retryable error.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,7 +21,7 @@ use super::{DatabaseSession, SessionStatement, StatementDescription};
 pub enum DescriptionUse {
     /// Until its next statement, as for the unnamed statement of `Parse`.
     Immediate,
-    /// For any time.
+    /// Indefinitely, as for a named prepared statement.
     Lasting,
 }
 
@@ -60,7 +64,8 @@ impl DatabaseSession {
         })
     }
 
-    /// Records that the client knows the current columns of `statement`.
+    /// Records the catalog revision at which the columns of `statement` were described, so that
+    /// later DDL can be detected.
     pub(super) fn record_description(&self, statement: &SessionStatement) -> SqlResult<()> {
         statement.described_revision.store(self.view()?.catalog_revision(), Relaxed);
         Ok(())
@@ -88,8 +93,9 @@ impl DatabaseSession {
         self.record_description(statement)
     }
 
-    /// Prepares a statement in order to describe it. The local catalog is enough if it is recent
-    /// and the statement binds. Otherwise this node catches up, which the execution can rely on.
+    /// Prepares a statement in order to describe it. The local catalog is used if the statement
+    /// binds against it, and it is either known to be current or can be confirmed later. Otherwise
+    /// this node does a linearizable read first, which the execution need not repeat.
     async fn prepare_description(
         &mut self,
         text: &str,
@@ -126,8 +132,9 @@ impl DatabaseSession {
         self.prepare(&view, text, types, details).await
     }
 
-    /// Must follow the step of a statement. Fails if DDL had outdated the latest description, so
-    /// that parameters may have been rounded to the wrong types.
+    /// Checks the unconfirmed description, if any, after its statement has run on the leader. Fails
+    /// if concurrent DDL has changed the parameter types, because the values may then have been
+    /// converted to the wrong types and rounded.
     pub(super) async fn confirm_description(&mut self) -> SqlResult<()> {
         let Some(described) = self.transaction.unconfirmed.take() else { return Ok(()) };
         let UnconfirmedDescription { catalog_revision, text, types, details, prepared } = described;
@@ -143,7 +150,8 @@ impl DatabaseSession {
         }
     }
 
-    /// Makes a step's `error` retryable if the columns of an unconfirmed description caused it.
+    /// Replaces the error "cached plan must not change result type" with a retryable serialization
+    /// failure if the statement's description was unconfirmed. Other errors are returned unchanged.
     pub(super) fn blame_description(&mut self, error: SqlError) -> SqlError {
         let was_unconfirmed = self.transaction.unconfirmed.take().is_some();
         let mut names = error.object_names.iter();

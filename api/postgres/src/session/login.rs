@@ -8,11 +8,13 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::{DatabaseSession, convert_problem};
 
-/// How soon a connection ends after its login has been revoked.
+/// How often the login is checked. This bounds how long a connection outlives its revocation.
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl DatabaseSession {
-    /// Checks the login on this node. Reads and the leader check it again in their own state.
+    /// Fails if the login is no longer valid in this node's state. The check is skipped if the
+    /// state has not changed since the last one. This node may lag, so reads and the leader check
+    /// the login again in the state that they use.
     pub(super) fn check_login(&mut self) -> SqlResult<()> {
         let confirmed = self.state.local().and_then(|view| {
             let position = Some(state_position(&view));
@@ -25,7 +27,8 @@ impl DatabaseSession {
         confirmed.map_err(|problem| self.report_problem(&problem))
     }
 
-    /// Completes when the login can no longer be confirmed, whatever the session is doing.
+    /// Polls the login in the background, and completes with the error that ends the session once
+    /// the login is invalid or cannot be checked.
     pub fn watch_login(&self) -> impl Future<Output = SqlError> + use<> {
         let state = self.state.clone();
         let caller = self.caller.clone();

@@ -4,14 +4,15 @@ use aerodb_sql::SqlResult;
 
 use super::DatabaseSession;
 
-/// The estimated memory of a channel, or of the last value of a sequence.
+/// The estimated size of one entry: a `LISTEN` channel, or the last value drawn from a sequence.
 pub(super) const NAMED_ENTRY_BYTES: usize = 128;
 /// State is charged in whole units of this size, so that most statements change no shared counter.
 const STATE_UNIT_BYTES: usize = 4 << 10;
 
 impl DatabaseSession {
-    /// Updates the charge after a statement. If the state does not fit, the session ends, because
-    /// a rollback would not free it.
+    /// Recomputes the size of the session's state after a statement, and charges it to the quota.
+    /// If it exceeds the quota, the session is closed, because a rollback would not free that
+    /// memory.
     pub(super) fn account_for_state(&mut self) -> SqlResult<()> {
         let variables = &self.variables;
         if self.segment_keys.count_bytes() > 0 && !variables.temporary_tables.has_segments() {
@@ -26,7 +27,8 @@ impl DatabaseSession {
             + self.segment_keys.count_bytes()
             + entries * NAMED_ENTRY_BYTES;
         let charged = self.state_memory.resize(bytes - bytes % STATE_UNIT_BYTES);
-        // A commit must be reported as a success. The next statement tries again.
+        // A statement that has committed must be reported as a success, even if the state exceeds
+        // the quota. The charge is attempted again after the next statement.
         if self.has_committed {
             return Ok(());
         }

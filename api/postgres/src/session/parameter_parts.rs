@@ -1,4 +1,5 @@
-//! Sends the parameters that exceed one request to the leader, ahead of their statement.
+//! Splits parameters that are too large for one request into parts, and sends them to the leader
+//! ahead of their statement.
 
 use std::ops::Range;
 
@@ -13,11 +14,11 @@ use super::DatabaseSession;
 /// The maximum size of the parameters in one request.
 const PART_BYTES_MAX: usize = 2 << 20;
 
-/// Where `COPY ... FROM` finds its rows.
+/// Where the rows of `COPY ... FROM` are kept.
 pub enum CopyInput {
-    /// In the array parameter of the `INSERT` that stands for it below feature level 11.
+    /// In the array parameter of an `INSERT`, which replaces `COPY` below feature level 11.
     Parameter,
-    /// In batches. This node keeps them, to send them again after a failover.
+    /// In a spool of row batches. This node keeps it, to send the rows again after a failover.
     Batches(ParameterSpool),
 }
 

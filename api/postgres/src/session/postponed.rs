@@ -1,5 +1,7 @@
-//! Runs the definitions that the functions of a statement have reached, and the writes that follow
-//! them. Each is authorized as if the client had sent it.
+//! Runs *postponed* statements. A statement runs with one fixed catalog, so DDL inside a function
+//! cannot run when the function reaches it. The leader instead returns that DDL, and the writes
+//! that follow it, with the statement's result. This module then runs them in the same transaction,
+//! and authorizes each as if the client had sent it.
 
 use aerodb_proto::{SqlPostponedStatement, SqlResultSet};
 use aerodb_sql::{ConnectionSettings, SqlError, SqlResult, TemporaryFunctions};
@@ -10,7 +12,8 @@ use super::queries::BoundQuery;
 use super::statement::StatementAction;
 
 impl DatabaseSession {
-    /// Runs a statement in the leader's transaction, and then those that it has postponed.
+    /// Runs a statement in the leader's transaction, and then the statements that it has postponed,
+    /// each under the settings that the leader has returned with it.
     pub(super) async fn run_with_postponed(
         &mut self,
         query: &BoundQuery<'_>,

@@ -1,4 +1,5 @@
-//! Fetches a result from the leader's transaction, one part at a time.
+//! Fetches a result that is too large for one response from the transaction on the leader, one part
+//! at a time.
 
 use aerodb_engine::sql::unpack_columns;
 use aerodb_proto::{SqlConnectionCall, SqlConnectionResult};
@@ -13,8 +14,9 @@ fn report_missing_rows() -> SqlError {
 }
 
 impl DatabaseSession {
-    /// Passes the rows of a statement to `sink`: those of its leading parts, and then the `last`.
-    /// After an error, the rollback discards the remaining parts.
+    /// Passes all rows of a statement to `sink`. The statement's response, `last`, holds the final
+    /// rows and lists the earlier parts, which are fetched first. After an error, the rollback
+    /// discards the parts that remain on the leader.
     pub(super) async fn send_result(
         &mut self,
         sink: &mut impl ResultSink,

@@ -1,5 +1,5 @@
-//! `pg_export_snapshot` and `SET TRANSACTION SNAPSHOT`, with which read-only transactions on one
-//! node read the same state, as the workers of `pg_dump --jobs` do.
+//! Implements `pg_export_snapshot` and `SET TRANSACTION SNAPSHOT`. They let several read-only
+//! transactions on one node read the same state, as the workers of `pg_dump --jobs` do.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -13,12 +13,14 @@ use parking_lot::Mutex;
 use super::DatabaseSession;
 use super::errors::build_hinted_error;
 
-/// The snapshots that this node has exported, by identifier. Only their readers keep them alive.
+/// The snapshots that this node has exported, by identifier. The references are weak, so a snapshot
+/// expires when the last transaction that reads it ends.
 #[derive(Default)]
 pub(crate) struct ExportedSnapshots(Mutex<BTreeMap<String, Weak<StateView>>>);
 
 impl ExportedSnapshots {
-    /// Returns the identifier of `snapshot`. It is random, because it gives access to a past state.
+    /// Registers `snapshot`, and returns its identifier. The identifier is random so that it cannot
+    /// be guessed, because it gives access to a past state.
     pub(crate) fn export(&self, snapshot: &Weak<StateView>) -> String {
         let mut snapshots = self.0.lock();
         snapshots.retain(|_, known| known.strong_count() > 0);

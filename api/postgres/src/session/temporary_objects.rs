@@ -1,5 +1,8 @@
-//! Defines temporary functions, and moves the segments of large temporary tables to and from the
-//! statements that use them.
+//! Defines temporary functions, and transfers the rows of large temporary tables.
+//!
+//! Such a table keeps its rows in immutable chunks called *segments*, all of which are on the
+//! client's node. A statement on the leader receives only the segments that it may read, and
+//! returns those that it has written.
 
 use aerodb_engine::sql::encode_segment;
 use aerodb_proto::transaction_step::Action;
@@ -61,7 +64,8 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// Completes the `results` of a step with the segments that it has written.
+    /// Fetches the segments that a statement has written on the leader, and adds them to its
+    /// `results`.
     pub(super) async fn fetch_segments(&mut self, results: &mut SqlResults) -> SqlResult<()> {
         let last = results.results.last_mut().and_then(|set| set.connection.as_deref_mut());
         let Some(result) = last else { return Ok(()) };
@@ -77,7 +81,8 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// Checks new rows against the unique keys in the segments, which an insert does not receive.
+    /// Checks the unique keys of temporary tables across their segments. An `INSERT` cannot check
+    /// this itself, because it does not receive the existing segments.
     pub(super) async fn check_segment_keys(&mut self) -> SqlResult<()> {
         let keys = std::mem::take(&mut self.segment_keys);
         let tables = self.variables.temporary_tables.clone();
@@ -85,7 +90,7 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// Runs a step that has no statement, and only moves data.
+    /// Sends a request to the leader's transaction that runs no statement and only transfers data.
     pub(super) async fn run_transfer(&mut self, call: SqlConnectionCall) -> SqlResult<SqlResults> {
         let request = RunSql { connection: Some(Box::new(call)), ..RunSql::default() };
         self.run_step(Action::Run(request)).await

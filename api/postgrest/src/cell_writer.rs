@@ -1,5 +1,9 @@
-//! Writes packed rows directly from their cells, with the same bytes as [`DocumentRow::write`]. The
-//! selection is resolved to slots once for all consecutive rows that have the same fields.
+//! A fast path that writes rows as JSON objects directly from their packed form, without building
+//! the document's JSON first. The output is identical to that of [`DocumentRow::write`].
+//!
+//! A *packed row* is the binary format of a SQL table's row. Each value (*cell*) is at a numbered
+//! position (*slot*). The `select` list is resolved to slots once, and reused for all consecutive
+//! rows that have the same fields.
 
 use aerodb_engine::{PackedView, RowCell};
 
@@ -10,7 +14,7 @@ use aerodb_api_core::postgrest_query::{SelectItem, TableSchema};
 /// The capacity that is reserved for the prefix of a column.
 const PREFIX_RESERVE_BYTES: usize = 24;
 
-/// A selection that is resolved for the rows with one list of fields.
+/// A `select` list that has been resolved to slots. It is valid for rows with one list of fields.
 pub(super) struct CellWriter<'a> {
     types: &'a TableSchema,
     /// The encoded field names of those rows.
@@ -18,7 +22,7 @@ pub(super) struct CellWriter<'a> {
     /// The bytes before each value: a comma, unless it is the first, and the column's name.
     prefixes: Vec<u8>,
     columns: Vec<OutputColumn<'a>>,
-    /// The JSON of the value that is being converted.
+    /// A scratch buffer for the stored JSON of a value that needs conversion.
     unconverted: Vec<u8>,
 }
 
@@ -29,8 +33,10 @@ struct OutputColumn<'a> {
 }
 
 enum ColumnSource<'a> {
+    /// A cell that is written as it is stored.
     Stored(CellPosition),
-    /// The cell of the named field, which holds a timestamp or an integer ID.
+    /// The cell of the named field, whose stored form must be converted for the response. It holds
+    /// a timestamp or an integer ID.
     Converted(CellPosition, String),
     /// The embedded rows with this name.
     Embedded(&'a str),
@@ -38,8 +44,10 @@ enum ColumnSource<'a> {
 
 #[derive(Clone, Copy)]
 enum CellPosition {
+    /// The row's ID, which is stored outside the slots.
     Id,
     Slot(usize),
+    /// The row has no such field, so the value is null.
     Absent,
 }
 
@@ -54,8 +62,8 @@ impl CellPosition {
 }
 
 impl<'a> CellWriter<'a> {
-    /// Resolves `items` for the fields of `packed`. Returns `None` if they need the document's
-    /// JSON, as paths, casts, system fields and spreads do.
+    /// Resolves `items` for the fields of `packed`. Returns `None` if an item needs the document's
+    /// JSON, as JSON paths, casts, system fields and spread embeddings do.
     pub(super) fn resolve(
         items: &'a [SelectItem],
         types: &'a TableSchema,

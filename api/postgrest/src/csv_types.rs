@@ -1,5 +1,5 @@
-//! The SQL types of a CSV response. As in PostgREST, its cells have PostgreSQL's text forms, which
-//! `COPY` can read, instead of the JSON forms in which the rows are built.
+//! Converts the values of a CSV response according to their SQL types. Rows are built as JSON, but
+//! as in PostgREST, CSV cells use PostgreSQL's text format, which `COPY` can read.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ use aerodb_api_core::state::ApiState;
 pub(super) struct CsvTypes(BTreeMap<String, SqlType>);
 
 impl CsvTypes {
-    /// The types that `items` select from a SQL table or view. Empty unless `form` is CSV.
+    /// Returns the types of the columns that `items` select from a SQL table or view. The result is
+    /// empty unless `form` is CSV.
     pub(super) fn of_relation(
         state: &ApiState,
         form: RowFormat,
@@ -37,7 +38,7 @@ impl CsvTypes {
         Self::select(&catalog, row_type.fields(), items)
     }
 
-    /// The types that `items` select from rows with `fields`.
+    /// Returns the types of the columns that `items` select from rows with `fields`.
     pub(super) fn select(
         catalog: &Catalog,
         fields: &[(String, SqlType)],
@@ -60,7 +61,8 @@ impl CsvTypes {
         Self(types)
     }
 
-    /// The text form of a value of `column`. `None` if the JSON form serves as the cell.
+    /// Converts a JSON value of `column` to PostgreSQL's text format. Returns `None` if the value
+    /// needs no conversion or cannot be converted.
     pub(super) fn convert(&self, column: &str, json: &str) -> Option<String> {
         match self.0.get(column)? {
             SqlType::Json => Some(json.to_owned()),

@@ -1,5 +1,8 @@
-//! Chooses how definitions outside a `BEGIN` block commit: online if they index or validate an
-//! existing table, and otherwise as a transaction.
+//! Commits the DDL statements (*definitions*) of a script that are outside a `BEGIN` block.
+//!
+//! If they start a *build*, which indexes or validates the rows of an existing table, they run
+//! online: they commit first, and are undone if the build fails (see the module `online`).
+//! Otherwise they commit as an ordinary transaction.
 
 use std::sync::Arc;
 
@@ -27,11 +30,12 @@ const AUDIT_ACTION: &str = "sql_defined";
 pub(super) struct CommittedDefinitions {
     pub(super) revision: u64,
     pub(super) notices: Vec<proto::SqlNotice>,
-    /// Set while the builds of an online change can still fail.
+    /// For an online change, the builds to wait for, and the undo to apply if they fail.
     pending: Option<(CommittedChange, DefinitionUndo)>,
 }
 
-/// Runs `transaction`, which has only definitions. `cancel` stops their builds, and undoes them.
+/// Commits `transaction`, which contains only definitions, and waits for their builds. `cancel`
+/// stops the builds and undoes the definitions.
 pub(super) async fn run_definitions(
     state: &ApiState,
     caller: &Caller,
@@ -57,6 +61,7 @@ pub(super) async fn run_definitions(
     }
 }
 
+/// Makes one attempt to plan and commit the definitions. It does not wait for their builds.
 async fn commit(
     state: &ApiState,
     caller: &Caller,

@@ -1,11 +1,12 @@
-//! What the planner reads from other services. The router provides it.
+//! Gives the DDL planner access to the stored queries and buckets of other services. This crate
+//! must not import those services, so the `api` crate passes them in at startup.
 
 use std::sync::OnceLock;
 
 use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
 
-/// The project files of other services.
+/// The parts of the project that other services own and the DDL planner needs.
 pub struct SqlDependencies {
     /// The stored queries, which share their RPC names with SQL functions.
     pub queries: &'static dyn ProjectPart,

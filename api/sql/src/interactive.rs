@@ -1,8 +1,10 @@
-//! Runs the planned steps of an HTTP request as an interactive transaction, which has no limit on
-//! its duration or on the rows that it writes. It is rolled back if the request is dropped.
+//! Runs the planned steps of an HTTP request (catalog changes and data statements) in an open
+//! transaction on the leader, as a PostgreSQL connection would. Unlike a single command, such a
+//! transaction has no limit on its duration or on the rows that it writes. It is rolled back if the
+//! request is dropped.
 //!
-//! No client sees a result before the commit, so a failover, a deadlock or a serialization failure
-//! only causes another attempt.
+//! The client sees no result before the commit, so the transaction is retried automatically after a
+//! failover, a deadlock or a serialization failure.
 
 use std::sync::Arc;
 
@@ -28,12 +30,15 @@ const ATTEMPTS_MAX: u32 = 8;
 
 /// Why an attempt has not succeeded.
 enum AttemptFailure {
+    /// A statement or the commit has failed, or the plan could not be read.
     Refused(Problem),
+    /// The transaction was interrupted, for example by a failover or a lock timeout.
     Interrupted(TransactionError),
 }
 
-/// Commits `transaction` together with `record`, and returns the revision and the results. Fails
-/// with `conflict` if the steps have to be planned again.
+/// Commits `transaction` together with `record`, such as its audit entry, and returns the revision
+/// and the results. Fails with `Code::Conflict` if the catalog has changed, in which case the
+/// caller must plan the steps again.
 pub(super) async fn commit_steps(
     state: &ApiState,
     caller: &Caller,
@@ -49,7 +54,8 @@ pub(super) async fn commit_steps(
         let mut leader = state.handle().open_connection(listed.process_id);
         leader.lift_time_limits();
         let result = run_attempt(state, caller, &mut leader, transaction, &record, &listed).await;
-        // This also rolls back, so that the caller's next request finds all locks free.
+        // Release the locks and roll back anything uncommitted before responding, so that the
+        // caller's next request does not wait for them.
         panics::of_cluster(leader.release_session_locks()).await;
         let problem = match result {
             Ok(committed) => return Ok(committed),
@@ -60,6 +66,7 @@ pub(super) async fn commit_steps(
                         "the catalog changed while the transaction was planned: retry the request";
                     return Err(Problem::new(Code::Conflict, detail));
                 }
+                // Retry with table locks, so that the same writers cannot cause another conflict.
                 transaction.operation.set_mode(SqlTransactionMode::LockingScript);
                 problem
             }
@@ -86,13 +93,14 @@ async fn run_attempt(
 ) -> Result<(u64, proto::SqlResults), AttemptFailure> {
     let PlannedTransaction { operation, earlier_parts, key, .. } = transaction;
     let stage = begin_stage(RequestStage::Write);
-    // One step reads one snapshot. Table locks keep that current, so it needs no validation.
+    // A locking script blocks the writers of every table that it reads. Its snapshot therefore
+    // stays current, and its reads do not need the validation of `Serializable`.
     let isolation = if operation.mode() == SqlTransactionMode::LockingScript {
         IsolationLevel::ReadCommitted
     } else {
         IsolationLevel::Serializable
     };
-    // Other writers queue behind a waiting definition, so each wait is limited.
+    // Limit each lock wait, because other writers queue behind DDL that waits for a lock.
     let lock_timeout = transaction.lock_timeout.or(Some(state.live_limits().request_time_max()));
     let cancel = listed.cancel.clone();
     let control = StatementControl { cancel, lock_timeout, ..StatementControl::default() };
@@ -131,7 +139,8 @@ async fn run_attempt(
     let outcome = outcome.map_err(AttemptFailure::Interrupted)?;
     let revision = outcome.revision;
     let stored = read_sql_outcome(state, caller, outcome).map_err(AttemptFailure::Refused)?;
-    // If another request with the key has committed first, these are its results.
+    // With an idempotency key, return the results that are stored with the commit. They are those
+    // of another request if that one has committed first under the same key.
     Ok((revision, if key.is_some() { stored } else { results }))
 }
 
@@ -146,7 +155,7 @@ pub(super) fn is_contention(problem: &Problem) -> bool {
         || has_sqlstate(problem, sqlstate::DEADLOCK_DETECTED)
 }
 
-/// Gives `error` the status by which HTTP clients decide whether to retry.
+/// Converts `error` to a problem whose HTTP status tells clients whether they can retry.
 fn convert_interruption(error: TransactionError) -> Problem {
     let message = error.to_string();
     let sqlstate = error.sqlstate().to_string();

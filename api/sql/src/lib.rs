@@ -1,8 +1,10 @@
 //! `/admin/sql`: runs SQL scripts and lists the SQL definitions.
 //!
-//! A script is checked as a whole, and then runs as a series of transactions (`script`).
-//! Definitions commit as a `PlannedTransaction` (`transaction`), or `online` if they must not block
-//! writers. Data statements run in the interpreter. A `BEGIN` block can have both (`block`).
+//! A script is checked as a whole, and then runs as a series of transactions (`script`). DDL
+//! statements, called *definitions*, commit as a `PlannedTransaction` (`transaction`). If they must
+//! not block writers, they instead commit first and process existing rows afterwards (`online`).
+//! Queries and writes, called *data statements*, run in the SQL interpreter. A `BEGIN` block can
+//! have both kinds (`block`), and is planned as a list of *steps* that commit together.
 
 // This crate is not part of the replicated state machine, so it may read the clock and generate
 // random names.
@@ -94,9 +96,9 @@ pub use snapshot_tables::plan_restored_tables;
 pub use upgrade::{list_upgrading_tables, start_sql_upgrades, wait_for_definitions};
 pub use vacuum_requests::{StartedVacuum, VacuumProgress};
 
-/// The size of a request.
+/// The maximum size of a request body.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// The total size of the rows in a response.
+/// The maximum total size of the rows in a response.
 const RESULT_BYTES_MAX: usize = 32 << 20;
 
 /// The routes of `/admin/sql` and `/admin/vacuum`.
@@ -176,7 +178,8 @@ struct SqlScriptNotice {
 }
 
 impl SqlScriptResults {
-    /// Records a transaction, and moves the results of its statements to `sets`.
+    /// Adds the revision and the notices of a committed transaction, and moves the results of its
+    /// statements to `sets`.
     fn add_transaction(
         &mut self,
         revision: u64,
@@ -333,7 +336,8 @@ async fn run_script(
     response.with_results(&script.statements, sets)
 }
 
-/// Blocks a thread of [`run_planner`] until the node has the memory to parse `sql`.
+/// Reserves the memory needed to parse `sql`, unless the script is small. This blocks until the
+/// memory is available, so call it only inside [`run_planner`].
 fn reserve_parsing(
     state: &ApiState,
     caller: &Caller,
@@ -415,7 +419,9 @@ impl ScriptRunner<'_> {
         Ok(())
     }
 
-    /// As on a connection, one command is tried first, because it is much cheaper.
+    /// Runs a transaction of data statements. It is first tried as a single command, which is much
+    /// cheaper. If it is too large for that, or calls a function that contains DDL, it runs again
+    /// as planned steps.
     async fn run_data(
         &self,
         transaction: &ScriptTransaction,
@@ -454,7 +460,8 @@ impl ScriptRunner<'_> {
         Ok(())
     }
 
-    /// Whether a function has reached a definition, which the planner can run for this script.
+    /// Whether the statement has failed because a function reached DDL, and can be retried with the
+    /// planner expanding such function calls into steps.
     fn needs_expanded_calls(&self, problem: &Problem) -> bool {
         let routine = problem.sql().and_then(|failure| failure.object_names.get("routine"));
         routine.is_some_and(|name| name == aerodb_engine::sql::interpreter::UNPLANNED_DEFINITION)
@@ -464,6 +471,8 @@ impl ScriptRunner<'_> {
             && self.parameters.is_empty()
     }
 
+    /// Runs definitions that must rewrite or verify existing rows as one transaction. If that fails
+    /// but a migration could succeed, the error tells the CLI to run one.
     async fn run_rewrite(
         &self,
         transaction: &ScriptTransaction,
@@ -474,7 +483,8 @@ impl ScriptRunner<'_> {
         ran.map_err(|it| ScriptFailure::of_data(errors::refer_to_migration(it), transaction))
     }
 
-    /// Whether `transaction` is a block whose rows can be validated in the background instead.
+    /// Whether `transaction` can fall back to an online change, which validates rows in the
+    /// background. It must be a block without data statements or an idempotency key.
     fn can_run_online(&self, transaction: &ScriptTransaction) -> bool {
         let statements = &self.script.statements[transaction.statements.clone()];
         transaction.kind == TransactionKind::Steps
@@ -482,6 +492,8 @@ impl ScriptRunner<'_> {
             && !statements.iter().any(OwnedStatement::has_data)
     }
 
+    /// Runs a block as one transaction. If it times out on a lock, needs online validation or is
+    /// too large for the cluster's feature level, it runs online where that is possible.
     async fn run_block(
         &self,
         transaction: &ScriptTransaction,
@@ -562,7 +574,8 @@ impl ScriptRunner<'_> {
                 PlannedTransaction::build(&state, &view, &plan.steps)
             };
             let planned = built
-                // Splitting discards the results, which only data statements have.
+                // A large plan is split into parts, whose results are discarded. Data statements
+                // need their results, so a plan that has any is not split.
                 .and_then(|it| if has_data { Ok(it) } else { it.split_if_large(&state) })
                 .map_err(|problem| script.attribute(problem))?;
             Ok((planned, [plan.summary.notices, builds::list_unenforced(&view)].concat()))

@@ -1,4 +1,5 @@
-//! Plans definitions that write no rows as one change, for a transaction or for an online commit.
+//! Plans DDL statements that write no rows as one catalog change, which can then commit either in a
+//! transaction or online (see the module `online`).
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::error::convert::refusal_problem;
 
-/// Plans definitions on a catalog. It runs once for each attempt.
+/// A function that plans DDL against a given catalog. It is called again for each retry, because
+/// the catalog may have changed.
 #[derive(Clone)]
 pub(super) struct DefinitionPlanner(Arc<PlanFunction>);
 
@@ -87,15 +89,17 @@ impl PlannedChange {
         Ok(PlannedTransaction::of_change(&self.view, command))
     }
 
-    /// Replaces the `index` of a refused change by the name of its collection.
+    /// Replaces the `index` member of `problem`, which is the position of the refused change, with
+    /// the name of that change's collection.
     pub(super) fn attribute(&self, problem: Problem) -> Problem {
         let index = problem.member("index").and_then(Value::as_u64);
         let change = index.and_then(|index| self.changes.get(usize::try_from(index).ok()?));
         problem.with("index", Value::Null).with(OBJECT, change.and_then(name_collection))
     }
 
-    /// Like [`Self::attribute`], for a transaction. The leader names only its step, so a preview
-    /// finds the change.
+    /// Like [`Self::attribute`], but for a change that was committed as a transaction. There,
+    /// `index` identifies only the transaction's step, so this replays the changes on a local
+    /// preview of the catalog to find the one that is refused.
     pub(super) async fn attribute_step(
         self,
         state: &ApiState,

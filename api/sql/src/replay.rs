@@ -1,7 +1,7 @@
 //! Returns the stored results of a script that has committed under the same `Idempotency-Key`.
 //!
-//! The commit checks the key, but a retry may not get that far: it cannot create the same table or
-//! insert the same row again.
+//! The commit checks the key too, but a retry can fail before it gets there, for example because
+//! its table or row already exists. This module therefore looks up the key separately.
 
 use std::ops::Range;
 
@@ -17,10 +17,11 @@ use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// No transaction has this ticket, so its commit only looks up the idempotency key.
+/// A transaction ID (*ticket*) that is never assigned. Committing it changes nothing: the leader
+/// returns the outcome stored under the idempotency key, or else a serialization failure.
 const UNUSED_TICKET: u64 = 0;
 
-/// A script of one transaction, with its key.
+/// A script that consists of one transaction, with its idempotency key.
 pub(super) struct KeyedScript {
     key: proto::IdempotencyKey,
     statements: Vec<OwnedStatement>,
@@ -30,7 +31,8 @@ pub(super) struct KeyedScript {
 }
 
 impl KeyedScript {
-    /// Returns `None` if `sql` cannot have committed with a key. Running it reports why.
+    /// Parses `sql`. Returns `None` if it is invalid or does not support an idempotency key. The
+    /// caller then runs it as usual, which reports the error.
     pub(super) async fn parse(
         state: &ApiState,
         caller: &Caller,
@@ -59,14 +61,16 @@ impl KeyedScript {
         Some(Self { key, statements, range: last.statements, kind: last.kind })
     }
 
-    /// Awaits `run`, unless another request with the key has committed.
+    /// Awaits `run`, unless a request with the same key has committed. In that case, it returns the
+    /// stored results of that request.
     pub(super) async fn run_once(
         &self,
         state: &ApiState,
         caller: &Caller,
         run: impl Future<Output = Result<SqlScriptResults, Problem>>,
     ) -> Result<SqlScriptResults, Problem> {
-        // Data statements start as an ordinary command, which looks up the key itself.
+        // Only a block needs a lookup beforehand. Data statements are first tried as an ordinary
+        // command, which looks up the key itself.
         if self.kind == TransactionKind::Steps
             && let Some(stored) = self.look_up(state, caller).await?
         {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use aerodb_api_http::error::{Code, Problem};
 
-/// How often definitions are planned while other requests change the catalog.
+/// The maximum number of attempts to plan and commit while other requests change the catalog.
 pub(super) const ATTEMPTS_MAX: u32 = 20;
 /// The pause before the next attempt grows by this much, so that index builds can finish.
 pub(super) const RETRY_STEP: Duration = Duration::from_millis(20);
 
-/// Repeats `attempt` while it fails with `conflict`.
+/// Repeats `attempt` while it fails with `Code::Conflict`, up to `ATTEMPTS_MAX` times.
 pub(super) async fn retry_conflicts<T, F>(attempt: impl Fn() -> F) -> Result<T, Problem>
 where
     F: Future<Output = Result<T, Problem>>,

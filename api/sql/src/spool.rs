@@ -1,4 +1,4 @@
-//! Keeps the parts of a large file, or their plans, in a temporary file.
+//! Keeps the parts of a large migration file, or their plans, in a temporary file.
 
 use std::sync::Arc;
 

@@ -1,4 +1,8 @@
-//! Applies a file and its record as one transaction, unless it has to run in steps.
+//! Applies a migration file atomically: one transaction runs its statements and records it in the
+//! *ledger*, the list of applied migrations.
+//!
+//! If that is not possible, the file runs *in steps*, each of which commits separately (see the
+//! module `runner`). This module also decides which of the two applies.
 
 use std::sync::Arc;
 
@@ -20,13 +24,14 @@ use super::runner::{
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::{Code, Problem};
 
-/// A file with this line runs in steps, without an attempt as one transaction.
+/// A file that contains this line always runs in steps, and is never tried as one transaction.
 pub(super) const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
 
-/// An atomic file is serializable, so only one that runs in steps depends on its locks.
+/// The warning for a file that has `LOCK` and runs in steps, where a lock ends with its step. An
+/// atomic file needs no warning, because it is serializable even without its locks.
 pub(super) const LOCK_WARNING: &str = "LOCK does not block writers between steps; stop them first";
 
-/// Why a file is not atomic after [`is_lock_conflict`].
+/// The reason that is reported when a file falls back to steps because of [`is_lock_conflict`].
 pub(super) const LOCK_CONFLICT: &str = "other transactions hold locks that it needs";
 
 /// Whether a file takes effect completely or not at all.
@@ -39,7 +44,8 @@ pub(crate) struct MigrationAtomicity {
 }
 
 impl MigrationAtomicity {
-    /// Adds `waits` to the remark of an atomic file, which clients print after "is atomic".
+    /// Appends `waits`, which says whose writers will be blocked, to the remark of an atomic file.
+    /// Clients print the remark after the words "is atomic".
     pub(super) fn with_waits(mut self, waits: Option<String>) -> Self {
         if self.is_atomic
             && let Some(waits) = waits
@@ -53,14 +59,17 @@ impl MigrationAtomicity {
 
 /// The result of [`MigrationRunner::apply_atomically`].
 pub(super) enum AtomicOutcome {
-    /// It has committed, with these warnings.
+    /// The file has committed, with these warnings.
     Applied(Vec<String>),
+    /// The file's contents require it to run in steps.
     NeedsSteps,
-    /// The file could be one command, but not with these rows or at this time.
+    /// The file could normally be atomic, but must run in steps for this reason, such as a lock
+    /// conflict or the amount of data.
     Prevented(String),
 }
 
-/// Fails with the reason why the file runs in steps without an attempt as one transaction.
+/// Checks that the file's contents allow it to run as one transaction. The error is the reason why
+/// it must run in steps.
 pub(super) fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
     if let Some(request) = plan.online_request {
         return Err(request.describe());
@@ -74,8 +83,9 @@ pub(super) fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(
     Ok(())
 }
 
-/// Fails if the file needs a higher feature level, or if one of its tables has an earlier build.
-/// Steps wait for that build, and report its failure.
+/// Checks that the cluster's state allows the file to run as one transaction. Fails with the reason
+/// if the feature level is too low, or if one of its tables has an unfinished or failed index build
+/// or validation. The file then runs in steps, which wait for that build and report its failure.
 pub(super) fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
     if view.feature_level() < proto::FEATURE_LEVEL_10 {
         SimpleFile::read(plan, view.feature_level())?;
@@ -95,7 +105,8 @@ pub(super) fn has_running_build(view: &StateView, plan: &MigrationPlan) -> bool 
     tables.any(|table| matches!(builds::is_building(&table), Ok(true)))
 }
 
-/// Refuses a file that would run in steps for `reason`, if it is safe only as one transaction.
+/// Refuses to fall back to steps if the file is safe only as one transaction, as it is with
+/// `TRUNCATE ... RESTART IDENTITY`. `reason` says why it cannot be atomic.
 pub(super) fn check_allows_steps(plan: &MigrationPlan, reason: &str) -> Result<(), Problem> {
     if !plan.script.restarts_identity {
         return Ok(());
@@ -107,14 +118,15 @@ pub(super) fn check_allows_steps(plan: &MigrationPlan, reason: &str) -> Result<(
     Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// Whether a transaction has failed with a lock timeout or a deadlock. A refused `NOWAIT` has the
-/// SQLSTATE of a timeout, but must fail the file.
+/// Whether a transaction has failed with a lock timeout or a deadlock, after which the file can run
+/// in steps. A failed `NOWAIT` has the same SQLSTATE as a timeout but must fail the file, so the
+/// HTTP status is checked too.
 pub(super) fn is_lock_conflict(problem: &Problem) -> bool {
     let is_timeout = is_too_slow(problem) && has_sqlstate(problem, sqlstate::LOCK_NOT_AVAILABLE);
     is_timeout || has_sqlstate(problem, sqlstate::DEADLOCK_DETECTED)
 }
 
-/// Adds the remedy to the failure of a file that has too much work that stays in memory.
+/// If the file has exceeded a limit of one transaction, adds advice to run it in steps.
 pub(super) fn recommend_steps(problem: Problem) -> Problem {
     if exceeds_limit(&problem) {
         problem.advising(&format!("the line `{NO_TRANSACTION}` runs the file in steps"))
@@ -140,7 +152,7 @@ pub(super) fn describe_atomicity(
 }
 
 impl MigrationRunner<'_> {
-    /// Applies and records the file that was planned on `view`, if it can be one command.
+    /// Applies and records the file that was planned on `view`, if it can be one transaction.
     pub(super) async fn apply_atomically(
         &self,
         view: &Arc<StateView>,
@@ -163,7 +175,9 @@ impl MigrationRunner<'_> {
             self.apply_simple_file(view, plan, record, progress).await
         };
         match result {
-            // Rows cannot leave memory while a constraint on them is built. A conflict is retried.
+            // A large transaction cannot spill a table's rows to the log while a constraint on that
+            // table is being built. Wait for the build, and then return a conflict, which makes the
+            // caller try again.
             Err(problem)
                 if view.feature_level() >= proto::FEATURE_LEVEL_11
                     && exceeds_limit(&problem)

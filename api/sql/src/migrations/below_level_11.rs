@@ -1,6 +1,9 @@
-//! Runs blocks and migration files below feature level 11, where a transaction must fit into one
-//! command. Below level 10, that command (`ApplyMigration`) can hold only one catalog change
-//! followed by data statements.
+//! Runs `BEGIN` blocks and migration files below feature level 11, where a transaction must fit
+//! into one command. Below level 10, that command (`ApplyMigration`) can hold only one catalog
+//! change followed by data statements.
+//!
+//! A file that does not fit runs *in steps*, which commit separately (see the module `runner`). A
+//! block of DDL that does not fit runs online (see the module `online`).
 //!
 //! Delete this module and its calls when a node can no longer run below level 11.
 
@@ -26,15 +29,17 @@ use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// The size of the data statements of an atomic file.
+/// The maximum total size of the data statements of an atomic file.
 const STATEMENTS_BYTES_MAX: usize = 1 << 20;
 
-/// Whether all definitions outside a block commit online, and not only those that start a build.
+/// Whether all DDL outside a block must commit online. From level 11 on, only DDL that indexes or
+/// validates existing rows does.
 pub(crate) fn defines_online(view: &StateView) -> bool {
     view.feature_level() < proto::FEATURE_LEVEL_11
 }
 
-/// Fails with `message` if definitions outside a block cannot validate rows before their commit.
+/// Fails with `message` below level 11, where DDL outside a block commits online and so cannot
+/// validate rows before its commit.
 pub(crate) fn check_can_validate_first(view: &StateView, message: &str) -> Result<(), Problem> {
     if defines_online(view) {
         return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
@@ -77,10 +82,11 @@ pub(super) fn check_file_size(steps: &[MigrationStep]) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs a file in steps if `problem` means that it is too large or too slow for one command.
+/// Returns the outcome that makes a file run in steps, if `problem` means that it is too large or
+/// too slow for one command. Any other problem is returned as an error.
 pub(super) fn fall_back_to_steps(problem: Problem) -> Result<AtomicOutcome, Problem> {
-    // An attempt that timed out cannot commit once the steps have started, because that changes the
-    // ledger.
+    // Falling back after a timeout is safe. Starting the steps changes the migration ledger, so the
+    // attempt that timed out can no longer commit.
     if is_too_slow(&problem) {
         return Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()));
     }
@@ -113,7 +119,7 @@ pub(crate) async fn commit_steps(
 pub(super) struct SimpleFile {
     definitions: Vec<String>,
     statements: Vec<String>,
-    /// Which of `statements` stand for `COPY ... FROM`.
+    /// The indexes of the `statements` that were translated from `COPY ... FROM`.
     copy_positions: Vec<u32>,
     /// The line of each of `statements`.
     lines: Vec<u64>,

@@ -1,7 +1,8 @@
-//! Applies a file that arrives in parts as one transaction, in bounded memory.
+//! Applies a migration file that is too large for one request as one transaction, in bounded
+//! memory. The client splits it into *parts*, and uploads each as one line of JSON.
 //!
-//! The parts are spooled first, so that a slow client holds no locks and a retry needs no upload.
-//! All of them are then planned before any runs, as the statements of a small file are.
+//! The parts are first written to a temporary file, so that a slow client holds no locks and a
+//! retry needs no new upload. As with a small file, everything is planned before anything runs.
 
 use std::sync::{Arc, Weak};
 
@@ -33,10 +34,11 @@ use aerodb_api_http::budget::BodyReservation;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 
-/// Bounds the memory for the offsets of the parts. The CLI reaches it at about 2 TB.
+/// The maximum number of parts, which bounds the memory for their offsets. With the CLI's part
+/// size, this allows about 2 TB.
 const PARTS_MAX: usize = 1 << 22;
 
-/// A complete script that is a part of a file.
+/// One part of a file. It consists of whole statements.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FilePart {
@@ -47,13 +49,13 @@ struct FilePart {
 
 /// A file that has arrived completely.
 pub(super) struct LargeFile {
-    /// What the ledger records.
+    /// The file's entry for the ledger of applied migrations.
     pub(super) record: SqlMigrationFile,
     /// Each [`FilePart`] as JSON.
     parts: Arc<RecordSpool>,
 }
 
-/// Why a large file has changed nothing.
+/// Why a large file was not applied. In both cases, nothing has changed.
 pub(super) enum LargeFileFailure {
     Refused(Problem),
     /// It cannot be one transaction for this reason, but its parts can be separate migrations.
@@ -74,7 +76,8 @@ fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, Problem> {
 }
 
 impl LargeFile {
-    /// Reads the lines of `body`. The record comes last, so a truncated file is never applied.
+    /// Reads `body`, which has one line for each part and then one for the file's ledger entry.
+    /// That entry comes last, so a truncated upload is never applied.
     pub(super) async fn receive(state: &ApiState, body: Body) -> Result<Self, Problem> {
         let _stream = state.acquire_stream()?;
         BodyReservation::current().release_when_read();
@@ -114,7 +117,8 @@ fn locate_in_file(problem: Problem, line_offset: i64) -> Problem {
     problem.with(STEP_LINE, line.saturating_add_signed(line_offset).max(1))
 }
 
-/// Plans each part on the catalog that the earlier ones leave. Stops if the request drops `parts`.
+/// Plans each part against the catalog that results from the earlier parts. `parts` is a weak
+/// reference, so planning stops if the request is dropped.
 fn plan_parts(
     state: &ApiState,
     caller: &Caller,
@@ -170,7 +174,8 @@ impl MigrationRunner<'_> {
         };
         self.state.create_service_collections().await;
         let mut attempts = 0;
-        // An error means nothing if another request has applied the file in the meantime.
+        // The error of the previous attempt. It is reported only after the next iteration has
+        // checked that no other request has applied the file in the meantime.
         let mut failure: Option<Problem> = None;
         loop {
             let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
@@ -226,7 +231,8 @@ impl MigrationRunner<'_> {
     }
 }
 
-/// Whether parts of the file `name` have run as migrations, whose rows must not be loaded again.
+/// Whether parts of the file `name` have already started as separate migrations. Applying the whole
+/// file would then load their rows a second time.
 fn has_started_parts(view: &StateView, name: &str) -> Result<bool, Problem> {
     let applied = MigrationLedger::read(view)?.applied.into_iter().map(|it| (it.version, it.name));
     let current = RunState::read(view)?.map(|run| (run.progress.version, run.progress.name));

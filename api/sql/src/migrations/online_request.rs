@@ -1,7 +1,10 @@
-//! Decides whether a file that asks for the online runner gets it.
+//! Decides whether a migration file that asks to run online does so. An online file runs in steps
+//! that commit separately, so that it does not block writers.
 //!
-//! Steps check deferred constraints early, and a failure can leave them half done. So `--batched`
-//! and `CONCURRENTLY` leave a file atomic if it needs that, or would block writers only briefly.
+//! Steps have drawbacks: deferred constraints are checked after each one, and a failure can leave
+//! the file half applied. `--batched` and `CREATE INDEX CONCURRENTLY` are therefore ignored if the
+//! file depends on being atomic, or if its tables are so small that writers would wait only
+//! briefly.
 
 use aerodb_ddl::{StepAction, StoredCatalog};
 use aerodb_engine::StateView;
@@ -23,7 +26,8 @@ pub(super) enum OnlineRequest {
 }
 
 impl OnlineRequest {
-    /// Finds the request that applies to the file `sql`, whose `plan` results in `catalog`.
+    /// Returns why the file `sql` runs online, or `None` if it stays atomic. `catalog` is the
+    /// result of its `plan`. Tables with up to `blocked_rows_max` rows in total count as small.
     pub(super) fn find(
         view: &StateView,
         catalog: &StoredCatalog,
@@ -52,6 +56,8 @@ impl OnlineRequest {
             blocked.contains(&collection.name)
                 && collection.table.as_ref().is_some_and(|table| !table.deferrable.is_empty())
         });
+        // A deferred constraint may be violated between two data steps, so they must commit
+        // together.
         if has_deferrable_key && data_step_count > 1 {
             return Ok(None);
         }

@@ -13,9 +13,10 @@ use super::runner::{BUILD_POLL_INTERVAL, CurrentMigration, MigrationRunner, desc
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Problem;
 
-/// How long an attempt waits for a lock. Other writers of the table queue behind it.
+/// How long an attempt waits for a lock. It is short, because other writers of the table queue
+/// behind the attempt.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time that those writers get before the next attempt.
+/// The pause before the next attempt, in which the queued writers can run.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 fn is_blocked(problem: &Problem) -> bool {
@@ -23,14 +24,15 @@ fn is_blocked(problem: &Problem) -> bool {
 }
 
 impl MigrationRunner<'_> {
-    /// Commits the truncation of `step` with the progress. While a table is busy, this returns
-    /// without progress, so the step is retried for as long as a client advances the migration.
+    /// Runs the `TRUNCATE` of `step`, and commits it together with the migration's progress. If a
+    /// table is busy, this returns `Ok` without advancing, so the step is retried for as long as a
+    /// client keeps driving the migration.
     pub(super) async fn truncate(
         &self,
         current: &CurrentMigration,
         step: &MigrationStep,
     ) -> Result<(), Problem> {
-        // A table cannot be cleared while one of its constraints is built.
+        // A table cannot be truncated while one of its constraints is being built.
         if has_running_build(&current.view, &current.plan) {
             tokio::time::sleep(BUILD_POLL_INTERVAL).await;
             return Ok(());

@@ -1,4 +1,5 @@
-//! Predicts the populated tables whose writers would wait for an atomic file.
+//! Predicts which non-empty tables a migration file would block for writers if it ran as one
+//! transaction.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,8 @@ pub(super) fn list_locked(change: &CollectionChange) -> Vec<String> {
     targets.chain([change.stored_name().to_owned()]).collect()
 }
 
-/// The collections in which `script` can write any number of rows. `catalog` is its result.
+/// Lists the collections in which `script` can write an unbounded number of rows, also through the
+/// code that it calls and through foreign keys. `catalog` is the catalog after the script.
 pub(super) fn list_bulk_writes(
     view: &StateView,
     catalog: &StoredCatalog,
@@ -32,11 +34,12 @@ pub(super) fn list_bulk_writes(
     }
     stored::compile_catalog(catalog, view).catalog().add_reachable_code(&mut facts);
     let deletes = facts.has(CodeFeature::Deletion);
-    // The script only inserts the rows that it lists.
+    // The script only inserts rows that it lists literally, so their number is bounded.
     if !deletes && !facts.has(CodeFeature::InsertedQuery) && facts.assigned_columns.is_empty() {
         return BTreeSet::new();
     }
     let mut written = BTreeSet::new();
+    // Deletions can cascade along foreign keys, so repeat until no more tables are added.
     loop {
         let known = written.len();
         for found in &catalog.collections {
@@ -56,7 +59,8 @@ pub(super) fn list_bulk_writes(
     }
 }
 
-/// Says which of the `populated` collections `plan` blocks, and how to avoid that.
+/// Returns a message that says which of the `populated` collections `plan` blocks and how to avoid
+/// that, or `None` if it blocks none.
 pub(super) fn describe_waits(
     view: &StateView,
     catalog: &StoredCatalog,

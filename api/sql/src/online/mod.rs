@@ -1,8 +1,10 @@
-//! The online alternative to a transaction: a catalog change commits first, and existing rows are
-//! indexed and validated afterwards, so that no writer waits. A failure needs an [`undo`].
+//! Online DDL, the alternative to running DDL in a transaction. The catalog change commits first,
+//! and background *builds* index and validate the existing rows afterwards, so no writer waits. If
+//! a build fails, the change is reverted by an [`undo`].
 //!
-//! A migration in steps stores its progress with each change, so that any client can resume or
-//! revert it. A single change stores nothing, so it can run beside other definitions.
+//! A migration that runs in steps stores its progress with each change, so that any client can
+//! resume or revert it. A standalone change stores no progress, so it can run concurrently with
+//! other DDL.
 
 pub(super) mod undo;
 
@@ -29,9 +31,10 @@ use undo::DefinitionUndo;
 /// A catalog change that commits before its builds.
 pub(super) struct OnlineChange {
     pub(super) changes: Vec<Change>,
-    /// Commits with the changes, such as the progress of a migration.
+    /// A write that commits atomically with the changes, such as the progress of a migration.
     pub(super) record: SystemWrite,
-    /// The statements and conditions of the same command. They need feature level 9.
+    /// Data statements and preconditions that commit in the same command. They need feature
+    /// level 9.
     pub(super) additions: proto::ApplyMigration,
 }
 
@@ -50,8 +53,8 @@ pub(super) enum BuildFailure {
 }
 
 impl OnlineChange {
-    /// Commits the change with an audit entry. An error's `index` identifies the change or
-    /// statement.
+    /// Commits the change with an audit entry. If a change or statement is refused, the error's
+    /// `index` member is its position.
     pub(super) async fn commit(
         self,
         state: &ApiState,
@@ -80,7 +83,7 @@ impl CommittedChange {
     }
 
     /// Like [`Self::wait`], but applies `undo` if rows violate a constraint or `cancel` is
-    /// triggered. This continues if the request ends first.
+    /// triggered. It runs in its own task, so the undo happens even if the request is dropped.
     pub(super) async fn wait_or_undo(
         self,
         state: &ApiState,
@@ -124,8 +127,8 @@ fn report_violation(violation: Problem, undone: Result<(), Problem>) -> BuildFai
     BuildFailure::Committed(violation.advising(&advice))
 }
 
-/// Commits definitions that the rows have had before, as in an undo, a restore or an adoption. It
-/// does not wait for their builds. Returns the revision.
+/// Commits definitions that were in force on these rows before, as an undo, a restore or an
+/// adoption does. Returns the revision without waiting for their builds.
 pub(super) async fn reinstate(
     state: &ApiState,
     caller: &Caller,

@@ -1,7 +1,8 @@
-//! Converts stored roles and grants to the form of feature level 11.
+//! Converts stored roles and grants from the format of feature level 10 (`AccessForm::Released`) to
+//! that of level 11 (`AccessForm::Current`).
 //!
-//! Each record is converted on its own and nothing is derived again, so the policies in force stay
-//! as they are.
+//! Only the stored declarations change. Policies are not derived from them again, so the conversion
+//! does not affect who can access what.
 
 use aerodb_engine::StateView;
 use aerodb_proto::{
@@ -30,8 +31,9 @@ fn is_table_released(collection: &Collection) -> bool {
         && declaration.is_some_and(|it| it.access_form() == AccessForm::Released)
 }
 
-/// Plans a step for each table, and then one for the definitions outside tables. A command that
-/// locked several tables could deadlock with a client's transaction, which would be the victim.
+/// Plans one command for each table, and then one for the definitions outside tables. They are
+/// separate because a command that locked several tables could deadlock with a client's
+/// transaction, which would then be aborted.
 pub(super) fn plan_steps(view: &StateView) -> Vec<UpgradeStep> {
     let build_step = |records| UpgradeStep {
         command: UpgradeCommand { records, ..UpgradeCommand::default() },

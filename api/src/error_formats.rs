@@ -2,7 +2,7 @@
 
 use aerodb_api_http::error::ProblemRenderer;
 
-/// The services whose clients read another error format than RFC 9457.
+/// The services whose clients expect an error format other than RFC 9457, by path prefix.
 const ERROR_FORMATS: [(&str, ProblemRenderer); 4] = [
     ("/rest/v1/", aerodb_api_postgrest::render_error),
     ("/auth/v1/", aerodb_api_auth::render_error),

@@ -1,7 +1,8 @@
-//! The system collections that are created before a transaction takes the catalog lock.
+//! The system collections that are created in advance, before a transaction takes the catalog lock.
+//! Otherwise a service's first write would have to wait for that transaction to create them.
 //!
-//! Those of notifications, rate limits, Vault and `VACUUM` are omitted, because their existence
-//! turns on work that a cluster without these features does not need.
+//! The collections of notifications, rate limits, Vault and `VACUUM` are omitted, because their
+//! existence turns on work that a cluster without these features does not need.
 
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::{credential, decide, delayed_jobs, snapshots, sql, view};

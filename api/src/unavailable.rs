@@ -13,7 +13,7 @@ use crate::service::ApiService;
 use aerodb_api_core::state::NodeInfo;
 use aerodb_api_http::error::Problem;
 
-/// The services that pages of all origins can use by default.
+/// The services that allow cross-origin requests (CORS) from any origin by default.
 const APP_SERVICES: [&str; 6] = ["auth", "functions", "offline", "realtime", "rest", "storage"];
 
 /// Serves `routes`, and responds to all other requests with the result of `build_problem`.

@@ -1,4 +1,5 @@
-//! `/admin/sql/migrations`: the preview of waiting writers, and files that arrive in parts.
+//! Tests `/admin/sql/migrations`: which writers a file is predicted to block, large files that are
+//! uploaded in parts, and whether a file runs atomically or in separately committed steps.
 
 use serde_json::json;
 
@@ -146,7 +147,7 @@ async fn an_online_file_truncates_a_large_table_at_one_revision() {
         ..Limits::default()
     };
     let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
-    // No batches can empty a table that references itself.
+    // `nodes` references itself, so deleting its rows in batches would violate the foreign key.
     let schema = "create table nodes (id int primary key, parent int references nodes);
         create table labels (id int primary key, node int references nodes);
         insert into nodes select g, 1 from generate_series(1, 300) g;

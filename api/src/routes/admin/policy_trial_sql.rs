@@ -27,7 +27,8 @@ impl SqlPolicies {
         Some(Self { declared, translated: translation.table?.policies })
     }
 
-    /// Replaces the name and the clause of each translated policy in `verdict`.
+    /// Rewrites the findings of `verdict` that come from translated policies, so that they show the
+    /// name and the SQL condition of the original policy instead of its filter.
     pub(super) fn explain(&self, verdict: &mut TrialVerdict) {
         for finding in &mut verdict.findings {
             if self.translated.iter().all(|policy| policy.name != finding.policy) {

@@ -15,8 +15,8 @@ use aerodb_api_core::catalog_change::policies::list_policy_changes;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// Returns `view` with the unsaved policies `given` in place of the `stored` ones, or `None` if
-/// they could not be saved.
+/// Returns a copy of `view` in which the unsaved policies `given` replace the `stored` ones.
+/// Returns `None` if saving those policies would be refused.
 pub(super) fn preview_policies(
     state: &ApiState,
     view: &Arc<StateView>,
@@ -34,8 +34,9 @@ pub(super) fn preview_policies(
     Ok(applied.map_err(Problem::internal)?.is_ok().then(|| Arc::new(preview.view())))
 }
 
-/// Runs the write of `trial` as `who`. `id` names the stored row, if it tests one. Returns `None`
-/// if no request corresponds to the test, as for an update of a row that is not stored.
+/// Runs the write of the policy test `trial` as `who`, in a dry run. `id` identifies the stored row
+/// under test, if there is one. Returns `None` if no real request corresponds to the test, as for
+/// an update of a row that is not stored.
 pub(super) fn run_write(
     state: &ApiState,
     view: &Arc<StateView>,

@@ -1,4 +1,4 @@
-//! The readiness issues about access that was probably not intended.
+//! Lists the production-readiness issues about access that was probably granted by accident.
 
 use aerodb_ddl::{SchemaAdvisor, SchemaFinding};
 use aerodb_engine::StateView;
@@ -6,7 +6,8 @@ use aerodb_engine::StateView;
 use aerodb_api_core::readiness::{ReadinessIssue, ReadinessKind};
 use aerodb_api_http::error::Problem;
 
-/// The length at which a title's list of objects is cut. The statement names all of them.
+/// The maximum length of the list of objects in an issue's title. The suggested SQL statement in
+/// its detail still names all of them.
 const NAMES_BYTES_MAX: usize = 80;
 
 pub(super) fn list_issues(

@@ -12,19 +12,21 @@ use super::refuse_both_owners;
 use crate::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// What people set of a collection.
+/// The parts of a collection that users configure, without internal state.
 pub struct CollectionDefinition {
-    /// As if it were to be made.
+    /// The settings, in the form of the command that would create the collection.
     pub settings: proto::CreateCollection,
-    /// Those that are no references.
+    /// The indexes, except those that implement references.
     pub indexes: Vec<proto::Index>,
-    /// Names of indexes that documents stood against: no file has them, but the names are taken.
+    /// The names of indexes whose build has failed on existing documents. They are not part of the
+    /// definition, but their names are still in use.
     pub failed_indexes: Vec<String>,
 }
 
 impl CollectionDefinition {
-    /// The definition of a collection that is there. A schema that is still being checked counts,
-    /// and so does an index that is being built. What has failed does not: a push tries it again.
+    /// Returns the definition of an existing collection. It includes a schema that is still being
+    /// validated and indexes that are still being built. It omits those that have failed, so that
+    /// pushing the same definition tries them again.
     pub fn of(collection: &proto::Collection) -> Self {
         let next = collection.next_schema.as_ref().filter(|next| !next.failed);
         let reference = |index: &proto::Index| {
@@ -35,7 +37,7 @@ impl CollectionDefinition {
                 on_delete: reference.on_delete,
             })
         };
-        // Another index takes the place of one while it is built again.
+        // Skip replacement indexes. While an index is rebuilt, the original still represents it.
         let lasting = collection.indexes.iter().filter(|index| index.replaces == 0);
         let (failed, whole): (Vec<&proto::Index>, Vec<&proto::Index>) =
             lasting.partition(|index| index.state() == IndexState::Failed);
@@ -77,8 +79,8 @@ impl CollectionDefinition {
         Ok(Self { settings, indexes: Vec::new(), failed_indexes: Vec::new() })
     }
 
-    /// The definition without the indexes and references of a SQL table. The others lose their
-    /// state, so that a new collection can have them too.
+    /// Removes the indexes and references that the SQL table `table` defines. The remaining indexes
+    /// lose their build state, so that they can be created in a new collection.
     pub fn without_table(mut self, table: &proto::NativeTable) -> Self {
         self.settings
             .references
@@ -132,9 +134,9 @@ impl CollectionDefinition {
             .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
     }
 
-    /// The parts of the collection that warnings about its policies depend on.
+    /// Returns a partial collection, with only the fields that the warnings about policies need.
     pub fn preview(&self) -> proto::Collection {
-        // A reference is kept in an index of its field.
+        // Each reference is implemented by an index on its field.
         let of_reference = |reference: &proto::NewReference| proto::Index {
             fields: vec![proto::IndexField { path: reference.field.clone(), ..Default::default() }],
             ..Default::default()
@@ -159,7 +161,8 @@ impl CollectionDefinition {
         self
     }
 
-    /// The change that declares its references, even if the collection seems to have them.
+    /// Returns a change that sets all references, even if the collection already seems to have
+    /// them.
     pub fn redeclare_references(&self) -> Change {
         Change::ChangeSettings(proto::ChangeSettings {
             collection: self.settings.name.clone(),
@@ -175,14 +178,14 @@ impl CollectionDefinition {
         references
     }
 
-    /// The changes that make it.
+    /// Returns the changes that create the collection and its indexes.
     pub fn creation(&self) -> Vec<Change> {
         let name = &self.settings.name;
         let indexes = self.indexes.iter().map(|index| create_index(name, index));
         std::iter::once(Change::CreateCollection(self.settings.clone())).chain(indexes).collect()
     }
 
-    /// The changes that make it of `former`.
+    /// Returns the changes that turn the definition `former` into this one.
     pub fn changes_from(&self, former: &Self) -> Result<Vec<Change>, Problem> {
         let old = &former.settings;
         let new = &self.settings;
@@ -210,7 +213,8 @@ impl CollectionDefinition {
             history_revisions_max: changed(old.history_revisions_max, new.history_revisions_max),
             history_bytes_max: changed(old.history_bytes_max, new.history_bytes_max),
             schema: schema.filter(is_new_schema).map(|schema| schema.json.clone()),
-            // Without it a new schema is as strict as the one in force, which may be an older one.
+            // Always send the validation mode with a new schema. Otherwise it would inherit the
+            // mode of the schema in force, which may be older than the one in `former`.
             validation: schema
                 .filter(|it| is_new_schema(it) || Some(it.validation()) != old_validation)
                 .map(|schema| schema.validation),
@@ -248,7 +252,7 @@ impl CollectionDefinition {
     }
 }
 
-/// An index as a request would define it.
+/// Returns the definition of `index` as a request would give it, without its ID and build state.
 fn remove_state(index: proto::Index) -> proto::Index {
     let proto::Index { name, fields, unique, filter, ttl_seconds, text, place, vector, .. } = index;
     let vector = vector.map(|proto::VectorIndex { path, dimensions, distance, .. }| {
@@ -274,7 +278,7 @@ fn create_index(collection: &str, index: &proto::Index) -> Change {
     })
 }
 
-/// Whether two indexes are defined alike. Text analyses are compared by their names.
+/// Whether two indexes have the same definition. Text analyzers are compared by name.
 fn is_same(one: &proto::Index, other: &proto::Index) -> bool {
     let define = |index: &proto::Index| {
         let mut index = remove_state(index.clone());
@@ -290,7 +294,8 @@ fn is_same(one: &proto::Index, other: &proto::Index) -> bool {
         && is_same_json(&one.filter, &other.filter)
 }
 
-/// Compares two filters, JSON Schemas or defaults. The order of members is no difference.
+/// Whether two JSON values, such as filters, schemas or defaults, are equal apart from the order of
+/// their object members.
 pub(super) fn is_same_json(one: &[u8], other: &[u8]) -> bool {
     let parse = serde_json::from_slice::<Value>;
     one == other || matches!((parse(one), parse(other)), (Ok(one), Ok(other)) if one == other)

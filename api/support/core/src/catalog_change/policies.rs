@@ -28,7 +28,7 @@ pub fn add_derived(
     Ok(native)
 }
 
-/// The changes that make `new` of the policies that a collection has.
+/// Returns the changes that turn the `old` policies of `collection` into the `new` ones.
 pub fn list_policy_changes(
     collection: &str,
     old: &[proto::Policy],
@@ -62,10 +62,11 @@ pub fn list_policy_changes(
     Ok(changes)
 }
 
-/// A collection that can have policies.
+/// Finds a collection that can have policies: a user collection, or a system collection that
+/// supports them.
 pub fn find_collection(view: &StateView, name: &str) -> Result<Arc<proto::Collection>, Problem> {
     if SYSTEM_COLLECTIONS.contains(&name) {
-        // Before the first file or message there is none.
+        // These are created with the first file or message, so a missing one counts as empty.
         return Ok(view.system_collection(name).unwrap_or_default());
     }
     view.collection(name).ok_or_else(|| Problem::collection_not_found(name))

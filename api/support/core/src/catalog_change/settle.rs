@@ -1,4 +1,5 @@
-//! Waiting a little for work in the background whose end most callers want to see.
+//! Waits briefly for background work on a collection, such as an index build or a schema
+//! validation, so that the response can usually report its outcome.
 
 use std::time::Duration;
 
@@ -10,12 +11,13 @@ use tokio::time::{Instant, timeout_at};
 use crate::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// How long an answer waits for such work: nearly all is done by then, and the client need not ask
-/// again.
+/// How long a response waits for background work. Most of it finishes within this time, which saves
+/// the client from polling.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Calls `look` on this node's state at `revision` or later until the work is done or the time is
-/// over, and returns its last result.
+/// Calls `look` on this node's state, at `revision` or later, until the work is done or the wait
+/// times out. `look` returns a result and whether the work is done. Returns the last result, or
+/// `None` if there is none by the deadline.
 ///
 /// # Errors
 /// When `look` fails.
@@ -35,17 +37,17 @@ pub async fn wait_until_done<T>(
             None if patience_is_over => return Ok(None),
             _ => {}
         }
-        // An error within is the end of the node: one more look, as at the end of the time.
+        // The channel closes when the node shuts down. Check once more then, as after a timeout.
         ended = matches!(timeout_at(deadline, changed.changed()).await, Ok(Err(_)));
     }
 }
 
-/// Whether documents from before a reference of the collection are being looked at.
+/// Whether existing documents are still being validated against a new reference of `collection`.
 pub fn are_references_building(collection: &proto::Collection) -> bool {
     references(collection).any(|index| index.state() == IndexState::Building)
 }
 
-/// Error for the first reference that existing documents violate.
+/// Returns the error for the first reference that existing documents violate, if there is one.
 pub fn find_reference_failure(collection: &proto::Collection) -> Option<Problem> {
     let index = references(collection).find(|index| index.state() == IndexState::Failed)?;
     let field = index.fields.first().map_or("", |field| &field.path);

@@ -1,4 +1,8 @@
-//! The interface between PostgreSQL connections and the service that plans their DDL.
+//! The interface between PostgreSQL connections (`api/postgres`) and the service that plans their
+//! DDL (`api/sql`).
+//!
+//! A *definition* is a DDL statement. It is *staged* while only its own transaction can see it. An
+//! *online* statement runs outside a transaction, so that it blocks no writers.
 
 use std::sync::Arc;
 
@@ -26,7 +30,7 @@ pub enum RewriteMode {
 pub enum DefinitionSource {
     /// A person or an application.
     Client,
-    /// A dump, whose passwords need confirmation.
+    /// A dump. The role passwords that it sets take effect only after an owner confirms them.
     Dump,
 }
 
@@ -34,7 +38,7 @@ pub enum DefinitionSource {
 pub struct OnlineStatement {
     /// Its SQL.
     pub text: String,
-    /// The schemas of unqualified names.
+    /// The schemas in which unqualified names are looked up.
     pub search_path: Vec<String>,
     /// The value of `TimeZone`.
     pub time_zone: String,
@@ -42,9 +46,9 @@ pub struct OnlineStatement {
     pub mode: RewriteMode,
 }
 
-/// The planner of definitions, which belongs to the admin API.
+/// Plans the DDL of connections. The service behind `/admin/sql` implements it.
 pub trait DefinitionService: Send + Sync {
-    /// Starts the definitions of a transaction from the catalog of `view`.
+    /// Returns the empty list of staged definitions for a transaction that starts from `view`.
     fn begin(
         &self,
         state: &ApiState,
@@ -63,13 +67,14 @@ pub trait DefinitionService: Send + Sync {
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>>;
 }
 
-/// The definitions of a transaction so far. A value never changes, so a savepoint can keep it.
+/// The definitions that a transaction has staged so far. It is immutable, so a savepoint can keep a
+/// reference to it and restore that on rollback.
 pub trait StagedDefinitions: Send + Sync {
     /// The catalog after these definitions, without the transaction's rows.
     fn view(&self) -> Arc<StateView>;
 
-    /// Plans the next statement under the search `path`. If the transaction `has_written`, any
-    /// table may have rows.
+    /// Plans the next statement, with `path` as the search path. If the transaction `has_written`,
+    /// the planner must assume that any table has rows.
     fn plan<'a>(
         &'a self,
         statement: &'a str,
@@ -79,7 +84,8 @@ pub trait StagedDefinitions: Send + Sync {
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>>;
 
-    /// Rewords the leader's refusal of the latest statement for its author.
+    /// Turns the leader's refusal of the latest statement into an error for the client that sent
+    /// it.
     fn explain_refusal(&self, problem: Problem) -> Problem;
 
     /// The audit entry that commits with the transaction.
@@ -97,6 +103,6 @@ pub struct PlannedDefinition {
     pub notices: Vec<SqlNotice>,
     /// Whether it should run online if it is outside a transaction.
     pub prefers_online: bool,
-    /// The definitions once the leader has run the steps.
+    /// The transaction's staged definitions after the leader has run `operation`.
     pub staged: Arc<dyn StagedDefinitions>,
 }

@@ -1,5 +1,6 @@
-//! Lists the transactions of HTTP requests beside the PostgreSQL connections, so that operators can
-//! watch and stop them. The service that has the connections provides the registry.
+//! Lists the SQL scripts of HTTP requests in `pg_stat_activity`, so that operators can watch and
+//! cancel them like connections. The registry belongs to `api/postgres`, which this crate cannot
+//! import, so that service installs a function to register scripts.
 
 use std::sync::OnceLock;
 
@@ -9,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::state::ApiState;
 
-/// Holds the function behind [`ListedScript::register`], as the state of a service.
+/// The slot in `ApiState` for the function that [`ListedScript::register`] calls.
 pub type ScriptRegistrarCell = OnceLock<fn(&ApiState, &SqlTransaction) -> ListedScript>;
 
 /// Keeps a script in `pg_stat_activity` until it is dropped.

@@ -1,5 +1,5 @@
-//! Creates the system collections of services ahead of their first write. That write would need the
-//! catalog lock, which a transaction with DDL can hold for hours.
+//! Creates the system collections of services ahead of their first write. Creating one on demand
+//! would need the catalog lock, which a transaction with DDL can hold for hours.
 
 use std::sync::OnceLock;
 

@@ -1,9 +1,15 @@
 //! A separate model of a transaction that spills rows to the log before it commits ("Hidden writes"
 //! in docs/design/replication.md).
 //!
-//! The table has two rows, and every write increments one. Each state is compared with a table that
-//! changes only at commits. Raft is left to [`DecideModel`](crate::DecideModel), so a step is
-//! applied at once.
+//! Each spill is a *hidden step* with its own revision. Before the first one, the transaction
+//! *marks* the table, and everyone else then reads it at the revision before the mark. The commit
+//! turns the mark into a *range* of revisions, and a read inside that range is *settled*:
+//! redirected to the revision before the mark. The *owner* is the spilling transaction, and the
+//! *rival* is another transaction that holds a row lock.
+//!
+//! The table has two rows, and every write increments one. Each state is compared with a reference
+//! table that changes only at commits. Replication is covered by
+//! [`DecideModel`](crate::DecideModel), so here a step is applied at once.
 
 mod properties;
 mod rules;
@@ -19,15 +25,15 @@ type RowOverlay = [Option<OverlayRow>; 2];
 
 /// The row that another command can write.
 const SHARED_ROW: usize = 0;
-/// The row that a child can reference. A write changes its key.
+/// The row that a foreign key in another table can reference. Any write counts as changing its key.
 const PARENT_ROW: usize = 1;
 /// Enough to spill a row twice, and keep a third write in memory.
 const WRITES_MAX: u8 = 3;
 
-/// The model.
+/// The model of hidden writes, optionally with one safety rule omitted.
 #[derive(Clone, Copy, Debug)]
 pub struct HiddenModel {
-    /// The rule that is omitted.
+    /// The rule to omit, to show that a property is violated without it.
     pub omitted: Option<OmittedHiddenRule>,
 }
 
@@ -62,11 +68,11 @@ pub enum HiddenAction {
     InsertChild,
     /// A rival, which has had a row lock in the table from the start, waits for the transaction.
     RivalWaits,
-    /// The rival ends.
+    /// The rival ends, and releases its row lock.
     RivalEnds,
-    /// The watermark advances as far as it can.
+    /// The watermark (the oldest retained revision) advances as far as it can.
     Compact,
-    /// The committed range is forgotten.
+    /// The record of the committed range is deleted.
     ForgetRange,
 }
 
@@ -87,12 +93,15 @@ enum RivalStage {
     Ended,
 }
 
+/// A row that the transaction has changed in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct OverlayRow {
+    /// The stored version that the change is based on.
     replaced: u8,
     value: u8,
 }
 
+/// The undo record of one hidden step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct StepUndo {
     revision: usize,
@@ -107,6 +116,7 @@ struct ModelSavepoint {
     increments: RowValues,
 }
 
+/// The revisions of a committed transaction, from the one before its mark to its commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct ModelRange {
     before: usize,
@@ -142,9 +152,11 @@ pub struct HiddenModelState {
     range: Option<ModelRange>,
     /// The oldest revision that is retained.
     watermark: usize,
-    /// A transaction with an older snapshot conflicts with the table's writes.
+    /// The revision at which the table's latest write counts for conflict detection. A transaction
+    /// with an older snapshot conflicts with it.
     conflict_revision: usize,
-    /// Every serializable transaction with an older snapshot fails.
+    /// The revision of the latest catalog change, which fails every serializable transaction that
+    /// has an older snapshot.
     catalog_revision: usize,
     stage: OwnerStage,
     owner: OwnerMemory,
@@ -172,7 +184,8 @@ impl HiddenModel {
         self.omitted == Some(rule)
     }
 
-    /// The revision to which a read at `revision` refers.
+    /// Returns the revision that a read at `revision` actually sees. Inside an open mark or a
+    /// committed range, that is the revision before the mark.
     fn settle(self, state: &HiddenModelState, revision: usize) -> usize {
         match (state.mark, state.range) {
             (Some(before), _) if !self.omits(OmittedHiddenRule::MarkIgnored) => {
@@ -234,7 +247,8 @@ impl Model for HiddenModel {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = properties::list_properties();
-        // Without a rule, only its own property counts, because others may be violated sooner.
+        // If a rule is omitted, check only the property that it protects, because the checker could
+        // otherwise report the violation of another property first.
         properties.retain(|it| self.omitted.is_none_or(|rule| rule.property() == it.name));
         properties
     }

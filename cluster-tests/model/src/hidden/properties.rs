@@ -1,4 +1,5 @@
-//! What must hold in every state, and what must happen in some.
+//! The invariants of the hidden-writes model, and the situations that it must reach at least once.
+//! The parent module defines the terms.
 
 use stateright::Property;
 

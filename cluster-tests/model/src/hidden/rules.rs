@@ -1,4 +1,6 @@
-//! The rules that can be omitted, and the property that each one protects.
+//! The safety rules that the model can omit, and the property that each one protects. Omitting a
+//! rule must violate that property, which shows that the rule is needed and that the model tests
+//! it. The parent module defines the terms.
 
 use clap::ValueEnum;
 

@@ -1,4 +1,5 @@
-//! The state transitions. A function returns `None` if its step is not possible.
+//! The state transitions of the hidden-writes model, whose terms the parent module defines. A
+//! function returns `None` if its transition is not possible in the given state.
 
 use super::{
     HiddenAction, HiddenModel, HiddenModelState, ModelRange, ModelSavepoint,
@@ -104,7 +105,8 @@ impl HiddenModel {
         }
     }
 
-    /// Moves a row from memory to the latest revision. After a conflict, only a rollback is left.
+    /// Moves a row from memory to the latest revision. Returns `None` if the stored row has changed
+    /// since the transaction read it, in which case the transaction can only roll back.
     fn flush_row(self, state: &mut HiddenModelState, row: usize) -> Option<()> {
         let OverlayRow { replaced, value } = state.owner.overlay[row].take()?;
         if replaced != state.stored_rows()[row] && !self.omits(Rule::VersionUnchecked) {
@@ -135,7 +137,8 @@ impl HiddenModel {
         Some(())
     }
 
-    /// Apply turns the step into an ordinary deletion, so a correct one adds no states.
+    /// Models one step of `TRUNCATE`. Nodes apply it as an ordinary deletion, so it behaves like a
+    /// write followed by a spill, unless a rule is omitted.
     fn clear_row(self, state: &mut HiddenModelState, row: usize) -> Option<()> {
         write_row(state, row)?;
         self.spill_row(state, row)?;
@@ -156,7 +159,8 @@ impl HiddenModel {
         while state.undo.len() > savepoint.steps {
             self.revert_write(state);
         }
-        // The undo log in memory has nothing about a row that has spilled.
+        // Restore only the rows that are still in memory, because the in-memory undo log has no
+        // record of a row that has spilled.
         for (row, saved) in state.owner.overlay.iter_mut().zip(savepoint.overlay) {
             *row = row.and(saved);
         }

@@ -1,5 +1,5 @@
-//! Takes an advisory lock on a node, in any of the ways that the API offers, and reports it to the
-//! [ledger](crate::check::advisory_locks).
+//! Takes an advisory lock on a simulated node, in any of the ways that the API offers, and records
+//! the grant in the [ledger](crate::check::advisory_locks), which detects conflicting holders.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum SimLockTaker {
     /// An HTTP write, whose locks end with it.
     Command,
-    /// An HTTP read, which tests the leader's list of locks.
+    /// An HTTP read, which holds no lock and only checks the leader's list for a conflicting one.
     Read,
     /// A connection, which keeps the lock for this long and then commits.
     Connection(HolderState, Duration),
@@ -34,7 +34,7 @@ pub struct SimLockCall {
     pub caller: Option<proto::Caller>,
     /// The lock.
     pub lock: SimAdvisoryLock,
-    /// How long it lasts.
+    /// Whether the lock lasts for the transaction or for the session.
     pub scope: LockScope,
     /// Whether the call returns false instead of waiting.
     pub is_try: bool,
@@ -42,7 +42,8 @@ pub struct SimLockCall {
     pub taker: SimLockTaker,
 }
 
-/// A holder in the ledger. It leaves when its node crashes, which closes its connection.
+/// An entry in the ledger. Dropping it removes the entry, so a simulated crash of the node, which
+/// closes the connection, also ends the client's reliance on the lock.
 struct RecordedHolder<'a> {
     world: &'a SimWorld,
     id: u64,
@@ -106,6 +107,7 @@ impl SimLockCall {
             self.commit(&mut connection).await?;
         }
         connection.claim_locks().ok()?;
+        // The lock is held right now, so it must not conflict with any current holder.
         self.record_grant(world, u64::MAX);
         let id = world.advisory_locks.lock().add_holder(self.lock, state);
         let holder = RecordedHolder { world, id };

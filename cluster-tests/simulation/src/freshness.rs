@@ -1,10 +1,14 @@
 //! Checks that a transaction never confirms a result from stale data.
 //!
 //! A *probe* is a transaction that pauses until another client has replaced an old row by a new
-//! one. Its next statement reveals which of the two it sees. Statements from a transaction's first
-//! write on have no ReadIndex round, so a deposed leader may return stale rows for them. It must
-//! not report a constraint violation, grant an advisory lock, or commit. Parse has no round on a
-//! recent leader, so a deposed one must soon stop regarding itself as that.
+//! one. Its next statement reveals which of the two it sees.
+//!
+//! From a transaction's first write on, its statements skip the ReadIndex round that confirms
+//! leadership, so a deposed leader may return stale rows for them. However, it must not report a
+//! constraint violation, grant an advisory lock, or commit on the basis of those rows.
+//!
+//! The protocol's `Parse` message also skips that round on a leader that has recently heard from a
+//! quorum. Probes check that a deposed leader soon stops doing so.
 
 use std::time::Duration;
 
@@ -23,7 +27,8 @@ use crate::world::SimWorld;
 /// The table of the probes. The reference model ignores it.
 pub(crate) const PROBES: &str = "probes";
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long after its successor's election a leader may still skip the round of Parse.
+/// How long after its successor's election a deposed leader may still handle `Parse` without a
+/// ReadIndex round.
 const LOCAL_PARSE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// What a probe does before its row is replaced.
@@ -74,6 +79,7 @@ impl ProbeStatement {
         }
     }
 
+    /// The row count that the statement reports if it sees the replacement.
     fn count_fresh_rows(self) -> u64 {
         match self {
             Self::SelectNew | Self::UpdateNew | Self::InsertOld => 1,
@@ -82,7 +88,8 @@ impl ProbeStatement {
     }
 }
 
-/// Checks that, some time after the row is `replaced`, only the last leader trusts its catalog.
+/// Checks that a deposed leader no longer handles `Parse` from its own catalog once
+/// `LOCAL_PARSE_TIME_MAX` has passed since the row was `replaced`.
 async fn check_parse(world: &SimWorld, handle: &Handle, mut replaced: watch::Receiver<()>) {
     if replaced.changed().await.is_err() {
         return;
@@ -105,7 +112,7 @@ pub struct FreshnessProbe {
     pub(crate) name: String,
     pub(crate) opening: ProbeOpening,
     pub(crate) statement: ProbeStatement,
-    /// Dropped when the opening is over.
+    /// Dropped after the opening statement, which tells the client that it can replace the row.
     pub(crate) opening_guard: Option<mpsc::Sender<()>>,
     /// Changes once a client has read the new row, and closes if none does.
     pub(crate) replaced: watch::Receiver<()>,
@@ -146,7 +153,7 @@ impl FreshnessProbe {
         Some(())
     }
 
-    /// Whether only the commit confirms the statement's result.
+    /// Whether the statement may see stale rows, provided that the commit then fails.
     fn allows_stale_rows(&self) -> bool {
         match self.statement {
             ProbeStatement::SelectNew => {
@@ -173,7 +180,8 @@ impl FreshnessProbe {
         sql.results.first().map(|result| result.row_count)
     }
 
-    /// On current data, every statement is valid and violates no constraint.
+    /// Returns the result of a successful request. Any SQL error that is not transient is reported
+    /// as a violation, because every statement of a probe succeeds on current data.
     fn require_success(&self, world: &SimWorld, outcome: proto::Outcome) -> Option<CommandResult> {
         let failure = match outcome.result? {
             CommandResult::Refusal(refusal) => refusal.sql?,

@@ -1,5 +1,6 @@
-//! Runs work that waits for hidden steps on a real thread. That thread and the simulation take
-//! turns and never run together, so a seed stays deterministic.
+//! Runs blocking work on a real thread: that of a transaction which spills rows to the log and
+//! waits for each spill (*hidden step*) to be applied. The thread and the simulation take turns and
+//! never run at the same time, so a seed stays deterministic.
 
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;
@@ -21,7 +22,8 @@ enum TurnEnd {
     Finished,
 }
 
-/// Dropping it, as a crash does, fails the thread's waits and joins it.
+/// A thread that runs only during its turns. Dropping it, as a simulated crash does, makes the
+/// thread's waits fail and joins it.
 struct LockstepThread {
     resume: mpsc::Sender<ControlFlow<()>>,
     turn_ends: mpsc::Receiver<TurnEnd>,
@@ -55,7 +57,8 @@ impl LockstepThread {
     }
 
     fn wait_for_turn_end(&mut self) {
-        // A panic closes the channel.
+        // Join the thread unless it has paused: it has either finished, or panicked and so closed
+        // the channel.
         if self.turn_ends.recv() != Ok(TurnEnd::Paused)
             && let Some(thread) = self.thread.take()
             && let Err(panic) = thread.join()

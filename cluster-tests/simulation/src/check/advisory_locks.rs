@@ -38,8 +38,9 @@ impl AdvisoryLedger {
         self.last_id
     }
 
-    /// Records that `lock` was granted at some time after the holder `after_id` got its own.
-    /// Returns false if a running holder still relies on a conflicting one.
+    /// Records a grant of `lock`, and marks conflicting frozen holders as superseded. Returns false
+    /// if a running holder still relies on a conflicting lock. Only holders with IDs up to
+    /// `after_id` count, because later ones may have got their lock after this one was released.
     pub fn record_grant(&mut self, lock: SimAdvisoryLock, after_id: u64) -> bool {
         for (_, (held, state)) in self.holders.range_mut(..=after_id) {
             if held.key != lock.key || (held.is_shared && lock.is_shared) {

@@ -1,4 +1,8 @@
 //! Replays the tables of the `hidden` workload from the committed log, independently of the engine.
+//!
+//! A large transaction *marks* a collection, and then spills rows to the log in *steps*. These stay
+//! hidden from readers until it commits, and are reverted otherwise. See "Hidden writes" in
+//! docs/design/replication.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,11 +22,11 @@ pub(super) type TableRows = BTreeMap<(&'static str, String), i64>;
 #[derive(Default)]
 pub(crate) struct HiddenLog {
     tables: BTreeMap<u32, &'static str>,
-    /// The write steps in force, for each marked collection.
+    /// For each marked collection, the effects of the steps that are not yet committed or reverted.
     marks: BTreeMap<u32, Vec<Vec<proto::Effect>>>,
     /// All visible rows after each revision that wrote any.
     pub(super) commits: BTreeMap<u64, TableRows>,
-    /// Each table with each revision at which it had hidden rows.
+    /// The pairs of a table and a revision at which that table had hidden rows.
     pub(super) hidden: BTreeSet<(&'static str, u64)>,
     pub(super) spills_committed: u64,
     pub(super) spills_reverted: u64,
@@ -30,7 +34,8 @@ pub(crate) struct HiddenLog {
 }
 
 impl HiddenLog {
-    /// Fails if the log breaks the rules of marks.
+    /// Replays `history`. Fails if a collection is marked twice, has a step or commit without a
+    /// mark, or gets an ordinary write while it is marked.
     pub(crate) fn replay(history: &CommittedHistory) -> Result<Self, String> {
         let mut log = Self::default();
         for effects in (1..=history.revision()).filter_map(|revision| history.effects(revision)) {
@@ -41,7 +46,7 @@ impl HiddenLog {
         Ok(log)
     }
 
-    /// Fails if a mark is left.
+    /// Fails if any collection is still marked.
     pub(crate) fn check_unmarked(&self) -> Result<(), String> {
         self.marks
             .keys()
@@ -109,7 +114,8 @@ impl HiddenLog {
         Ok(())
     }
 
-    /// The deletions for which a step of `TRUNCATE` stands. They include hidden rows.
+    /// Expands a step of `TRUNCATE` into deletions of single rows, including rows that earlier
+    /// hidden steps have written.
     fn list_deletions(&self, collection_id: u32, clear: &proto::HiddenClear) -> Vec<proto::Effect> {
         let visible = self.read_rows(u64::MAX).into_keys();
         let mut stored: BTreeSet<Bytes> = visible

@@ -1,5 +1,6 @@
-//! Checks the `hidden` workload. Each commit makes exactly the changes of one request, and reads,
-//! history and the feed show all of them from that revision on, and none before it.
+//! Checks the `hidden` workload, whose transactions spill rows to the log before they commit. Each
+//! commit must make exactly the changes of one request. Reads, history and the change feed must
+//! show all of those changes from the commit's revision on, and none before it.
 //!
 //! Each request inserts a unique *token* row, by which its commit is found in the log.
 
@@ -79,7 +80,7 @@ impl CounterChange {
 /// One transaction or command.
 #[derive(Clone, Debug)]
 pub struct ObservedTableWrite {
-    /// Identifies it.
+    /// The ID of the token row that it inserts.
     pub token: String,
     /// Its statements, except those that it rolls back to a savepoint.
     pub changes: Vec<CounterChange>,
@@ -103,7 +104,8 @@ impl ObservedTableWrite {
     }
 }
 
-/// SQL may fail only because of contention or a fault.
+/// Whether `refusal` is acceptable. A SQL error may be caused only by contention or an injected
+/// fault.
 fn is_expected(refusal: &proto::Refusal) -> bool {
     let expected = [
         sqlstate::DEADLOCK_DETECTED,
@@ -122,7 +124,7 @@ pub enum ObservedTableContent {
     Row(String, Vec<Bytes>),
     /// All rows, and their count.
     Rows(Vec<Bytes>, Option<u64>),
-    /// The events after the read's revision, up to this one.
+    /// The change events after the read's revision, and the last revision that they cover.
     Events(Vec<FeedEvent>, u64),
 }
 
@@ -195,7 +197,7 @@ fn parse_events(events: &[FeedEvent]) -> Result<Vec<CounterEvent>, String> {
     for event in events {
         let before = event.before.as_deref().map(parse_row).transpose()?.map(|row| row.n);
         let after = event.after.as_deref().map(parse_row).transpose()?.map(|row| row.n);
-        // A row can be deleted and inserted again with the same value.
+        // Skip events without a net change, as when a row is deleted and reinserted with its value.
         if before != after || before.is_none() {
             parsed.push(CounterEvent {
                 revision: event.revision,
@@ -233,7 +235,8 @@ fn check_writes(log: &HiddenLog, writes: &[ObservedTableWrite]) -> Result<(), St
     unexplained.first().map_or(Ok(()), |it| Err(format!("revision {it} has rows but no token")))
 }
 
-/// Returns the first violation, and counts what the run has reached.
+/// Checks all observed writes and reads against the log, and returns the first violation. Also
+/// counts in `coverage` which situations the simulation has exercised.
 pub(crate) fn check(
     committed: &CommittedHistory,
     observed: &ObservedHistory,

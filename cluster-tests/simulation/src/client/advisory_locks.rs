@@ -18,7 +18,7 @@ const REQUESTS: usize = 6;
 const KEYS: u64 = 4;
 
 impl SimClient {
-    /// Takes locks until the world is healed.
+    /// Takes locks until the simulation stops injecting faults.
     pub(super) async fn contend_for_advisory_locks(self) {
         let requests = (0..REQUESTS).map(|_| {
             let mut client = Self::new(self.world.clone());
@@ -39,7 +39,7 @@ impl SimClient {
         let taker = match rng.random_range(0..10) {
             0..2 => SimLockTaker::Command,
             2..4 => SimLockTaker::Read,
-            // It outlasts its lease.
+            // This holder stays frozen for longer than its lease, so its lock can be granted again.
             4 => SimLockTaker::Connection(HolderState::Frozen, Duration::from_secs(12)),
             _ => {
                 let time = Duration::from_millis(rng.random_range(0..7_000));

@@ -1,5 +1,6 @@
-//! The `deposed` workload: opens [probes](crate::freshness), has their leader isolated, and
-//! replaces their rows through another node.
+//! The `deposed` workload, which looks for stale results from a former leader. It opens
+//! transactions called [probes](crate::freshness), asks for their leader to be partitioned away,
+//! and then replaces their rows through another node.
 
 use std::time::Duration;
 
@@ -19,15 +20,17 @@ use crate::call::{SimReadSubject, SimReply, SimRequest};
 use crate::check::observed_history::ObservedWriteEnd;
 use crate::freshness::{FreshnessProbe, PROBES, ProbeOpening, ProbeStatement};
 
-/// These two together are shorter than a connection's lease, which an isolated leader cannot renew.
+/// How long to wait for the probes to open. Together with `REPLACEMENT_TIMEOUT`, it is shorter than
+/// a connection's lease, which an isolated leader cannot renew.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long to wait for the replacement rows to become visible.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Short enough to see a commit on a follower before a slow leader has applied it.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const BATCH_PAUSE: Duration = Duration::from_millis(300);
-/// How long the last requests may take once the world is healed.
+/// How long the last requests may take after all faults have ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// A batch has one probe for each combination.
+/// A batch has one probe for each combination of an opening and a statement.
 const BATCH_PROBES: usize = ProbeOpening::ALL.len() * ProbeStatement::ALL.len();
 
 fn build_definitions(catalog_revision: u64) -> Op {
@@ -59,7 +62,7 @@ fn build_replacement(names: &[String]) -> proto::Command {
 }
 
 impl SimClient {
-    /// Runs batches of probes until the world is healed.
+    /// Runs batches of probes until the simulation stops injecting faults.
     pub(super) async fn probe_freshness(mut self) {
         self.define_sql(PROBES, build_definitions).await;
         let mut pending = Vec::new();
@@ -102,7 +105,8 @@ impl SimClient {
             pending.extend(self.world.send(node, SimRequest::Probe(Box::new(probe))));
         }
         drop(opening_guard);
-        // A probe that opens later is still valid.
+        // Wait until every probe has dropped its guard. A timeout is harmless, because a probe that
+        // opens later is still a valid test.
         let _ = timeout(OPENING_TIMEOUT, openings.recv()).await;
 
         let has_faults = !self.world.plan.kinds.is_empty();

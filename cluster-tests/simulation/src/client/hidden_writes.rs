@@ -1,5 +1,5 @@
-//! The `hidden` workload: transactions spill their rows, while other clients read and write the
-//! same tables. [`crate::check::hidden_writes`] checks the result.
+//! The `hidden` workload: transactions spill their uncommitted rows to the log, while other clients
+//! read and write the same tables. [`crate::check::hidden_writes`] checks the result.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ fn build_put(table: &str, id: &str, value: i64) -> SimTransactionStep {
 }
 
 impl SimClient {
-    /// Runs transactions, small writes and reads until the world is healed.
+    /// Runs transactions, small writes and reads until the simulation stops injecting faults.
     pub(super) async fn spill_transactions(mut self) {
         self.define_sql(TOKENS, build_definitions).await;
         let mut writer = Self::new(self.world.clone());
@@ -123,8 +123,9 @@ impl SimClient {
         format!("{}-{}", self.number, self.count)
     }
 
-    /// Only rows that were just written, and so are locked, are deleted. The order of the commits
-    /// therefore determines the result at every isolation level.
+    /// Draws an upsert of random rows, sometimes with a `DELETE` or `TRUNCATE`. The `DELETE` covers
+    /// only rows that the upsert has just locked, so the order of the commits determines the result
+    /// at every isolation level.
     fn draw_counter_changes(&mut self, isolation: IsolationLevel) -> Vec<CounterChange> {
         let table = self.draw_table();
         let first = self.rng.random_range(0..ROWS - 1);
@@ -189,7 +190,8 @@ impl SimClient {
         self.record_table_write(ObservedTableWrite { token, changes, end });
     }
 
-    /// Reads a row and replaces it. Only the validation of the read prevents a lost update.
+    /// Increments a row by reading it and then replacing it. This takes no lock, so only the
+    /// leader's validation of the read revision prevents a lost update.
     async fn increment_after_read(&mut self) {
         let table = self.draw_table();
         let id = format!("r{}", self.rng.random_range(0..ROWS));
@@ -197,7 +199,8 @@ impl SimClient {
             SimReadSubject::Get { collection: table.to_owned(), id: id.clone(), as_of: None };
         let Some(seen) = self.read_any_node(subject).await else { return };
         let revision = seen.revision;
-        // The check of the read reports an invalid row.
+        // An invalid row can be ignored here, because the checker reports it with the recorded
+        // read.
         let value = seen.bodies.first().and_then(|body| parse_row(body).ok()).map_or(0, |it| it.n);
         let content = ObservedTableContent::Row(id.clone(), seen.bodies);
         self.world.history.lock().table_reads.push(ObservedTableRead { table, revision, content });
@@ -252,7 +255,8 @@ impl SimClient {
         self.world.history.lock().table_reads.push(ObservedTableRead { table, revision, content });
     }
 
-    /// Reads without a quorum, so that it also sees the marks that a failed leader has left.
+    /// Does a stale read on a random node. It needs no quorum, so it also runs while the hidden
+    /// rows of a failed leader are still waiting to be reverted.
     async fn read_any_node(&mut self, subject: SimReadSubject) -> Option<SimReadResult> {
         let node = self.draw_node();
         let consistency = ReadConsistency::Stale { max_staleness: None };

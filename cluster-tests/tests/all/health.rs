@@ -17,6 +17,7 @@ const SOON: Duration = Duration::from_secs(30);
 #[tokio::test(flavor = "multi_thread")]
 async fn node_of_another_cluster_does_not_count_as_a_member() -> Result<()> {
     let cluster = Cluster::start(3, Options::unproxied()).await?;
+    // Recovering node 3 by itself turns it into a separate, single-node cluster.
     cluster.node(3).kill()?;
     let dir = cluster.node(3).data_dir().display();
     run_command(&cluster, 1, &format!("cluster recover --yes --data-dir {dir}"), 0, &[]).await?;
@@ -24,7 +25,7 @@ async fn node_of_another_cluster_does_not_count_as_a_member() -> Result<()> {
     cluster.wait_ready(SOON).await?;
     wait_for_status(&cluster, 1, 1, &["2 of 3 healthy", "belongs to another cluster"]).await;
 
-    // The other cluster's quorum makes this one neither ready nor up to date.
+    // Node 1 must not report itself as ready or up to date because node 3 has a quorum of its own.
     cluster.node(2).kill()?;
     wait_for_status(&cluster, 1, 3, &["no leader", "QUORUM LOST"]).await;
     cluster.client(1).get("/health/ready").await?.expect_status(503)?;

@@ -1,4 +1,5 @@
-//! The manual's tutorial and step-by-step guides. `clients/production` runs their commands.
+//! Tests the manual's tutorial and step-by-step guides. The scripts in `clients/production` run
+//! their commands.
 
 use std::path::Path;
 use std::process::Command;

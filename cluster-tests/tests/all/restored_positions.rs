@@ -46,7 +46,7 @@ impl BackedUpNode {
         self.cluster.wait_ready(SOON).await
     }
 
-    /// Whether a channel that resumes at `since` is told to reload.
+    /// Whether a realtime channel that resumes from revision `since` is told to reload its data.
     async fn is_told_to_reload(&self, config: &Value, since: u64) -> Result<bool> {
         let host = self.client.url().trim_start_matches("http://");
         let url = format!("ws://{host}/realtime/v1/websocket?vsn=2.0.0&apikey={SERVICE_KEY}");
@@ -117,7 +117,8 @@ async fn offline_sync_compares_after_each_restore_of_a_backup() -> Result<()> {
         let position = json!({"since": copy["revision"], "access": copy["access"]});
         ensure!(node.client.post(PULL, &position).await?.ok()?.body["compare"] == false);
         node.restore().await?;
-        // Write more than the previous cluster did, so that the position is not merely ahead.
+        // Advance past the client's revision, so that the restore cannot be detected merely because
+        // that revision is in the future.
         for _ in 0..round * 10 {
             write_note(&node.client).await?;
         }

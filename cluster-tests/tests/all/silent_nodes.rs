@@ -1,4 +1,4 @@
-//! Clients of a cluster in which a node goes silent without closing its connections.
+//! Tests that clients fail over when a node stops responding without closing its connections.
 //!
 //! The script runs in its own network namespace. There it can drop packets, and can use the
 //! quickstart's default ports with the unmodified `haproxy.cfg`.

@@ -1,5 +1,5 @@
-//! Rolling upgrades: nodes of each released program are replaced by today's one after the other,
-//! under writes. Backups of released programs are restored by today's.
+//! Rolling upgrades from released binaries to the current build under write load, and restores of
+//! their backups.
 
 mod migrations;
 
@@ -28,12 +28,14 @@ const FEATURE_LEVEL_OF_0_2_0: u64 = 9;
 const FEATURE_LEVEL_OF_0_3_0: u64 = 10;
 const SOON: Duration = Duration::from_secs(30);
 
-/// Writes between two steps: enough that each mix of versions decides, replicates and applies.
+/// The number of writes to wait for after each stage of the upgrade. It is enough for every mix of
+/// versions to decide, replicate and apply some.
 const WRITES: usize = 200;
 
 const SQL_DEFINITION: &str =
     "create function count_times() returns bigint language sql as 'select count(*) from times'";
 
+/// The kinds of request failure that clients may see during a rolling upgrade.
 const FAILURES: [&str; 8] = [
     "connect",
     "broken",
@@ -48,14 +50,14 @@ const FAILURES: [&str; 8] = [
 struct RollingUpgradeTest {
     cluster: Cluster,
     load: BackgroundLoad,
-    /// `None` if the release lacks features that their app needs.
+    /// Simulated users of a sample app. `None` if the release lacks features that the app needs.
     users: Option<UserLoad>,
     /// When each node was last started with another binary.
     replaced_at: BTreeMap<NodeId, Instant>,
 }
 
 impl RollingUpgradeTest {
-    /// Stops a node as an operator does, and starts `program` on its data.
+    /// Stops a node gracefully, restarts it with the binary `program`, and waits for more writes.
     async fn replace(&mut self, id: NodeId, program: &Path) {
         let node = self.cluster.node(id);
         let ended = node.terminate(SOON).await.unwrap();
@@ -67,12 +69,13 @@ impl RollingUpgradeTest {
         self.go_on().await;
     }
 
+    /// Makes node `id` the leader, and waits for more writes.
     async fn lead(&self, id: NodeId) {
         self.cluster.promote(id, SOON).await.unwrap();
         self.go_on().await;
     }
 
-    /// Waits until all nodes may write what today's program can.
+    /// Waits until every node reports the highest feature level that the current build supports.
     async fn is_finished(&self) {
         let finished = || async {
             for id in self.cluster.ids() {
@@ -88,6 +91,7 @@ impl RollingUpgradeTest {
         self.cluster.wait_until(SOON, "the feature level to rise", finished).await.unwrap();
     }
 
+    /// Waits until the background load has made progress, and checks that no node has crashed.
     async fn go_on(&self) {
         self.load.wait_progress(WRITES, SOON).await.unwrap();
         if let Some(users) = &self.users {
@@ -300,7 +304,8 @@ async fn grants_of_0_3_0_are_converted_although_the_leader_is_killed() -> anyhow
         ensure!(expected.iter().any(|it| it.starts_with(decision)), "{expected:#?}");
     }
 
-    // The new leader rewrites all records in the released form, and an older node reads them.
+    // The upgraded leader rewrites all definitions, still in the format of 0.3.0. Node 2, which
+    // runs 0.3.0, must make the same access decisions from them.
     upgrade_node(&cluster, 1).await?;
     cluster.promote(1, SOON).await?;
     let translated = wait_for_upgrade_progress(&cluster, |it| it.passes == 1).await?;
@@ -343,8 +348,9 @@ async fn rolling_upgrade_from_0_3_0_keeps_large_transactions_atomic() -> anyhow:
     let login = cluster.create_login("app", "service").await?;
     cluster.define_sql("create table pages (batch int, n int, body text)").await?;
     let mut outcomes = Vec::new();
-    // The first transaction loses its leader, the second has an older relay and a newer leader,
-    // and the third commits at a higher feature level than it began with.
+    // `relay` is the node to which the client connects. The first transaction loses its leader, the
+    // second has an older relay and a newer leader, and the third commits at a higher feature level
+    // than it began with.
     for (replaced, relay) in [(1, 2), (2, 3), (3, 2)] {
         cluster.promote(1, SOON).await?;
         let leader = cluster.wait_leader(SOON).await?;
@@ -436,7 +442,8 @@ async fn list_task_indexes(cluster: &Cluster) -> anyhow::Result<Vec<serde_json::
     Ok(serde_json::from_value(body["items"].take())?)
 }
 
-/// Upgrades all nodes, kills the leader while it converts `tasks`, and waits for the conversion.
+/// Upgrades all nodes, kills the leader while it rebuilds the indexes of `tasks` in the new key
+/// format, and waits for that conversion to finish.
 async fn upgrade_and_interrupt_conversion(cluster: &Cluster) -> anyhow::Result<()> {
     let is_converting = |index: &serde_json::Value| index.get("replacement").is_some();
     for node in cluster.nodes() {
@@ -446,7 +453,7 @@ async fn upgrade_and_interrupt_conversion(cluster: &Cluster) -> anyhow::Result<(
         node.start()?;
     }
     let has_started = || async {
-        // A pause between the requests could miss the conversion.
+        // Poll without pausing, because the conversion could otherwise finish between two requests.
         while !list_task_indexes(cluster).await?.iter().all(is_converting) {}
         Ok(())
     };
@@ -472,7 +479,7 @@ async fn wait_for_level_above(cluster: &Cluster, level: u64) {
     cluster.wait_until(SOON, "the feature level to rise", has_risen).await.unwrap();
 }
 
-/// Has the released program make a backup, and starts today's node on it.
+/// Creates a backup with the released binary, and checks that the current build restores it.
 async fn restore_backup_of(released: &Path, cluster: &Cluster) {
     let help = Command::new(released).args(["backup", "--help"]).output().await.unwrap();
     if !help.status.success() {
@@ -493,7 +500,8 @@ async fn restore_backup_of(released: &Path, cluster: &Cluster) {
     assert_eq!(kept.body["n"], 7);
 }
 
-/// Times in an indexed field, whose order as texts is not that of their moments.
+/// Writes two timestamps to an indexed field. Their UTC offsets make them sort differently as
+/// strings than chronologically.
 async fn write_times(cluster: &Cluster) {
     let schema = json!({ "properties": { "at": { "type": "string", "format": "date-time" } } });
     let times = json!([
@@ -509,7 +517,8 @@ async fn write_times(cluster: &Cluster) {
     }
 }
 
-/// The leader has the index built anew by itself.
+/// Waits until the timestamps sort chronologically. After the upgrade, the leader rebuilds an older
+/// index in that order automatically.
 async fn wait_for_order_of_moments(cluster: &Cluster) {
     let is_in_order = || async {
         let page = cluster.client(1).get("/api/times?order=at").await?.ok()?.body;
@@ -543,7 +552,7 @@ const OLDER_TABLE: &str = "
     create policy visible on drafts for select using (hidden_at isnull);
     insert into drafts values ('shown', null, 'a'), ('hidden', now(), 'b')";
 
-/// The leader converts the definitions by itself.
+/// Waits until the leader has automatically converted the SQL definitions of `drafts`.
 async fn wait_for_upgraded_definitions(cluster: &Cluster) {
     let is_upgraded = || async {
         let entries = cluster.client(1).get("/admin/audit?target=sql").await?.ok()?.body;
@@ -590,11 +599,11 @@ async fn upgrade_from(release: &ReleasedBinary) {
     upgrade.go_on().await;
 
     upgrade.replace(1, &today).await;
-    // Whatever it writes to the log, two older nodes apply.
+    // The two older nodes must be able to apply everything that the upgraded leader logs.
     upgrade.lead(1).await;
     check_sql_is_refused(&upgrade.cluster).await;
     upgrade.replace(2, &today).await;
-    // A majority is of today now, and the upgrade can still be taken back.
+    // A majority now runs the current build, but a downgrade must still be possible.
     upgrade.replace(2, released).await;
     upgrade.replace(2, &today).await;
     upgrade.replace(3, &today).await;

@@ -1,4 +1,5 @@
-//! DDL that runs online, as under `aerodb.batched_ddl`.
+//! Tests DDL that runs online, outside a transaction: under `aerodb.batched_ddl`, or with
+//! `CREATE INDEX CONCURRENTLY`.
 
 use anyhow::Result;
 

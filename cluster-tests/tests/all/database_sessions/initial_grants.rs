@@ -1,4 +1,5 @@
-//! The objects that a connection creates start closed to the clients of the HTTP API.
+//! Tests that the objects that a PostgreSQL connection creates are not accessible to clients of the
+//! HTTP API by default.
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Cluster, Options};
@@ -119,7 +120,8 @@ async fn default_privileges_and_the_setting_open_new_objects() -> Result<()> {
     expect(&owner, &format!("show {setting}"), "off").await?;
     expect(&owner, &format!("set {setting} = off"), "55P02").await?;
 
-    // A dump states the built-in default privileges too, which must not count as explicit.
+    // A dump also lists the built-in default privileges. Restoring it must not turn them into
+    // explicit grants, which would expose new objects.
     let dump = aerodb(&cluster, &["db", "dump", "--schema-only"]).output().await?.stdout;
     let (_copy, restorer) = start_empty_cluster().await?;
     for line in String::from_utf8(dump)?.lines().filter(|it| it.starts_with("alter default")) {

@@ -1,4 +1,5 @@
-//! Queries that continue in temporary files, and results that exceed one response of the leader.
+//! Tests queries that exceed their memory budget and spill to temporary files, and results that are
+//! too large for one response of the leader.
 
 use std::fs;
 use std::path::PathBuf;
@@ -137,7 +138,8 @@ async fn a_transaction_that_has_written_returns_a_large_result() -> Result<()> {
     expect(&client, "commit; select count(*) from test", "0").await
 }
 
-/// A request beyond the limits of SQL is served from documents, as is one with a system field.
+/// A REST aggregate that exceeds the limits of SQL is computed from the documents instead. The
+/// filter on the system field `_revision` forces the same path with few rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rest_sum_over_documents_includes_nan() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;

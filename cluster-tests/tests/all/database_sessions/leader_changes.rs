@@ -1,4 +1,5 @@
-//! Locks, sequences and waiting clients when the leader is promoted, cut off or frozen.
+//! Tests advisory locks, sequences and waiting clients when leadership is transferred, or the
+//! leader is partitioned, frozen or killed.
 
 use std::io::Cursor;
 use std::pin::pin;
@@ -10,7 +11,8 @@ use serde_json::json;
 
 use super::{OK, SOON, expect, start_cluster_with, wait_for_waiter, wait_until_closed};
 
-/// Starts three nodes, of which node 1 leads. Followers wait at least twice `election_ms` for it.
+/// Starts three nodes with node 1 as the leader. Followers wait at least twice `election_ms` for it
+/// before they start an election.
 async fn start_with_timeout(election_ms: u64) -> Result<(Cluster, DatabaseLogin)> {
     let args = vec![
         format!("--election-min-ms={election_ms}"),
@@ -72,7 +74,7 @@ async fn a_promotion_frees_locks_at_once_even_if_a_node_is_down() -> Result<()> 
     let holder = login.connect(cluster.node(1)).await?;
     let rival = login.connect(cluster.node(2)).await?;
     expect(&holder, "select pg_try_advisory_lock(1)", "t").await?;
-    // Waiting for the leases to expire would take longer.
+    // This timeout is shorter than a lease, so the test fails if the new leader waits for one.
     expect(&rival, "set statement_timeout = '4s'", OK).await?;
     cluster.node(3).kill()?;
     cluster.promote(2, SOON).await?;
@@ -98,7 +100,7 @@ async fn a_promotion_repeats_no_sequence_value() -> Result<()> {
 
 #[tokio::test]
 async fn copy_and_new_connections_wait_for_the_next_leader() -> Result<()> {
-    // The election takes longer than one read may wait.
+    // With this timeout, an election takes longer than a single read waits for a leader.
     let (cluster, login) = start_with_timeout(1_800).await?;
     let blocker = login.connect(cluster.node(2)).await?;
     let loader = login.connect(cluster.node(2)).await?;

@@ -1,4 +1,5 @@
-//! Ways of reading claims that released versions accepted, although current Supabase does not.
+//! Tests that policies can still read JWT claims in ways that earlier AeroDB releases accepted,
+//! although current Supabase does not.
 
 use anyhow::Result;
 use serde_json::json;

@@ -1,4 +1,5 @@
-//! The memory of large statements, of converted rows, and of the state that a connection keeps.
+//! Tests the memory limits for large statements, for rows that grow when they are converted, and
+//! for the state that a connection keeps.
 
 use anyhow::{Result, ensure};
 use cluster_tests::Cluster;
@@ -85,7 +86,7 @@ async fn a_padded_array_is_refused_before_it_is_built() -> Result<()> {
 async fn the_settings_of_savepoints_count_against_the_quota() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let client = login.connect(cluster.node(1)).await?;
-    // Each of these counts three times its size, so together they take most of the quota.
+    // A prepared statement is charged three times its size, so these use up most of the quota.
     let padded = format!("select 1 /* {} */ + 1", "x".repeat(1_000_000));
     let mut statements = Vec::new();
     for _ in 0..40 {

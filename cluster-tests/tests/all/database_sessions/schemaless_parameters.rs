@@ -1,4 +1,5 @@
-//! Untyped parameters beside the fields of a schemaless collection.
+//! Tests how an untyped parameter is interpreted when it is compared with, or assigned to, a field
+//! of a schemaless collection.
 
 use anyhow::Result;
 use serde_json::json;

@@ -1,4 +1,5 @@
-//! A connection's time is limited by its own settings, and not by those of HTTP requests.
+//! Tests that a connection is limited by its own timeout settings, and not by the timeouts of HTTP
+//! requests.
 
 use anyhow::Result;
 use cluster_tests::Options;
@@ -34,7 +35,8 @@ async fn the_idle_limit_can_be_raised_switched_off_and_restored() -> Result<()> 
     ] {
         expect(client, &format!("begin; insert into test values ({id}, 0); {change}"), OK).await?;
     }
-    // This waits until the built-in limit has ended the transaction that became idle last.
+    // This insert waits for the row lock of `restored`, until the default idle timeout ends that
+    // transaction. It became idle last, so the other two have been idle for longer by then.
     let observer = login.connect(cluster.node(1)).await?;
     let waiting = observer.batch_execute("insert into test values (5, 50)");
     tokio::time::timeout(SOON * 2, waiting).await??;

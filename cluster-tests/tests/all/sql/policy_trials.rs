@@ -1,4 +1,4 @@
-//! The policy tester on SQL tables.
+//! Tests `POST /admin/policies/test`, which evaluates policies without writing, on SQL tables.
 
 use anyhow::Result;
 use cluster_tests::{Cluster, Options};

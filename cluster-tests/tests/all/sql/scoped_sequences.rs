@@ -1,4 +1,5 @@
-//! A scoped key changes only the sequences of its own tables, and those that are granted to it.
+//! Tests that an API key that is scoped to some tables can change only the sequences of those
+//! tables, and sequences that are explicitly granted to it.
 
 use cluster_tests::{Cluster, Options};
 

@@ -1,4 +1,5 @@
-//! Migrations and seeds that 0.3.0 has left unfinished continue at feature level 11.
+//! Tests that migrations and seeds that 0.3.0 has left unfinished can be resumed or reverted after
+//! an upgrade to feature level 11.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +15,9 @@ use super::{
 };
 use crate::backups::{check, client_command};
 
-/// The row in `gate` stops the later files. The rule tells an `INSERT` from a `COPY`.
+/// The later files insert a duplicate into `gate`, so they fail halfway until its row is deleted.
+/// The rule on `notes` discards the rows of an `INSERT` but not those of a `COPY`, which shows how
+/// a resumed statement has run.
 const SCHEMA: &str = "
 create table gate (id int primary key);
 create table pages (id serial primary key, body text);
@@ -29,7 +32,8 @@ insert into items values (1, 1, 'a', '10'), (2, 2, 'b', '20');
 create rule closed as on insert to notes do instead nothing;
 ";
 
-/// 0.3.0 stores the `TRUNCATE` as a `DELETE`, and the `COPY` as an `INSERT`.
+/// A migration that fails halfway. In its stored plan, 0.3.0 represents the `TRUNCATE` as a
+/// `DELETE`, and the `COPY` as an `INSERT`.
 const RELOAD: &str = r"-- aerodb:no-transaction
 delete from notes where id = 1;
 alter table items drop column label;

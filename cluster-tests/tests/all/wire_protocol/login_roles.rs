@@ -107,7 +107,7 @@ async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<
     postgres.batch_execute("create table notes (id int primary key)").await?;
     shop.batch_execute("create domain price as int; revoke usage on type price from public")
         .await?;
-    // The tables must be closed even if their schema is not.
+    // The tables must stay inaccessible even with `USAGE` on their schema.
     shop.batch_execute("grant usage on schema shop to wiki").await?;
     assert_denied(
         &wiki,
@@ -241,7 +241,7 @@ async fn a_password_in_a_longer_script_needs_confirmation() -> Result<()> {
         login.connect(node).await.context(dump)?;
     }
 
-    // The login of an API key has this name.
+    // A role cannot log in as `app`, because the login of an API key already has that name.
     let taken = key.connect(node).await?.batch_execute("create user app password 'sample'").await;
     assert_eq!(read_sqlstate(taken), "42710");
     Ok(())
@@ -355,7 +355,7 @@ async fn an_upsert_computes_keys_with_the_rights_of_the_table_owner() -> Result<
     wiki.batch_execute("create unique index on pages (shop.seal(title))").await?;
     wiki.batch_execute(UPSERT).await?;
     shop.batch_execute("revoke execute on function shop.seal(text) from public").await?;
-    // The row conflicts, so only the search for it computes the key.
+    // The row conflicts and is never inserted, so only the conflict check calls `shop.seal`.
     assert_denied(&wiki, UPSERT).await;
     assert_denied(&postgres, UPSERT).await;
     Ok(())

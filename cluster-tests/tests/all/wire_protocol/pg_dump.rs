@@ -20,7 +20,8 @@ async fn run_file(url: &str, path: &str) -> Result<String> {
     run_client("psql", url, &["-Xq", "-v", "ON_ERROR_STOP=1", "-f", path]).await
 }
 
-/// The definitions, rows and sequences of the app, without the dump's random key.
+/// Dumps the definitions, rows and sequences of the schema `app`. It omits the `\restrict` and
+/// `\unrestrict` lines, whose key is random.
 async fn describe_app(url: &str) -> Result<Vec<String>> {
     let dump = run_client("pg_dump", url, &["--schema=app"]).await?;
     Ok(dump.lines().filter(|line| !line.contains("restrict ")).map(str::to_owned).collect())
@@ -119,7 +120,8 @@ async fn grants_and_owners_survive_a_round_trip() -> Result<()> {
         run_client("pg_dump", route[0], &["--schema=app", "-Fc", "-f", path.as_str()]).await?;
         run_client("pg_restore", route[1], &[path.as_str()]).await?;
     }
-    // The implied privileges of the service key have become grants.
+    // AeroDB's dump lists the implicit privileges of `service_role` as grants. Remove them, because
+    // the original database has none.
     run_client("psql", &returned, &["-Xc", "drop owned by service_role"]).await?;
     assert_eq!(describe_app(&returned).await?, describe_app(postgres.url()).await?);
     Ok(())

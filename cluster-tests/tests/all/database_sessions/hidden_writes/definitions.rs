@@ -1,4 +1,4 @@
-//! DDL on a table whose rows the same transaction has spilled.
+//! Tests DDL on a table whose uncommitted rows the same transaction has already spilled to the log.
 
 use std::io::Cursor;
 use std::pin::pin;

@@ -10,7 +10,8 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 use super::{SOON, SpillFixture};
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
-/// `:fresh` triples with each change, so all changes of a seed must keep it within a `bigint`.
+/// The placeholder `:fresh` in `statements.sql` triples with each change, so this must be small
+/// enough that it still fits into a `bigint` after all transactions of a seed.
 const CHANGES_PER_TRANSACTION: usize = 7;
 /// Reads every table, also by key and through its indexes.
 const READ_ALL: &str = "select * from parents order by id; select * from children order by id; \
@@ -25,7 +26,8 @@ const READ_ALL: &str = "select * from parents order by id; select * from childre
 /// The rows and row counts of a script, or its SQLSTATE.
 type ScriptOutcome = Result<Vec<String>, SqlState>;
 
-/// Also returns the error message, which can name any of several offending rows.
+/// Runs `script`, and returns its outcome and its error message. The message is separate because it
+/// is not compared: it can name any of several offending rows.
 async fn run_script(client: &Client, script: &str) -> Result<(ScriptOutcome, String)> {
     let messages = match timeout(SOON, client.simple_query(script)).await? {
         Ok(messages) => messages,
@@ -84,9 +86,12 @@ impl ComparedConnections {
 
 /// The transactions of one seed.
 struct RandomTransactions {
+    /// The connections that run the transactions.
     owner: ComparedConnections,
+    /// The connections that read while those transactions are open.
     observer: ComparedConnections,
     dice: SeededDice,
+    /// The current value of `:fresh`, from which statements derive unused keys.
     fresh_key: u64,
     /// What the owner has sent so far.
     scripts: Vec<String>,
@@ -130,7 +135,8 @@ impl RandomTransactions {
         Ok(())
     }
 
-    /// Stops at an error from which no savepoint recovers.
+    /// Runs random changes, savepoints and cursor fetches in the open transaction. Stops early
+    /// after an error if there is no savepoint to roll back to.
     async fn run_changes(&mut self) -> Result<ScriptOutcome> {
         let mut savepoints = 0;
         let mut cursor: Option<String> = None;

@@ -1,5 +1,8 @@
-//! Transactions whose rows spill to the log before they commit ("Hidden writes" in
-//! docs/design/replication.md). A threshold of three rows makes small transactions do that.
+//! Tests transactions whose rows *spill* to the log before they commit ("Hidden writes" in
+//! docs/design/replication.md). A threshold of three rows makes even small transactions spill.
+//!
+//! Each spill is a *hidden step*. Before the first one, the transaction *marks* the table, which
+//! hides its steps from other readers until it commits. The tests call its connection the *owner*.
 
 mod definitions;
 mod differential;
@@ -84,7 +87,7 @@ impl SpillFixture {
         self.count_steps_of(self.cluster.wait_leader(SOON).await?.id).await
     }
 
-    /// The hidden steps and reverts that `node` has proposed since it started.
+    /// Counts the hidden steps and reverts that `node` has proposed since it started.
     async fn count_steps_of(&self, node: u64) -> Result<f64> {
         let response = self.cluster.client(node).get("/metrics").await?.ok()?;
         let metrics = Exposition::parse(response.body.as_str().context("no metrics")?)?;
@@ -125,7 +128,7 @@ impl SpillFixture {
     async fn read_feed(&self, since: u64) -> Result<Vec<Value>> {
         let path = format!("/api/items/_changes?since={since}");
         let body = self.connect_http().await?.get(&path).await?.ok()?.body;
-        // The client has already parsed a response of only one line.
+        // A response with only one line is valid JSON, so the test client has already parsed it.
         let mut events: Vec<Value> = match body {
             Value::String(lines) => {
                 lines.lines().map(serde_json::from_str).collect::<Result<_, _>>()?

@@ -1,4 +1,4 @@
-//! Row-level security for rows that spill.
+//! Tests row-level security in transactions that spill their rows to the log.
 
 use anyhow::Result;
 use cluster_tests::DatabaseLogin;

@@ -1,4 +1,5 @@
-//! Triggers, foreign key actions, deferred checks, messages and results that overflow to files.
+//! Tests the queues of a large transaction that overflow to temporary files: pending triggers,
+//! foreign key actions, deferred checks, outgoing messages and results.
 
 use anyhow::{Context, Result, ensure};
 use futures::TryStreamExt;
@@ -74,7 +75,7 @@ async fn copy_to_after_a_write_exceeds_one_response() -> Result<()> {
         let expected = format!("{id}\t{}\n", "x".repeat(100_000));
         ensure!(line == expected.as_bytes(), "line {id} differs");
     }
-    // The spool of the result is free for parameters again.
+    // The result and the parameters share a temporary file, which must be reusable now.
     ensure!(client.execute("delete from notes where id > $1", &[&50_i32]).await? == 150);
     expect(&client, "commit; select count(*) from notes", "50").await
 }
@@ -84,7 +85,7 @@ async fn notifications_arrive_in_order_after_a_commit_in_steps() -> Result<()> {
     let fixture = SpillFixture::start(1).await?;
     let (_listener, mut payloads) = listen(&fixture.login.url(fixture.cluster.node(1))).await?;
     let client = fixture.connect().await?;
-    // Together they exceed the 12 MiB that a commit carries itself.
+    // Together these exceed the 12 MiB that fit into the commit's log entry, so they spill.
     let send = "select pg_notify('jobs', rpad(n::text, 7900)) from generate_series(1, 1600) n";
     let undone = "savepoint s; select pg_notify('jobs', repeat('x', 7900)); rollback to s";
     for script in ["begin; insert into notes values (1)", undone, send] {
@@ -112,7 +113,7 @@ async fn requests_are_delivered_only_after_a_commit_in_steps() -> Result<()> {
         }
     })
     .await;
-    // Sixty of these exceed the 12 MiB that a commit carries itself.
+    // Sixty of these exceed the 12 MiB that fit into the commit's log entry, so they spill.
     let send = |first: u64, last: u64| {
         format!(
             "select net.http_post('{url}',

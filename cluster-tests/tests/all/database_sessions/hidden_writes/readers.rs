@@ -1,4 +1,5 @@
-//! Every kind of reader sees all changes of a transaction or none.
+//! Tests that every kind of reader sees either all changes of a transaction that has spilled rows
+//! to the log, or none.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;

@@ -1,5 +1,6 @@
-//! Kills the leader after each log entry of a transaction. Readers, search indexes, the feed,
-//! triggers, backups and point-in-time recovery must show all of its rows or none.
+//! Kills the leader after each log entry of a transaction that spills its rows to the log (see the
+//! parent module). Readers, search indexes, the change feed, triggers, backups and point-in-time
+//! recovery must show all of its rows or none.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,7 +19,7 @@ use crate::backup_target::{NEW_YEAR, restore, wait_for_archive, whole_backup};
 use crate::backups::check;
 use crate::mock_http::{MockConnection, read_request, start_server};
 
-/// With the default `padding`, one row is large enough for a step of its own.
+/// With the default `padding`, a single row is large enough to spill as its own hidden step.
 const SCHEMA: &str = "
     create extension if not exists vector;
     create table items (
@@ -33,13 +34,14 @@ const SCHEMA: &str = "
 /// The transaction. Each group of statements writes exactly one log entry, so the leader is idle
 /// between any two entries. `:round` tells the rows of different attempts apart.
 const ENTRIES: [&[&str]; 5] = [
-    // The fourth row marks the table, but is too small for its statement to spill.
+    // The fourth row exceeds the threshold, so the table is marked. That row is too small to make
+    // its statement spill, so the mark is the only log entry.
     &[
         "insert into items (id, code, body, embedding)
          select n, n, 'pear', '[1,0]'::vector from generate_series(5, 7) n",
         "insert into items values (8, 8, 'pear', '[1,0]', '')",
     ],
-    // Those rows spill before the next statement.
+    // This deletes nothing, but the four rows above spill before it runs.
     &["delete from notes"],
     &["update items set code = 20, body = 'pear', embedding = '[1,9]' where id = 1"],
     &["truncate items"],
@@ -67,7 +69,8 @@ const FILTERS: [(&str, &[u64], &[u64]); 3] = [
     ("&body=fts(english).apple", &[1, 2, 3, 4], &[]),
     ("&body=fts(english).pear", &[], &[9]),
 ];
-/// The round that commits. Each earlier one ends after that many [`ENTRIES`].
+/// The round in which the transaction commits. Each earlier round `n` kills the leader after the
+/// first `n` of the [`ENTRIES`].
 const COMMIT_ROUND: usize = ENTRIES.len() + 1;
 
 /// The type, `code` and `body` of each change that a trigger has delivered.
@@ -144,7 +147,7 @@ impl ObservedCluster {
         ensure!(counts == visible.choose([0, 0, 0], [1, 0, 4]), "{events:?}");
         ensure!(events.iter().all(|it| it["revision"] == events[0]["revision"]), "{events:?}");
 
-        // Deliveries accumulate, so a later check finds a wrong one that is still in flight.
+        // Deliveries accumulate, so a wrong one that is still in flight fails a later check.
         let mut committed: BTreeSet<String> =
             (1..=4).map(|code| json!(["DELETE", code, "apple"]).to_string()).collect();
         committed.insert(json!(["INSERT", 100 + COMMIT_ROUND, "pear"]).to_string());
@@ -206,7 +209,8 @@ impl ObservedCluster {
         self.check_observers(visible).await.context("after the failover")?;
         if round < COMMIT_ROUND {
             expect(&owner, "commit", "40001").await?;
-            // The digest excludes hidden writes, so it proves nothing while the mark exists.
+            // Wait for the new leader to revert every entry. The digest excludes hidden writes, so
+            // comparing it proves nothing while the table is still marked.
             let has_reverted = || async {
                 let count = self.count_steps_except(leader.id).await? - earlier;
                 ensure!(count >= round, "{count} reverts");

@@ -1,4 +1,5 @@
-//! A transaction that ends without a commit leaves no rows, index entries, events or locks.
+//! Tests that a transaction that has spilled rows to the log, and ends without a commit, leaves no
+//! rows, index entries, events or locks.
 
 use std::os::fd::AsRawFd;
 
@@ -15,7 +16,8 @@ use crate::disk_full::TmpfsDisk;
 
 pub(super) const NO_TIMEOUTS: &str =
     "set idle_in_transaction_session_timeout = 0; set transaction_timeout = 0";
-/// Waits for the revert, and needs the keys of a hidden row.
+/// Inserts a row with the same keys as a spilled one. It blocks until the spilled rows are
+/// reverted, and fails if their keys are left behind.
 const WRITE_HIDDEN_KEY: &str = "begin; insert into items values (31, 31); rollback";
 
 /// The digest of all stored rows, old versions, index entries and events of the tables.
@@ -84,7 +86,7 @@ async fn a_cancel_reverts_spilled_rows() -> Result<()> {
     check_freed(&fixture, &digest).await
 }
 
-/// Fills the disk of node 3 during a transaction, while `leader` leads.
+/// Fills the disk of node 3 during a transaction, with node `leader` as the leader.
 async fn check_full_disk(leader: u64) -> Result<()> {
     const DISK_BYTES: u64 = 320 << 20;
     let fixture = SpillFixture::start(3).await?;
@@ -101,7 +103,7 @@ async fn check_full_disk(leader: u64) -> Result<()> {
     let since = fixture.read_revision().await?;
 
     let owner = fixture.begin_with(&CHANGES).await?;
-    // This leaves enough for the node, but less than large transactions must keep free.
+    // This leaves enough space for the node to run, but less than a large transaction requires.
     disk.fill_except(DISK_BYTES / 5);
     let grow = "insert into items (id)
         select (select max(id) from items) + n from generate_series(1, 9) n";
@@ -132,7 +134,8 @@ async fn spill_without_timeouts(fixture: &SpillFixture, owner: &Client) -> Resul
     fixture.spill(owner, &format!("begin; {}", CHANGES.join(";"))).await
 }
 
-/// Stops the follower to which the transaction's client is connected.
+/// Checks that a transaction is reverted after the loss of its *relay*, the follower to which its
+/// client is connected.
 async fn check_lost_relay(
     stop: fn(&TestNode) -> Result<()>,
     recover: fn(&TestNode) -> Result<()>,

@@ -1,4 +1,5 @@
-//! `TRUNCATE` clears tables by hidden steps.
+//! Tests `TRUNCATE`, which deletes rows in log entries that stay hidden until the commit (hidden
+//! steps, see the parent module).
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::SERVICE_KEY;
@@ -69,7 +70,8 @@ async fn realtime_and_offline_sync_get_each_truncated_row() -> Result<()> {
         assert_eq!(pulled["removed"], ids, "{pulled}");
     }
 
-    // This row follows all deletions, including any that the rollback has leaked.
+    // This insert ends the loop below. Its event arrives after all deletions, including any that
+    // the rolled-back `TRUNCATE` might have leaked.
     expect(&owner, "insert into items values (31)", OK).await?;
     let mut deleted = Vec::new();
     loop {

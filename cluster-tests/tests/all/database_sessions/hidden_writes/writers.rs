@@ -1,4 +1,4 @@
-//! Which writers wait for a transaction that has spilled, and which do not.
+//! Tests which writers wait for a transaction that has spilled rows to the log, and which do not.
 
 use anyhow::Result;
 use serde_json::json;
@@ -8,7 +8,8 @@ use super::{CHANGES, OK, SOON, SpillFixture, TOTALS, TOTALS_AFTER, expect, wait_
 #[tokio::test]
 async fn writers_of_other_tables_continue() -> Result<()> {
     let fixture = SpillFixture::start(3).await?;
-    // No parent is deleted or gets another key, so PostgreSQL would not block a child either.
+    // These changes neither delete a row of `items` nor change its key. As in PostgreSQL, they must
+    // not block inserts into `parts`, which references it.
     let owner = fixture.begin_with(&CHANGES[..2]).await?;
     let other = fixture.connect().await?;
     expect(&other, "insert into notes values (1)", OK).await?;

@@ -2,15 +2,19 @@
 
 use crate::{Result, locate, read_file};
 
-/// Limits `:count`, so that a larger scale measures the same writes on more data.
+/// The maximum of the placeholder `:count`, so that a larger scale measures the same number of
+/// writes on more data.
 const COUNT_MAX: u64 = 5_000;
 
-/// How a run's values reach its statements.
+/// How the values of a run (one execution of a case's statements) are passed to those statements.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) enum Binding {
+    /// As bound parameters.
     #[default]
     Parameters,
+    /// Pasted into the SQL as literals.
     Literals,
+    /// As the rows of `COPY FROM`.
     CopyBatch,
 }
 

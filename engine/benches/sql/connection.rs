@@ -1,5 +1,5 @@
-//! Makes the same calls to the engine as a PostgreSQL connection at `READ COMMITTED`. Keep it in
-//! line with `api/postgres/src/session/queries.rs`.
+//! Simulates a PostgreSQL connection at `READ COMMITTED`, by making the same calls to the engine.
+//! Keep it consistent with `api/postgres/src/session/queries.rs`.
 
 use std::sync::Arc;
 
@@ -29,6 +29,7 @@ pub(crate) struct Connection<'a> {
 struct TransactionBlock {
     /// The transaction on the leader, which the first write or lock starts.
     open: Option<OpenTransaction>,
+    /// The settings that the leader's transaction already has, which need not be sent again.
     leader_settings: Option<ConnectionSettings>,
 }
 
@@ -124,8 +125,8 @@ impl<'a> Connection<'a> {
         self.accept_results(results, sink)
     }
 
-    /// Runs a step of the open transaction, or else a command. If the statement is too large for a
-    /// command, it runs again as a transaction.
+    /// Runs a statement in the open transaction or, outside `BEGIN`, as a single command. If it is
+    /// too large for a command, it runs again in a transaction of its own.
     fn run_on_leader(
         &mut self,
         query: &Query<'_>,

@@ -42,7 +42,8 @@ pub(crate) fn measure(work: &mut dyn FnMut() -> Result<()>) -> Result<Costs> {
 }
 
 fn read_cpu_ns() -> u64 {
-    // For `deploy/checks/counts`: rustix reads the clock through the vDSO, which Valgrind unmaps.
+    // `deploy/checks/counts` sets this variable to skip the clock under Valgrind, which unmaps the
+    // vDSO through which rustix reads it.
     if std::env::var_os("AERODB_BENCH_UNTIMED").is_some() {
         return 0;
     }

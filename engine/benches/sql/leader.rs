@@ -1,5 +1,6 @@
-//! An in-process leader that applies each command at once. Unlike `BenchLeader`, it numbers its
-//! commands and grants them work as the proposer in `raft` does, and it can be copied.
+//! An in-process leader that applies each command at once, without Raft. Unlike `BenchLeader`, it
+//! gives its commands sequence numbers and work budgets as the proposer in `raft` does, and its
+//! state can be copied for each case.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -104,6 +105,7 @@ impl Leader {
         }
     }
 
+    /// Closes the batch of decided commands, counts its bytes, and applies it as one log entry.
     fn apply_entry(&mut self) -> Result<()> {
         let (seq, batch) = self.decider.close().ok_or("the command has no log entry")?;
         let entry = batch.encode_to_vec();
@@ -149,7 +151,8 @@ impl Leader {
             is_point,
             ..Default::default()
         };
-        // An inline attempt that needs the disk is repeated without its limits.
+        // As on a real leader, a short statement is first tried inline, under tight limits. If it
+        // needs the disk or more work, it is undone and runs again below without those limits.
         if transaction.can_step_inline(&step)
             && let StepProgress::Done(outcome) = transaction.step(&step, NOW_MS, Arc::default())?
         {
@@ -158,7 +161,8 @@ impl Leader {
         require_done(transaction.step(&step, NOW_MS, Arc::default())?)
     }
 
-    /// Runs `work` on another thread, and applies the hidden steps for which it waits.
+    /// Runs `work` on another thread. Meanwhile, this thread decides and applies the log entries in
+    /// which a large transaction spills its rows (hidden steps), because `work` waits for them.
     fn serve_hidden_steps<T: Send>(&mut self, work: impl FnOnce() -> T + Send) -> Result<T> {
         std::thread::scope(|scope| {
             let worker = scope.spawn(work);

@@ -52,7 +52,7 @@ fn run() -> Result<()> {
     for case in cases::read("load.sql", options.rows)? {
         runner::load(&mut loaded, &case).map_err(|error| format!("{}: {error}", case.name))?;
     }
-    // Otherwise, each copy could start a compaction in the middle of a measurement.
+    // Compact now. Otherwise each case's copy could start a compaction during its measurement.
     loaded.engine.compact(&VacuumScope::Database)?;
 
     for case in cases {

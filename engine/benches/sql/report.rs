@@ -93,7 +93,8 @@ impl Report {
         self.results.cases.insert(name, measurement);
     }
 
-    /// Fails if a result differs. Nothing is saved then, because that could replace the baseline.
+    /// Saves the results to `save`, if given. If a result differs from the baseline, this fails
+    /// without saving, because `save` may be the baseline's own file.
     pub(crate) fn finish(self, save: Option<&Path>) -> Result<()> {
         if !self.differing.is_empty() {
             return Err(

@@ -1,4 +1,4 @@
-//! Receivers of result rows.
+//! Sinks for result rows, which either collect the rows or hash them.
 
 use std::sync::Arc;
 

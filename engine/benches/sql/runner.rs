@@ -1,4 +1,5 @@
-//! Runs a case: warms it up, measures it, and computes its checksum.
+//! Runs a benchmark case: warms it up, measures it, and computes its checksum. A case consists of
+//! *runs*, each of which executes its statements once with one row of parameters.
 
 use std::ops::Range;
 
@@ -112,7 +113,7 @@ fn pack_batches(Run { statements, values, .. }: Run) -> Result<Run> {
     }
     let mut spool = ParameterSpool::default();
     spool.append_batch(&batch.ok_or("expected a row")?)?;
-    // Only a transaction can receive batches.
+    // Wrap the statements in a transaction, because a single command cannot receive row batches.
     let statements = [vec!["begin".to_owned()], statements, vec!["commit".to_owned()]].concat();
     Ok(Run { statements, values: Vec::new(), batches: Some(spool.read(0..spool.len())?) })
 }

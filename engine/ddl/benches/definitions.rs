@@ -1,14 +1,16 @@
-//! Plans definitions on a catalog of a given size, for `deploy/checks/counts`. Each statement
-//! includes loading the catalog that the previous one has left, but not its commit.
+//! Benchmarks the planning of DDL statements on a catalog of a given size. `deploy/checks/counts`
+//! runs it under Valgrind to count instructions. The count of each statement includes loading the
+//! catalog that the previous one has left, but no commit.
 //!
 //! Usage: `definitions add_column|create_policy TABLES`
 
 use aerodb_ddl::{POSTGRES_RULES_ON, StoredCatalog, apply_plan, classify_script, plan_statements};
 
-/// How many statements fill the planner's cache, and how many are then counted.
+/// The number of statements that warm up the planner's cache. As many are then measured.
 const STATEMENTS: usize = 10;
 
-/// The counted function: Valgrind finds it by its name.
+/// Runs the work to be measured. Valgrind finds this function by its name, and counts only inside
+/// it.
 #[unsafe(no_mangle)]
 #[inline(never)]
 #[allow(unsafe_code, reason = "a name that is not mangled; nothing else has it")]

@@ -1,5 +1,8 @@
-//! The setting `aerodb.expose_connection_objects`, of the database and of single logins.
-//! `RESET ALL` keeps it, because that could open later objects unnoticed.
+//! Parses and applies the setting `aerodb.expose_connection_objects`. If it is on, the objects that
+//! PostgreSQL connections create get Supabase's default grants, and so are accessible through the
+//! HTTP API. It is set for the database, and a single login can turn it off for itself.
+//!
+//! `RESET ALL` does not reset this setting, because that could expose later objects unnoticed.
 
 use aerodb_sql::{EXPOSE_CONNECTION_OBJECTS, SqlResult};
 
@@ -8,13 +11,13 @@ use super::postgres_rules::read_boolean;
 use super::reader::DefinitionReader;
 use crate::syntax::cursor::{StatementCursor, refuse};
 
-/// Whether `cursor` is at a `SET` or `RESET` of the setting.
+/// Whether `cursor` is at a `SET` or `RESET` of this setting.
 pub(super) fn is_at_exposure(mut cursor: StatementCursor<'_>) -> bool {
     cursor.eat_any(&["set", "reset"]).is_some()
         && read_setting_name(&mut cursor).is_ok_and(|name| name == EXPOSE_CONNECTION_OBJECTS)
 }
 
-/// Reads the `SET` or `RESET`. `None` restores the default.
+/// Parses the `SET` or `RESET`, and returns the new value, or `None` if it restores the default.
 pub(super) fn read_exposure(cursor: &mut StatementCursor<'_>) -> SqlResult<Option<bool>> {
     let verb = cursor.eat_any(&["set", "reset"]);
     read_setting_name(cursor)?;
@@ -26,7 +29,8 @@ pub(super) fn read_exposure(cursor: &mut StatementCursor<'_>) -> SqlResult<Optio
 }
 
 impl DefinitionReader {
-    /// Applies the `SET` or `RESET` of `ALTER ROLE login`.
+    /// Applies the `SET` or `RESET` of this setting in `ALTER ROLE login`. It can only be turned
+    /// off for a login, which adds that login to the sorted list `private_logins`.
     pub(super) fn change_login_exposure(
         &mut self,
         cursor: &mut StatementCursor<'_>,

@@ -1,5 +1,8 @@
-//! The parameters that `ALTER DATABASE` and `ALTER ROLE` set. Those of the database and of logins
-//! apply to new connections. The `statement_timeout` of an API role takes effect only with
+//! Stores the defaults of configuration parameters that `ALTER DATABASE` and `ALTER ROLE` set. A
+//! `role` of `None` stands for the database.
+//!
+//! The defaults of the database and of logins apply to new PostgreSQL connections. Of the defaults
+//! of an API role, such as `anon`, only `statement_timeout` is stored. It takes effect only with
 //! `aerodb.postgres_rules`, so an invalid value for such a role is an error only then.
 
 use aerodb_proto::SqlParameterDefault;
@@ -14,7 +17,8 @@ use crate::model::roles::can_be_login;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 
 const STATEMENT_TIMEOUT: &str = "statement_timeout";
-/// These limit connections, so they are refused where they cannot be stored.
+/// The timeouts of connections. If one cannot be stored, the statement fails instead of only
+/// warning, because a connection would otherwise run without that limit.
 const TIMEOUTS: [&str; 5] = [
     "idle_in_transaction_session_timeout",
     "idle_session_timeout",
@@ -22,10 +26,11 @@ const TIMEOUTS: [&str; 5] = [
     STATEMENT_TIMEOUT,
     "transaction_timeout",
 ];
-/// Keeps the defaults well below the limit of a connection's settings, so that it can start.
+/// The maximum size of one value. It keeps the defaults well below the size limit of a connection's
+/// settings, so that they cannot prevent a connection from starting.
 const DEFAULT_BYTES_MAX: usize = 1 << 10;
 
-/// Reads what follows `SET`, as a connection does.
+/// Parses what follows `SET`, with the parser that connections use.
 fn read_change(mut cursor: StatementCursor<'_>) -> SqlResult<SettingChange> {
     let start = cursor;
     let statement = format!("set {}", cursor.take_until(&[]));
@@ -58,7 +63,8 @@ pub(super) fn restates_default(cursor: StatementCursor<'_>) -> bool {
 }
 
 impl DefinitionReader {
-    /// Reads the `SET` or `RESET` of `ALTER ROLE`, or of `ALTER DATABASE` if `role` is `None`.
+    /// Parses and applies the `SET` or `RESET` of `ALTER ROLE`, or of `ALTER DATABASE` if `role` is
+    /// `None`.
     pub(super) fn change_parameter_default(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -85,7 +91,8 @@ impl DefinitionReader {
             return Ok(());
         }
 
-        // Scripts and HTTP requests do not use the defaults, and can ignore only some of them.
+        // Scripts and HTTP requests never use these defaults. `ignored` is `Ok` if that makes no
+        // difference, because the parameter has no effect or the value is its built-in default.
         let ignored = accept_setting(&mut { assignment });
         let is_of_connections = role.is_none_or(can_be_login);
         if !is_of_connections && name == STATEMENT_TIMEOUT {
@@ -95,7 +102,8 @@ impl DefinitionReader {
         if !is_of_connections || !ConnectionSettings::can_have_default(&name) {
             return ignored;
         }
-        // Earlier releases accepted these statements, so an unfinished upgrade must not fail them.
+        // If the default cannot be stored, only warn. Earlier releases accepted these statements,
+        // so they must not start to fail during a rolling upgrade.
         let was_accepted = ignored.is_ok() || name == "default_transaction_read_only";
         let cannot_store = self.is_below_level_11 || assignment.ends_with("from current");
         if was_accepted && cannot_store && !TIMEOUTS.contains(&name.as_str()) {
@@ -129,7 +137,7 @@ impl DefinitionReader {
         role: Option<&str>,
         assignment: StatementCursor<'_>,
     ) -> SqlResult<()> {
-        // The planner does not know the session's settings.
+        // `FROM CURRENT` needs the session's settings, which the planner does not know.
         if assignment.ends_with("from current") {
             return Err(refuse("SET FROM CURRENT", "Write the value instead."));
         }

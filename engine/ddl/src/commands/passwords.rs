@@ -1,4 +1,8 @@
-//! The options of a role that concern its login.
+//! Applies the options of `CREATE ROLE` and `ALTER ROLE` that concern logging in: `LOGIN`,
+//! `PASSWORD`, `VALID UNTIL` and `CONNECTION LIMIT`.
+//!
+//! A password takes effect only if an owner of the cluster or the role itself sets it directly. One
+//! that comes from a migration file or a dump is ignored with a warning.
 
 use aerodb_engine::credential::ADMIN;
 use aerodb_sql::{BACKEND_ROLE, SqlResult, SqlType, SqlValue};
@@ -20,7 +24,8 @@ fn is_md5_hash(password: &str) -> bool {
 }
 
 /// Whether `statement` has the form in which `pg_dumpall` restores a role. Such a dump arrives over
-/// a connection, like the statements that an owner types. Its password may have been edited.
+/// a connection, so only this form tells it from a statement that an owner types. Its password is
+/// not trusted, because the dump may have been edited.
 fn is_dumped_role(statement: &str) -> bool {
     const ATTRIBUTES: [[&str; 2]; 4] = [
         ["inherit", "noinherit"],
@@ -37,7 +42,8 @@ fn is_dumped_role(statement: &str) -> bool {
 }
 
 impl DefinitionReader {
-    /// Whether the role can have a login. Reserved names stand for other callers in grants.
+    /// Whether the role `name` can be given a login. Names such as `scoped_key` cannot, because in
+    /// grants they stand for other kinds of callers.
     fn can_have_login(&self, name: &str) -> bool {
         let is_reserved = [ADMIN, BACKEND_ROLE, "all", "none", "scoped_key"].contains(&name)
             || name.starts_with("pg_");
@@ -87,7 +93,8 @@ impl DefinitionReader {
         Ok(true)
     }
 
-    /// Replaces the password. An empty one removes it, and an unconfirmed one changes nothing.
+    /// Sets the password of the role `name`, or removes it if `written` is empty. An MD5 hash, or a
+    /// password from a script or a dump, only causes a warning.
     fn change_password(&mut self, name: &str, written: &str, statement: &str) {
         if !self.can_have_login(name) {
             return;
@@ -103,7 +110,8 @@ impl DefinitionReader {
             }
             DefinitionAuthor::Owner(hash) if !is_dumped_role(statement) => Some(hash(written)),
             DefinitionAuthor::Login(_, hash) => {
-                // A role that changes its own password stays connected.
+                // Keep the password's ID. Connections last only as long as that ID, and a role that
+                // changes its own password must stay connected.
                 let mut password = hash(written);
                 if let Some(former) = &self.model.roles.get(name).password {
                     password.id.clone_from(&former.id);

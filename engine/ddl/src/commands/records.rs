@@ -1,8 +1,9 @@
-//! The lifetime of an object's record. The statement that creates an object or a part assigns its
-//! ID, so a rename changes only a name. The statement that drops it removes the record.
+//! Creates and removes the identity *records* of objects, which hold their OIDs, comments and
+//! annotations. `model::identities` defines them, and the *parts* of an object, such as columns.
 //!
-//! The model has only the source of functions and triggers, so their statements handle their
-//! records themselves.
+//! The statement that creates an object or a part assigns its ID, so a rename changes only a name.
+//! The statement that drops it removes the record. Functions and triggers are not handled here: the
+//! model has only their source, so their statements update their records themselves.
 
 use std::collections::BTreeSet;
 
@@ -46,8 +47,9 @@ impl DefinitionModel {
         objects
     }
 
-    /// Assigns the IDs that an existing relation or type lacks. The objects of project files first
-    /// inherit the stored IDs, and get the others when they are stored.
+    /// Assigns the missing IDs of `object` and its parts, if it is an existing relation or type.
+    /// The objects of project files instead inherit the stored IDs first, and get any missing ones
+    /// when they are stored.
     pub(crate) fn complete_record(&mut self, object: &ObjectName) {
         if matches!(object, ObjectName::Relation(_) | ObjectName::Type(_))
             && self.has_object(object, None)
@@ -57,7 +59,8 @@ impl DefinitionModel {
         }
     }
 
-    /// Removes the record of `object` if it is gone, and otherwise the parts that are gone.
+    /// Removes the record of `object` if that was dropped. Otherwise removes only the entries of
+    /// its dropped parts.
     pub(super) fn release_record(&mut self, object: &ObjectName) {
         let Some(identity) = self.identities.get(object) else { return };
         if !self.has_object(object, None) {
@@ -67,7 +70,8 @@ impl DefinitionModel {
         let existing: BTreeSet<_> = self.list_parts(object, None).into_iter().collect();
         let is_kept = |part: &ObjectPart| match part.kind {
             PartKind::Whole | PartKind::Statistics | PartKind::Trigger => true,
-            // One statement can drop a table's column and add it again, so the drop removes it.
+            // Keep the columns of a relation, because `DROP COLUMN` removes their entries itself.
+            // This check would miss a column that one statement drops and adds again.
             PartKind::Column => !matches!(object, ObjectName::Type(_)) || existing.contains(part),
             PartKind::Constraint | PartKind::Index | PartKind::Policy => existing.contains(part),
         };

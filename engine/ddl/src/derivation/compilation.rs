@@ -16,20 +16,21 @@ use super::names::hash_bytes;
 use super::records::{describe_definitions, describe_native, extend_table, list_sequences};
 use crate::model::{CopyOnWrite, DefinitionModel, ModelTable};
 
-/// The number of IDs for collections. Views and built-in tables have higher ones.
+/// The number of possible IDs for these collections. Views and built-in tables have higher IDs.
 const ID_RANGE: u32 = 1 << 24;
 
 /// A model with its compiled form.
 pub(crate) struct ModelCompilation {
     pub(crate) model: DefinitionModel,
     pub(crate) compiled: CopyOnWrite<SqlSchema>,
-    /// The description of each table. It stays shared as long as no change affects that table.
+    /// The collection that describes each table. Successive compilations share the `Arc` of a table
+    /// as long as no change affects it.
     pub(crate) collections: SharedMap<FullName, Arc<Collection>>,
 }
 
 impl ModelCompilation {
-    /// Compiles what differs from `earlier`. `previous` is a more recent catalog, if there is one,
-    /// whose statements need not be parsed again.
+    /// Compiles `model`, reusing what has not changed since the compilation `earlier`. `previous`
+    /// is a more recent catalog, if there is one, whose parsed statements are reused.
     pub(crate) fn new(
         model: DefinitionModel,
         earlier: Option<&Self>,
@@ -60,7 +61,8 @@ impl ModelCompilation {
         Self { model, compiled, collections }
     }
 
-    /// The catalog with the tables of `wanted`, unless more than those must be compiled.
+    /// Returns a copy of the compiled catalog in which the changed tables are replaced by those of
+    /// `wanted`. Returns `None` if that is not enough, and a full compilation is needed.
     fn replace_tables(
         &self,
         wanted: &SharedMap<FullName, Arc<Collection>>,
@@ -76,13 +78,16 @@ impl ModelCompilation {
         self.compiled.replace_tables(&changed?).map(CopyOnWrite::from)
     }
 
-    /// Whether no change between the two compilations has affected the table `key` directly.
+    /// Whether the table `key` has the same description in both compilations, because no change
+    /// between them has affected it directly.
     pub(crate) fn shares_collection(&self, other: &Self, key: &FullName) -> bool {
         let both = self.collections.get(key).zip(other.collections.get(key));
         both.is_some_and(|(own, other)| Arc::ptr_eq(own, other))
     }
 }
 
+/// Describes all tables of `model`. With a `base`, only the tables that differ from that earlier
+/// compilation are described again.
 fn describe_collections(
     model: &DefinitionModel,
     base: Option<(&ModelCompilation, &TableDifferences<'_>)>,
@@ -106,7 +111,7 @@ fn describe_collections(
     collections
 }
 
-/// The `tables`, followed by the collections that SQL did not create.
+/// The collections to compile: those of `tables`, followed by those that SQL did not create.
 fn list_inputs(
     model: &DefinitionModel,
     tables: &SharedMap<FullName, Arc<Collection>>,
@@ -125,6 +130,7 @@ fn list_inputs(
     collections
 }
 
+/// Describes one table. `known` is its earlier record, if parts of that can be reused.
 fn describe_collection(
     model: &DefinitionModel,
     key: &FullName,
@@ -133,7 +139,8 @@ fn describe_collection(
 ) -> Arc<Collection> {
     let name = table.name_collection(key);
     let mut record = extend_table(model, key, table, known);
-    // Statements can name partitions, which only the declaration lists.
+    // Include the partitioning, because statements can name partitions, and only the declaration
+    // lists them.
     record.declaration = table.partitioning.as_ref().map(|partitioning| {
         let partitioning = Some(encode_partitioning(partitioning));
         Box::new(SqlTableDeclaration { partitioning, ..SqlTableDeclaration::default() })
@@ -152,8 +159,8 @@ fn describe_collection(
     })
 }
 
-/// Hashes the name. Numbering by position would shift IDs whenever a table is added, and a table
-/// whose ID changes must be compiled again.
+/// Derives a collection's ID from a hash of its name. Numbering by position would shift IDs
+/// whenever a table is added, and a table whose ID changes must be compiled again.
 fn choose_id(collection: &str) -> u32 {
     1 + hash_bytes(collection.bytes()) % ID_RANGE
 }

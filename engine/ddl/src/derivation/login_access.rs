@@ -1,4 +1,5 @@
-//! Derives what the interpreter needs to limit login roles and their code.
+//! Builds the record with which the interpreter limits login roles and their code: the confined
+//! roles (see `DefinitionModel::is_confined`), the owners of objects, and the grants on sequences.
 
 use aerodb_proto::sql_login_access::{ConfinedRole, Ownership};
 use aerodb_proto::{SqlLoginAccess, SqlName};
@@ -7,6 +8,7 @@ use crate::model::roles::Role;
 use crate::model::{DefinitionModel, ObjectName};
 
 impl DefinitionModel {
+    /// Returns that record, or `None` if it would be empty.
     pub(super) fn describe_login_access(&self) -> Option<Box<SqlLoginAccess>> {
         let mut access = SqlLoginAccess::default();
         for name in self.roles.select(Role::is_for_logins).filter(|name| self.is_confined(name)) {
@@ -24,7 +26,8 @@ impl DefinitionModel {
             });
         }
         for (object, role) in self.list_owners() {
-            // The interpreter looks up only what can have code.
+            // Include only tables, views and domains. The interpreter looks up the owner only of
+            // objects that can contain code.
             let key = match object {
                 ObjectName::Relation(key) if !self.sequences.contains_key(key) => key,
                 ObjectName::Type(key)

@@ -1,4 +1,5 @@
 //! Finds the names on which a table's translation can depend, to know when to translate it again.
+//! The *translation* is the schema, indexes and policies of the collection that stores the table.
 //!
 //! A policy with `USING (is_member(team))` depends on `is_member`, on the tables that this function
 //! reads, and on their policies. Names in function bodies are resolved late and may not exist yet,
@@ -18,22 +19,25 @@ use crate::model::table_parts::PolicyStatement;
 
 /// The name of `storage.objects` without its schema.
 pub(super) const FILES_TABLE: &str = "objects";
-/// Only this prefix of a name counts, because long names are truncated.
+/// Only this many leading bytes of a name are hashed, so that a long name and its truncated form
+/// have the same hash.
 const NAME_BYTES_MAX: usize = 32;
 
-/// Identifies a name, whatever its schema and case.
+/// The hash of a name. It ignores the schema and letter case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct NameHash(u32);
 
 impl NameHash {
-    /// Stands for the names that a syntax tree can omit. Every table depends on it.
+    /// Stands for all type names that are also keywords, which a syntax tree can omit. Every table
+    /// is assumed to depend on it.
     const KEYWORD: Self = Self(0);
 
     pub(super) fn of(name: &str) -> Self {
         Self(hash_bytes(name.bytes().take(NAME_BYTES_MAX).map(|byte| byte.to_ascii_lowercase())))
     }
 
-    /// Identifies a type. The parser can take its name for a keyword, as in `x::datetime`.
+    /// Hashes the name of a type. Returns `KEYWORD` if the parser can take that name for a keyword,
+    /// as in `x::datetime`.
     pub(super) fn of_type(name: &str) -> Self {
         if ALL_KEYWORDS.binary_search(&name.to_ascii_uppercase().as_str()).is_ok() {
             Self::KEYWORD
@@ -65,7 +69,7 @@ enum SqlCode {
 /// A piece of SQL, and the names that it uses.
 struct CodeNames {
     code: SqlCode,
-    /// Computed at the first use, because policies reach few of the views and functions.
+    /// Computed on first use, because most views and functions are never reached from a policy.
     names: OnceLock<Vec<NameHash>>,
 }
 
@@ -93,16 +97,16 @@ impl CodeNames {
     }
 }
 
-/// The SQL behind one name.
+/// The SQL of all objects whose names have one hash.
 #[derive(Clone, Default)]
 struct NamedSql {
     /// The conditions of each table's policies and indexes.
     conditions: BTreeMap<FullName, Vec<Arc<CodeNames>>>,
-    /// Everything else.
+    /// The queries of views, the bodies of functions, the checks of domains, and file policies.
     code: Vec<Arc<CodeNames>>,
 }
 
-/// The SQL behind each name of a table, view or function.
+/// Maps the name of each table, view, function and domain to its SQL, which uses further names.
 #[derive(Clone, Default)]
 pub(super) struct NameGraph {
     sources: SharedMap<NameHash, Arc<NamedSql>>,
@@ -113,7 +117,8 @@ impl NameGraph {
         Arc::make_mut(self.sources.get_or_default(name))
     }
 
-    /// Takes the conditions of the table `key` from `model`, which may have dropped it.
+    /// Replaces the policy and index conditions of the table `key` with those in `model`, or
+    /// removes them if the table was dropped.
     pub(super) fn update_table(&mut self, model: &DefinitionModel, key: &FullName) {
         let name = NameHash::of(&key.name);
         let sql = self.edit(name);
@@ -130,8 +135,8 @@ impl NameGraph {
         }
     }
 
-    /// Takes the views, functions, domains and file policies with the `changed` names from `model`.
-    /// `None` stands for all of them, in a new graph.
+    /// Reloads from `model` the views, functions, domains and file policies that have the `changed`
+    /// names. `None` loads all of them, and requires a new graph.
     pub(super) fn update_code(
         &mut self,
         model: &DefinitionModel,
@@ -166,7 +171,8 @@ impl NameGraph {
         }
     }
 
-    /// The name `table`, and all that can be reached from it.
+    /// The names on which the translation of `table` can depend: its own, and all that its SQL uses
+    /// directly or indirectly.
     pub(super) fn list_inputs(
         &self,
         table: &str,
@@ -174,7 +180,8 @@ impl NameGraph {
     ) -> BTreeSet<NameHash> {
         let mut inputs = BTreeSet::new();
         self.follow(vec![NameHash::of(table), NameHash::KEYWORD], &mut inputs);
-        // A volatile function can read what the table's triggers write.
+        // If a volatile function was reached, follow the table's triggers too, because that
+        // function can read what they write.
         let mut reached = inputs.iter().filter_map(|name| self.sources.get(name));
         if !triggers.is_empty() && reached.any(|sql| sql.code.iter().any(|it| it.is_volatile())) {
             let names =

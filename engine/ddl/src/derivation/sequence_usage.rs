@@ -47,7 +47,8 @@ impl DefinitionModel {
                     .list(GrantObject::Itself)
                     .filter(|(_, privilege)| privileges.contains(privilege));
                 let mut grantees: Vec<_> = sufficient.map(|(role, _)| role.to_owned()).collect();
-                // The leader checks a scoped key against its scope instead.
+                // Always allow scoped API keys here, because the leader checks them against their
+                // scope instead of grants.
                 if function != "select" {
                     grantees.push("scoped_key".to_owned());
                 }
@@ -65,7 +66,8 @@ impl DefinitionModel {
         records
     }
 
-    /// Like [`Self::describe_sequence_usage`], with the explicit grants that a login role needs.
+    /// Like [`Self::describe_sequence_usage`], but for login roles. These always need an explicit
+    /// grant, so every sequence is listed and `BACKEND_ROLE` does not count.
     pub(super) fn describe_login_sequences(&self) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
         for (key, sequence) in &self.sequences {

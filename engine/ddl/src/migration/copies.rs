@@ -15,7 +15,7 @@ use crate::syntax::cursor::refuse;
 use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{RowTarget, copy_target};
 
-/// A `COPY` of a script.
+/// A `COPY ... FROM stdin` statement of a script, with the lines of data that follow it.
 pub(super) struct CopyBlock<'s> {
     /// The quoted table and columns.
     pub(super) target: String,
@@ -26,7 +26,7 @@ pub(super) struct CopyBlock<'s> {
     pub(super) rows: Vec<&'s str>,
 }
 
-/// Writes the statement for a block, on as many lines as the block has.
+/// Renders the statement that replaces a block. It must take as many lines as the block did.
 type BlockRenderer = fn(&CopyBlock<'_>) -> SqlResult<String>;
 
 pub(super) fn locate_line(mut error: SqlError, line: u64) -> SqlError {
@@ -47,6 +47,7 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
     replace_blocks(script, |block| Ok(render_copy(block)))
 }
 
+/// Replaces each `COPY ... FROM stdin` and its rows with the statement that `render` returns.
 pub(super) fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<ExpandedCopies<'_>> {
     let mut originals = BTreeMap::new();
     let has =
@@ -56,7 +57,8 @@ pub(super) fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<E
     }
     let mut scanner = StatementScanner::default();
     let mut lines = (1..).zip(script.split_inclusive('\n'));
-    // `start` is where the current statement begins in `output`.
+    // The script is copied to `output` line by line. `start` is the offset there at which the
+    // current statement begins.
     let mut output = String::with_capacity(script.len());
     let mut start = None;
     while let Some((number, line)) = lines.next() {
@@ -119,7 +121,7 @@ fn refuse_copy() -> SqlError {
     refuse("COPY in this form", "Use the text format of pg_dump, or `aerodb import`.")
 }
 
-/// Reads the options of a `COPY`. It accepts only those with which each line is one row.
+/// Parses the options of a `COPY`. It accepts only the text format, in which each line is one row.
 fn read_options(statement: &str) -> SqlResult<Vec<CopyOption>> {
     let command = ProtocolCommand::parse(statement)?;
     let ProtocolCommand::CopyFrom { options, condition: None, .. } = command else {
@@ -164,14 +166,14 @@ fn quote_target(target: &RowTarget) -> String {
     if columns.is_empty() { table } else { format!("{table} ({columns})") }
 }
 
-/// The string that follows `FROM ROWS`.
+/// Joins `rows` into the string literal that follows `FROM ROWS`.
 pub(super) fn quote_rows(rows: &[&str]) -> String {
     let rows: Vec<_> = rows.iter().copied().map(escape_row).collect();
     quote_string(&(rows.join("\n") + "\n"))
 }
 
-/// Escapes carriage returns and a final backslash. In a script they are data, but the decoder
-/// would end the row at the former, and join two rows at the latter.
+/// Escapes the carriage returns and a final backslash in `row`. In a script both are data, but the
+/// decoder would end the row at a carriage return, and join two rows at a final backslash.
 fn escape_row(row: &str) -> Cow<'_, str> {
     if !row.contains('\r') && !row.ends_with('\\') {
         return Cow::Borrowed(row);

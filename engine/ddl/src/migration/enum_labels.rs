@@ -1,5 +1,6 @@
-//! Plans the renaming of an enum label that rows contain. Rows store the label itself, so the type
-//! keeps the former label beside the new one until they are updated.
+//! Plans `ALTER TYPE ... RENAME VALUE` for an enum that is used in tables. Rows store the label
+//! itself, so they must be rewritten. The migration renames the label and adds the old one back,
+//! updates the rows, removes the old label, and verifies that no row still has it.
 
 use aerodb_proto::SqlColumnSource;
 use aerodb_sql::base::sqlstate;
@@ -9,8 +10,9 @@ use super::rewrite::TableState;
 use crate::commands::type_changes::{LabelRename, RETIRE_LABEL};
 use crate::rendering::{quote_always, quote_key, quote_string};
 
-/// The steps for the statement `text`, given the `tables` after it. Returns `None` if a column of
-/// the enum is generated or has a foreign key, and so cannot be assigned by itself.
+/// Returns the migration steps for the statement `text`. `tables` are the affected tables as they
+/// are after it. Returns `None` if a column of the enum type is generated or is part of a foreign
+/// key, because such a column cannot simply be updated.
 pub(super) fn list_label_actions(
     text: &str,
     rename: &LabelRename,
@@ -42,13 +44,15 @@ pub(super) fn list_label_actions(
             };
             assignments.push(format!("{name} = ({value})::{}", column.sql_type));
         }
-        // Another table only mentions the label, as in a check, whose result stays the same.
+        // This table has no column to update. It only mentions the label, for example in a check,
+        // whose result stays the same.
         if assignments.is_empty() {
             continue;
         }
         let filter = conditions.join(" or ");
         actions.push(state.update(&assignments.join(", "), filter.clone()));
-        // Without a transaction, a client can write the former label between the steps.
+        // Verify at the end, because without a transaction a client can write the old label between
+        // the steps.
         let message = format!("some row still has the label {from}");
         verifications.push(state.verify(filter, sqlstate::INVALID_TEXT_REPRESENTATION, message));
     }

@@ -8,7 +8,7 @@ use super::grants::{GrantObject, GrantSet};
 pub(crate) struct ModelFunction {
     /// The `CREATE` statement.
     pub(crate) source: String,
-    /// `None` is `postgres`.
+    /// The custom role that owns it, or `None` if `postgres` does.
     pub(crate) owner: Option<String>,
     pub(crate) grants: GrantSet,
 }

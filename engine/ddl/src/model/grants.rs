@@ -1,12 +1,15 @@
 //! The privileges of roles, as a set of [`Grant`]s.
 //!
-//! Like PostgreSQL's access control lists, the set is partitioned by record, so that grants follow
-//! their object through renames and drops. Each relation holds those on itself and its columns,
-//! each function its own, each role those on the objects that it will create, and the model holds
-//! the rest.
+//! As with PostgreSQL's access control lists, each object has its own set, so that grants follow it
+//! through renames and drops. A relation holds the grants on itself and its columns, a function
+//! those on itself, and a role the default privileges of the objects that it will create. The model
+//! holds all others.
 //!
-//! An *inert* privilege allows nothing, and is recorded so that `pg_dump` returns it. The lists
-//! of grants in force omit it, so it cannot make a role count as a user of its table.
+//! An *inert* privilege, such as `TRUNCATE`, allows nothing, and is recorded only so that `pg_dump`
+//! returns it. The methods that list the grants *in force* omit it, so it cannot make a role count
+//! as a user of its table. Those with `recorded` in their name include it.
+//!
+//! An *implied* privilege is one that a role has without a grant. Only its revocation is stored.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,7 @@ pub(crate) type Privilege = &'static str;
 
 pub(crate) const TABLE_PRIVILEGES: [Privilege; 8] =
     ["select", "insert", "update", "delete", "truncate", "references", "trigger", "maintain"];
-/// The privileges on a table whose operations only its owner can run.
+/// The inert privileges. Only the owner of a table can run these operations, whatever is granted.
 pub(crate) const INERT_PRIVILEGES: [Privilege; 4] =
     ["truncate", "references", "trigger", "maintain"];
 pub(crate) const COLUMN_PRIVILEGES: [Privilege; 4] = ["select", "insert", "update", "references"];
@@ -37,7 +40,7 @@ pub(crate) enum GrantObject {
     /// A column of that table.
     Column(String),
     Schema(String),
-    /// One of [`TRUSTED_LANGUAGES`]. The `USAGE` of `public` is implied.
+    /// One of [`TRUSTED_LANGUAGES`]. `PUBLIC` has `USAGE` on it unless that is revoked.
     Language(String),
     /// `storage.objects`.
     Files,
@@ -69,8 +72,9 @@ pub(crate) struct Grant {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GrantState {
     Granted,
-    /// A built-in default privilege that a statement has also granted, so that it applies to the
-    /// objects that connections create.
+    /// One of Supabase's built-in default privileges that `ALTER DEFAULT PRIVILEGES` has also
+    /// granted explicitly. Only then does it apply by default to the objects that PostgreSQL
+    /// connections create.
     Declared,
     /// An *implied* privilege that was revoked. `service_role` needs no grant on most objects, and
     /// `anon` and `authenticated` need none on files.
@@ -266,7 +270,7 @@ impl GrantSet {
         self.change(object, entries, true);
     }
 
-    /// Restores or revokes implied privileges.
+    /// Revokes implied privileges by storing a revocation, or restores them by removing it.
     pub(crate) fn change_implied(
         &mut self,
         object: GrantObject,
@@ -284,15 +288,16 @@ impl GrantSet {
         }
     }
 
-    /// Removes the selected grants, but no revocation. Returns whether there were any.
+    /// Removes the grants that match `is_removed`, and returns whether there were any. Revocations
+    /// are always kept.
     pub(crate) fn remove_if(&mut self, is_removed: impl Fn(&Grant) -> bool) -> bool {
         let count = self.0.len();
         self.0.retain(|grant, state| *state == GrantState::Revoked || !is_removed(grant));
         self.0.len() < count
     }
 
-    /// Removes the revocations from `service_role`, with the grants that soften them. Returns
-    /// whether there were any revocations.
+    /// Removes all revocations from `service_role`, and its grants on columns and future sequences,
+    /// which exist only as exceptions to them. Returns whether there were any revocations.
     pub(crate) fn clear_service_revocations(&mut self) -> bool {
         self.remove_if(|grant| {
             grant.role == SERVICE_ROLE
@@ -307,8 +312,9 @@ impl GrantSet {
         self.0.len() < count
     }
 
-    /// Removes the privileges on a dropped schema and its future objects. `public` is only emptied,
-    /// so `service_role` must not regain it or its tables.
+    /// Removes the privileges on the dropped schema `name` and on its future objects. Revocations
+    /// are kept, except on sequences: dropping `public` only empties it, and `service_role` must
+    /// not regain access to that schema or its future tables.
     pub(crate) fn forget_schema(&mut self, name: &str) {
         self.0.retain(|grant, state| match &grant.object {
             GrantObject::Future { kind: FutureKind::Sequences, schema, .. } => schema != name,
@@ -319,7 +325,8 @@ impl GrantSet {
         });
     }
 
-    /// Follows a column that is renamed, or dropped if `to` is `None`.
+    /// Moves the grants on the column `from` to `to`, or removes them if `to` is `None` because the
+    /// column was dropped.
     pub(crate) fn rename_column(&mut self, from: &str, to: Option<&str>) {
         let taken = self.0.extract_if(.., |grant, _| grant.object.column_name() == Some(from));
         let entries: Vec<_> = taken.map(|(grant, _)| (grant.role, grant.privilege)).collect();
@@ -349,8 +356,8 @@ impl DefaultGrant<'_> {
         self.schema.is_empty() || self.schema == schema
     }
 
-    /// Whether clients reach the new objects of every Supabase project through it, and no statement
-    /// has declared it.
+    /// Whether this is one of Supabase's built-in default privileges for clients, and no statement
+    /// has also granted it explicitly.
     pub(crate) fn is_built_in(&self) -> bool {
         self.state == GrantState::Granted
             && is_built_in_default(self.schema, self.role, self.privilege)
@@ -366,7 +373,7 @@ pub(crate) fn is_built_in_default(schema: &str, role: &str, privilege: &str) -> 
 }
 
 impl GrantSet {
-    /// The default privileges and their revocations, in the order of project files.
+    /// The default privileges and their revocations, in the order in which project files list them.
     pub(crate) fn list_default_entries(&self) -> Vec<DefaultGrant<'_>> {
         let mut defaults = Vec::new();
         for (grant, state) in self.entries() {

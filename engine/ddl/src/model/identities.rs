@@ -1,6 +1,7 @@
-//! The *identity* of each SQL object: its OID, its comment, and its annotations, which are clauses
-//! that have no effect but that the system catalog reports. Columns, constraints, indexes, policies
-//! and triggers are *parts* of an object, and have identities too.
+//! The *identity* of each SQL object: its OID, its comment, and its annotations. An *annotation* is
+//! a further attribute, usually a clause that has no effect but that the system catalog reports.
+//! Columns, constraints, indexes, policies and triggers are *parts* of an object, and have
+//! identities too.
 //!
 //! A new OID is a hash of the object's name, or the next free one after that. So creating an object
 //! changes no shared counter, and all nodes compute the same OIDs for a catalog that stores none.
@@ -21,8 +22,8 @@ use super::names::is_app_schema;
 const ID_MIN: u32 = 16_384;
 /// The exclusive upper bound of IDs.
 const ID_END: u32 = 1 << 30;
-/// IDs are multiples of this. The numbers in between are for what an object implies, such as its
-/// row type and its array type.
+/// OIDs are multiples of this. The numbers in between are reserved for the objects that come with
+/// another one, such as its row type and its array type.
 const ID_STEP: u32 = 4;
 
 /// An object that is not a part of another one.
@@ -31,12 +32,12 @@ pub(crate) enum ObjectName {
     Schema(String),
     Role(String),
     Extension(String),
-    /// A server or a wrapper exists as long as it has an identity.
+    /// A foreign server. Like a foreign data wrapper, it is stored only as its identity.
     ForeignServer(String),
     ForeignWrapper(String),
     Publication(String),
     EventTrigger(String),
-    /// The qualified name and the input types, as SQL.
+    /// A built-in function, by its qualified name and input types in SQL syntax.
     BuiltInFunction(String),
     /// A table, partition, view or sequence.
     Relation(FullName),
@@ -49,7 +50,7 @@ pub(crate) enum ObjectName {
 }
 
 impl ObjectName {
-    /// The object that holds the annotations of the database, which has no identity itself.
+    /// The object that holds the annotations of the database, which has no identity of its own.
     pub(crate) fn of_database() -> Self {
         Self::Schema("public".to_owned())
     }
@@ -74,7 +75,7 @@ impl ObjectName {
     }
 }
 
-/// A column or a label stands for the object that contains it.
+/// Converts a column to its relation, and an enum label to its type.
 impl From<CatalogObject> for ObjectName {
     fn from(object: CatalogObject) -> Self {
         match object {
@@ -89,7 +90,8 @@ impl From<CatalogObject> for ObjectName {
     }
 }
 
-/// An object itself, or something in it. A key has both a constraint and an index.
+/// Names an object as a whole, or one of its parts. A primary or unique key is two parts: a
+/// constraint and an index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ObjectPart {
     pub(crate) kind: PartKind,
@@ -117,7 +119,8 @@ pub(crate) struct PartIdentity {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ObjectIdentity {
     pub(crate) parts: BTreeMap<ObjectPart, PartIdentity>,
-    /// The numbers of dropped columns are not used again.
+    /// The highest column number so far. It is kept so that the numbers of dropped columns are not
+    /// reused.
     pub(crate) last_column_number: u32,
 }
 
@@ -148,13 +151,15 @@ struct ObjectRecord {
     identity: ObjectIdentity,
 }
 
-/// One record for each object, under its OID. Copies of a model share those that do not change.
+/// The identities of all objects, with one record for each under its OID. Clones of a model share
+/// the records that neither has changed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CatalogIdentities {
     records: SharedMap<u32, Arc<ObjectRecord>>,
     /// The index of `records` by name.
     ids: SharedMap<ObjectName, u32>,
-    /// Maps the OID of a part to that of its object. An entry can outlive its part.
+    /// Maps the OID of a part to that of its object. The entry can remain after the part is
+    /// dropped.
     parents: SharedMap<u32, u32>,
 }
 
@@ -204,7 +209,8 @@ impl CatalogIdentities {
         different.is_empty()
     }
 
-    /// All objects except the relations in the app's schemas, which are not visited.
+    /// All objects except the relations in the app's schemas. Those can be many, so each schema's
+    /// range of them is skipped without iterating over it.
     pub(crate) fn list_global(&self) -> Vec<&ObjectName> {
         let mut objects = Vec::new();
         let mut rest = self.ids.iter();
@@ -220,8 +226,9 @@ impl CatalogIdentities {
         objects
     }
 
-    /// Adds or replaces the record of `name`, and returns its OID. A record that had this OID, as
-    /// after the restore of a table that was since renamed, gets a new one.
+    /// Adds or replaces the record of `name`, and returns its OID. If another record has the same
+    /// OID, that other record gets a new one. This happens when a table is restored after it was
+    /// renamed.
     pub(crate) fn insert(&mut self, name: ObjectName, mut identity: ObjectIdentity) -> u32 {
         self.remove(&name);
         let id = match identity.parts.get(&ObjectPart::WHOLE) {
@@ -253,7 +260,8 @@ impl CatalogIdentities {
         }
     }
 
-    /// Changes the name of an object. The name of a function includes those of its input types.
+    /// Renames an object. For a relation or type, this also updates the functions that take it as
+    /// an input, because their names include their input types.
     pub(crate) fn rename(&mut self, from: &ObjectName, to: &ObjectName) {
         self.set_name(from, to.clone());
         let (ObjectName::Relation(old) | ObjectName::Type(old)) = from else { return };
@@ -332,7 +340,7 @@ impl CatalogIdentities {
         self.find_annotation(object, &ObjectPart::WHOLE, kind).unwrap_or_default()
     }
 
-    /// The OID of `object`, which gets a record if it has none.
+    /// Returns the OID of `object`, after creating its record if it has none.
     fn register(&mut self, object: &ObjectName) -> u32 {
         let known = self.ids.get(object).copied();
         known.unwrap_or_else(|| self.insert(object.clone(), ObjectIdentity::default()))
@@ -342,7 +350,8 @@ impl CatalogIdentities {
         Arc::make_mut(self.records.get_mut(&id).expect("each name has a record"))
     }
 
-    /// The identity of `object`, for changing anything but OIDs.
+    /// Returns the identity of `object` for editing, and creates it if necessary. The caller must
+    /// not change OIDs, because the indexes would not be updated.
     pub(crate) fn edit(&mut self, object: &ObjectName) -> &mut ObjectIdentity {
         let id = self.register(object);
         &mut self.edit_record(id).identity
@@ -395,7 +404,8 @@ impl CatalogIdentities {
     }
 }
 
-/// FNV-1a, which unlike the standard hasher is the same in every release.
+/// Hashes the name of a part with FNV-1a, which unlike the standard hasher is the same in every
+/// release.
 fn hash_name(object: &ObjectName, part: &ObjectPart) -> u32 {
     let mut words: Vec<&str> = match object {
         ObjectName::Schema(name) => vec!["schema", name],

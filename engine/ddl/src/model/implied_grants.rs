@@ -1,5 +1,6 @@
-//! The privileges that roles have without a statement: those of a new Supabase project, and the
-//! *implied* ones, of which the model records only the revocations.
+//! The privileges that roles have without any `GRANT`. Those of a new Supabase project are stored
+//! as ordinary grants. The *implied* ones, such as most privileges of `service_role`, are not
+//! stored: the model records only their revocations.
 
 use super::grants::{FutureKind, GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES};
 use super::names::EXTENSIONS_SCHEMA;
@@ -14,6 +15,7 @@ impl GrantSet {
         }
     }
 
+    /// The grants and default privileges that a new Supabase project starts with.
     pub(crate) fn of_new_project() -> Self {
         let future = |kind| GrantObject::future(kind, "public");
         let mut grants = Self::EMPTY;
@@ -59,7 +61,8 @@ impl DefinitionModel {
         grants
     }
 
-    /// What clients have lost on `storage.objects`. `usage` is the privilege on its schema.
+    /// The implied privileges on `storage.objects` that were revoked from clients. The privilege
+    /// `usage` refers to the schema `storage`.
     pub(crate) fn list_file_revocations(&self) -> Vec<(&str, Privilege)> {
         let mut revoked: Vec<_> = self.grants.list_revoked(GrantObject::Files).collect();
         revoked.extend(self.grants.list_revoked(GrantObject::schema("storage")));
@@ -72,8 +75,9 @@ impl DefinitionModel {
         self.grants.is_revoked(GrantObject::schema(schema), role, "usage")
     }
 
-    /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only under PostgreSQL's
-    /// rules, and never for `extensions` or the queries of materialized views.
+    /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only with
+    /// `aerodb.postgres_rules`. Even then it needs none for `public` unless that was revoked, for
+    /// `extensions`, or for the schema that holds the queries of materialized views.
     pub(crate) fn can_service_use(&self, schema: &str) -> bool {
         !self.behavior().enforces_service_grants
             || (schema == "public" && !self.is_usage_revoked(schema, SERVICE_ROLE))
@@ -89,7 +93,8 @@ impl DefinitionModel {
         schema: &str,
     ) -> Vec<Privilege> {
         let scopes = [schema, ""].map(|scope| GrantObject::future(kind, scope));
-        // A global revocation does not undo Supabase's default grant in `public`.
+        // In `public`, only a revocation for that schema counts. One for all schemas does not undo
+        // Supabase's default grant there.
         let revoking = scopes.iter().take(if schema == "public" { 1 } else { 2 });
         let entries = revoking.flat_map(|scope| self.grants.list_revoked(scope.clone()));
         let mut revoked: Vec<_> = entries.map(|(_, privilege)| privilege).collect();
@@ -108,7 +113,8 @@ impl DefinitionModel {
     pub(crate) fn edit_all_grants(&mut self, edit: impl Fn(&mut GrantSet) -> bool) -> bool {
         let mut is_reported = edit(&mut self.grants);
         for table in self.tables.values_mut() {
-            // An unchanged table must stay shared with the stored model.
+            // Edit a copy and assign it only if it differs. Mutable access would copy the table,
+            // and an unchanged table must stay shared with the stored model.
             let mut grants = table.grants.clone();
             is_reported |= edit(&mut grants);
             if grants != table.grants {

@@ -1,4 +1,5 @@
-//! Project files contain no OIDs, so a model that is read from them takes those of the stored one.
+//! Copies OIDs and column numbers from the stored model to one that was read from project files,
+//! which do not contain them. This is unrelated to PostgreSQL's table inheritance.
 
 use std::collections::BTreeMap;
 
@@ -48,9 +49,10 @@ impl DefinitionModel {
 }
 
 impl ObjectIdentity {
-    /// Copies the OIDs of `stored`, and those of its annotations that this identity lacks.
+    /// Copies the OIDs of `stored`, and any annotations that this identity lacks. Column numbers
+    /// are not copied.
     fn inherit_ids(&mut self, stored: &Self) {
-        // Rendered files omit the clauses that have no effect.
+        // Project files omit the clauses that have no effect, so keep the stored ones.
         for (part, known) in &stored.parts {
             for (kind, values) in &known.annotations {
                 let annotations = &mut self.parts.entry(part.clone()).or_default().annotations;
@@ -62,8 +64,8 @@ impl ObjectIdentity {
         }
     }
 
-    /// Keeps the stored column numbers where possible. They must ascend in the order of `columns`,
-    /// which a file can change.
+    /// Numbers the `columns`, keeping their stored numbers where possible. The numbers must ascend,
+    /// so some change if a project file has reordered the columns.
     fn inherit_column_numbers<'c>(
         &mut self,
         stored: &Self,
@@ -77,7 +79,8 @@ impl ObjectIdentity {
         for (position, part) in parts.into_iter().enumerate() {
             number = match stored.parts.get(&part) {
                 Some(known) => known.id.max(number + 1),
-                // A column that a revert brings back fills the gap that it left.
+                // A new column before a stored one takes the next number. So a dropped column that
+                // a revert brings back fills the gap that it left.
                 None if Some(position) < last_known => number + 1,
                 // A column at the end never reuses the number of a dropped one.
                 None => number.max(stored.last_column_number) + 1,

@@ -31,9 +31,13 @@ impl DefinitionModel {
         existing.filter_map(|object| Some((object, self.find_owner(object)?))).collect()
     }
 
-    /// Whether the code of the role `name` must never run with more rights than its own. `LOGIN`
-    /// alone is not enough: migrations for 0.3.0 can give functions to such a role, but nothing
-    /// else. A role that owns more is confined without a password, because dumps omit that.
+    /// Whether the role `name` is *confined*: its code must never run with more rights than the
+    /// role has. That is so if a login has run DDL with its privileges, or if it has `LOGIN` and
+    /// either a password or a schema, relation or type of its own.
+    ///
+    /// `LOGIN` alone is not enough, because migrations written for 0.3.0 can give functions to such
+    /// a role, though no other objects. An owner of other objects is confined even without a
+    /// password, because dumps omit passwords.
     pub(crate) fn is_confined(&self, name: &str) -> bool {
         let role = self.roles.get(name);
         let is_owner = || self.list_owners().iter().any(|(_, owner)| *owner == name);
@@ -54,6 +58,7 @@ impl DefinitionModel {
         match self.identities.find_annotation(&ObjectName::of_database(), &ObjectPart::WHOLE, kind)
         {
             Some(entries) => entries.contains(&format!("{privilege} {grantee}")),
+            // The privileges were never changed, so PostgreSQL's defaults apply.
             None => grantee == "public" && privilege != "create",
         }
     }
@@ -67,8 +72,8 @@ impl DefinitionModel {
         }
     }
 
-    /// Keeps each owner that project files omit, without its login, so that its code never becomes
-    /// that of `postgres`.
+    /// Recreates each role that still owns an object, even if the project files omit that role. It
+    /// gets no login. Without the role, its code would belong to `postgres`.
     pub(crate) fn inherit_owners(&mut self, stored: &Self) {
         for (object, owner) in stored.list_owners() {
             if self.has_object(object, None) && self.find_owner(object) == Some(owner) {
@@ -77,7 +82,8 @@ impl DefinitionModel {
         }
     }
 
-    /// Copies from `stored` what project files do not say about roles.
+    /// Copies from `stored` the attributes of roles that project files omit: the password, its
+    /// expiry, and `has_login_code`.
     pub(crate) fn inherit_logins(&mut self, stored: &RoleSet) {
         for name in stored.names() {
             let known = stored.get(name);

@@ -10,14 +10,16 @@ use super::grants::GrantSet;
 pub(crate) const SERVICE_ROLE: &str = "service_role";
 /// The built-in roles of an app's users.
 pub(crate) const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
-/// As in PostgREST, API requests can have the roles of which this one is a member.
+/// As in PostgREST, an API request can run as any role of which this role is a member.
 pub(crate) const AUTHENTICATOR: &str = "authenticator";
 
-/// In a generated `REVOKE`, this stands for all roles besides [`API_ROLES`] that have default
-/// privileges. PostgreSQL reserves the prefix `pg_`.
+/// A placeholder in generated `REVOKE` statements. It stands for all roles besides [`API_ROLES`]
+/// that have default privileges. No real role has this name, because PostgreSQL reserves the prefix
+/// `pg_`.
 pub(crate) const DEFAULT_GRANTEES: &str = "pg_default_grantees";
 /// In a dump, this comment marks an `ALTER DEFAULT PRIVILEGES` that only repeats built-in defaults.
-/// Restoring it must not open the objects that connections create.
+/// Without it, a restore would count them as explicit grants, which would expose the objects that
+/// connections create to the API's clients.
 pub(crate) const BUILT_IN_MARK: &str = "/* aerodb: built-in */";
 /// The internal role that can read all data.
 pub(crate) const READ_ONLY_ROLE: &str = "supabase_read_only_user";
@@ -46,7 +48,8 @@ pub(crate) fn is_built_in(role: &str) -> bool {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Role {
-    /// Whether `CREATE ROLE` defined it. Statements can also name other roles.
+    /// Whether `CREATE ROLE` defined it. Statements can also refer to roles that were never
+    /// created.
     pub(crate) is_created: bool,
     /// `INHERIT`: it has the privileges and policies of its groups.
     pub(crate) inherits: bool,
@@ -54,12 +57,13 @@ pub(crate) struct Role {
     pub(crate) bypasses_policies: bool,
     /// The roles of which it is a direct member.
     pub(crate) groups: BTreeSet<String>,
-    /// `LOGIN`, which also needs a `password`.
+    /// `LOGIN`. To log in, the role also needs a `password`.
     pub(crate) can_log_in: bool,
     pub(crate) password: Option<SqlPassword>,
     /// When the password expires, in microseconds since 1970.
     pub(crate) valid_until_micros: Option<i64>,
-    /// Whether a login has run definitions with its privileges. This outlasts `NOLOGIN`.
+    /// Whether a login has ever run DDL with this role's privileges, so that the role's objects can
+    /// contain untrusted code. It stays set after `NOLOGIN`.
     pub(crate) has_login_code: bool,
     /// The default privileges of the objects that it creates.
     pub(crate) grants: GrantSet,
@@ -175,7 +179,8 @@ impl RoleSet {
         memberships
     }
 
-    /// The custom roles that were granted to [`AUTHENTICATOR`].
+    /// The custom roles that API requests can run as, because they were granted to
+    /// [`AUTHENTICATOR`].
     pub(crate) fn list_assumable(&self) -> impl Iterator<Item = &str> {
         self.get(AUTHENTICATOR).groups.iter().map(String::as_str).filter(|it| !is_built_in(it))
     }
@@ -189,7 +194,7 @@ impl RoleSet {
         CLIENT_ROLES.into_iter().filter(|name| self.is_revoked(name)).collect()
     }
 
-    /// Whether every role has the same groups in `other`, and inherits from them alike.
+    /// Whether every role has the same groups and the same `INHERIT` option in `other`.
     pub(crate) fn has_same_memberships(&self, other: &Self) -> bool {
         self.0.keys().chain(other.0.keys()).all(|name| {
             let role = self.get(name);

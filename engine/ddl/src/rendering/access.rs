@@ -1,4 +1,5 @@
-//! Renders roles, and the privileges on columns and sequences.
+//! Renders the SQL statements that recreate roles, owners, and the privileges on columns,
+//! sequences, languages and files.
 
 use aerodb_sql::FullName;
 
@@ -8,8 +9,9 @@ use crate::model::roles::SERVICE_ROLE;
 use crate::model::{DefinitionModel, ModelSequence, ObjectName};
 
 impl ModelSequence {
-    /// The statements that give the sequence exactly its privileges. They start with `REVOKE ALL`,
-    /// because creating the sequence applies the default privileges.
+    /// The statements that give the sequence exactly its privileges, or none if it already has them
+    /// when it is created. They start with `REVOKE ALL`, because creating the sequence applies the
+    /// default privileges.
     pub(crate) fn render_grants(&self, model: &DefinitionModel, key: &FullName) -> Vec<String> {
         let revoked = self.grants.list_service_revocations();
         let mut restored = model.list_default_revocations(FutureKind::Sequences, &key.schema);
@@ -39,7 +41,7 @@ impl ModelSequence {
     }
 }
 
-/// The grants that a new sequence in `schema` gets under PostgreSQL's rules.
+/// The grants that a new sequence in `schema` gets with `aerodb.postgres_rules`.
 fn list_sequence_defaults(model: &DefinitionModel, schema: &str) -> GrantSet {
     let defaults = model.grants.list_defaults().filter(|it| {
         it.kind == FutureKind::Sequences && it.applies_in(schema) && it.role != SERVICE_ROLE
@@ -49,7 +51,8 @@ fn list_sequence_defaults(model: &DefinitionModel, schema: &str) -> GrantSet {
     grants
 }
 
-/// The statements that define the memberships of roles, and their privileges on files.
+/// The statements that define the attributes, memberships and default privileges of roles, and
+/// their privileges on languages, on files, and to create objects in schemas.
 pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
     let mut statements = Vec::new();
     for role in model.roles.select(|role| !role.inherits) {
@@ -131,7 +134,8 @@ pub(crate) fn render_role_defaults(model: &DefinitionModel) -> Vec<String> {
     statements
 }
 
-/// The statement that gives a schema, relation or type to `owner`.
+/// The statement that gives a schema, relation or type to `owner`. Returns `None` if the object has
+/// no owner of its own.
 pub(crate) fn render_owner(
     model: &DefinitionModel,
     object: &ObjectName,

@@ -1,4 +1,4 @@
-//! The names of objects.
+//! Truncates the names of objects, and removes the database from qualified names.
 
 use aerodb_sql::catalog::names::apply_edits;
 use aerodb_sql::syntax::DATABASE_NAME;
@@ -25,6 +25,7 @@ pub(crate) fn remove_database(text: &str) -> String {
     let starts = (1..tokens.len())
         .filter(|&at| starts_with_database(&tokens[at..]) && !tokens[at - 1].is("."));
     let edits = starts.map(|at| {
+        // Without a space, `view"postgres".a.b` would become `viewa.b`.
         let is_adjacent = tokens[at - 1].end == tokens[at].offset;
         let separator = if is_adjacent { " " } else { "" };
         (tokens[at].offset..tokens[at + 1].end, separator.to_owned())

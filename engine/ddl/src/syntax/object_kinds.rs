@@ -1,4 +1,5 @@
-//! Tells a misspelled kind of object from one that is not supported.
+//! Distinguishes a misspelled kind of object, as in `CREATE TABEL`, from a valid kind that AeroDB
+//! may not support. The former is a syntax error.
 
 use aerodb_sql::SqlResult;
 

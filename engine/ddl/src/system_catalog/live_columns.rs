@@ -1,4 +1,5 @@
-//! The columns of system relations that depend on stored data, and are read anew by each scan.
+//! Computes the columns of system relations that depend on stored data, such as `reltuples`. The
+//! rest of a row is cached, but each scan computes these again.
 
 use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess};
 use aerodb_sql::{FullName, SqlResult, SqlValue, SystemContext};
@@ -7,7 +8,7 @@ use super::objects::RelationKind;
 use super::row_set::{CatalogRow, RowSubject};
 use super::snapshot::CatalogSnapshot;
 
-/// The steps for counting the rows of one relation.
+/// The cost of counting the rows of one relation, in steps of the work budget.
 const ROW_COUNT_STEPS: usize = 64;
 
 #[derive(Clone, Copy)]
@@ -64,8 +65,8 @@ fn is_populated(
     Ok(true)
 }
 
-/// The number of committed rows in the table or index whose OID `row` starts with. It is
-/// unknown to a client for which privileges or policies can hide rows.
+/// The number of committed rows in the table or index whose OID is the first value of `row`.
+/// Returns `None` if that is unknown, or if privileges or policies could hide rows from the caller.
 fn count_rows(
     catalog: &CatalogSnapshot,
     row: &CatalogRow,
@@ -73,6 +74,7 @@ fn count_rows(
 ) -> SqlResult<Option<u64>> {
     let described = row.values[0].as_oid().and_then(|oid| catalog.relations().get(oid));
     let Some(mut relation) = described else { return Ok(None) };
+    // An index that is not partial has as many rows as its table.
     if relation.index.as_ref().is_some_and(|index| index.condition.is_none()) {
         relation = catalog.find_root(relation);
     }

@@ -33,8 +33,9 @@ pub(super) fn list_names(names: &[String]) -> String {
     names.iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
 }
 
-/// Applies `quote_all_identifiers` to printed SQL. Its keywords are in uppercase or reserved, so
-/// other words are names. A name in [`LOWERCASE_KEYWORDS`] stays unquoted, which is equivalent.
+/// Quotes every name in `printed`, for `quote_all_identifiers`. The printer writes keywords in
+/// uppercase unless they are reserved, so any other word is a name. The exceptions are
+/// [`LOWERCASE_KEYWORDS`]. A name that equals one of them stays unquoted, which means the same.
 pub(super) fn quote_all_names(printed: &str) -> String {
     let mut edits = Vec::new();
     for token in tokenize(printed) {

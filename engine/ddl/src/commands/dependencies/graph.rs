@@ -1,7 +1,10 @@
-//! The dependency graph: what each definition is bound to, and the dependents of each object.
+//! The dependency graph, which tells renames and drops which definitions use an object. A
+//! *definition* here is a piece of stored SQL, such as a view's query, a default or a policy. To
+//! *bind* it is to resolve the names in it.
 //!
-//! The graph outlives plans. It catches up with a model by binding only the new definitions and the
-//! dependents of changed objects, so it also follows deploys, restores and other nodes' changes.
+//! The graph is cached between DDL statements. Before each use it is compared with the current
+//! model, and only the new definitions and the dependents of changed objects are bound again. It
+//! therefore stays correct after deploys, restores and changes made through other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,12 +15,13 @@ use aerodb_sql::{SqlCatalog, SqlResult};
 use super::definitions::{Definition, DefinitionKind};
 use crate::model::DefinitionModel;
 
-/// A graph that successive plans share.
+/// A handle to the graph that is cached between DDL statements.
 #[derive(Clone, Default)]
 pub(crate) struct SharedDependencies(Arc<Mutex<DependencyGraph>>);
 
 impl SharedDependencies {
-    /// Passes the graph of `model`, whose compiled form is `catalog`, to `inspect`.
+    /// Brings the graph up to date with `model`, whose compiled form is `catalog`, and passes it to
+    /// `inspect`.
     pub(super) fn read<T>(
         &self,
         model: &DefinitionModel,
@@ -25,7 +29,8 @@ impl SharedDependencies {
         inspect: impl FnOnce(&DependencyGraph) -> T,
     ) -> T {
         let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // A panic leaves an empty graph, instead of one that is partly updated.
+        // Take the graph out while updating it, so that a panic leaves an empty graph instead of a
+        // partly updated one.
         let mut graph = std::mem::take(&mut *shared);
         graph.catch_up(model, catalog);
         *shared = graph;
@@ -50,15 +55,17 @@ pub(super) struct BoundDefinition {
 
 #[derive(Default)]
 pub(super) struct DependencyGraph {
-    /// The definitions that it describes, and their compiled form.
+    /// The model for which the graph was last updated. `catalog` is its compiled form.
     model: DefinitionModel,
     catalog: SqlCatalog,
+    /// What the names in each definition resolve to, or the error from binding it.
     bindings: BTreeMap<Arc<Definition>, SqlResult<Arc<BoundNames>>>,
+    /// The reverse of `bindings`: the definitions that use each name.
     dependents: BTreeMap<DependencyTarget, BTreeSet<Arc<Definition>>>,
 }
 
 impl DependencyGraph {
-    /// Returns `None` if the model lacks `definition`.
+    /// Returns what the names in `definition` resolve to, or `None` if it is not in the model.
     pub(super) fn find_names(
         &self,
         definition: &Definition,
@@ -78,12 +85,15 @@ impl DependencyGraph {
         bound.collect()
     }
 
+    /// The definitions that use one of `names`, and those whose dependencies are unknown.
     fn list_dependents(&self, names: BTreeSet<String>) -> BTreeSet<Arc<Definition>> {
         let unknown = (!names.is_empty()).then_some(DependencyTarget::Unknown);
         let dependencies = names.into_iter().map(DependencyTarget::Named).chain(unknown);
         dependencies.filter_map(|it| self.dependents.get(&it)).flatten().cloned().collect()
     }
 
+    /// Updates the graph to describe `model`. It removes the dropped definitions, and binds the new
+    /// ones and those that use a changed object.
     fn catch_up(&mut self, model: &DefinitionModel, catalog: &SqlCatalog) {
         let before = self.model.list_unshared_definitions(model);
         let after = model.list_unshared_definitions(&self.model);
@@ -127,7 +137,8 @@ fn list_dependencies(
         Ok(names) if names.is_complete() => names.list_object_names(),
         _ => return vec![DependencyTarget::Unknown],
     };
-    // These are bound to the type of their column or domain, which they do not name.
+    // A default or a domain check depends on the type of its column or domain without naming it, so
+    // it also depends on the table or domain that contains it.
     if matches!(
         definition.kind,
         DefinitionKind::Default | DefinitionKind::DomainDefault | DefinitionKind::DomainCheck

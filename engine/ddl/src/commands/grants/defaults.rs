@@ -1,4 +1,8 @@
-//! `ALTER DEFAULT PRIVILEGES`.
+//! Applies `ALTER DEFAULT PRIVILEGES`, which sets the grants that future objects start with.
+//!
+//! The defaults for the objects of `postgres` are stored in the model's grants, and those for the
+//! objects of a custom role in that role. An empty schema name stands for all schemas.
+//! `model::grants` explains implied privileges and the states of a grant.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +20,8 @@ use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::cursor::StatementCursor;
 
 impl FutureKind {
-    /// The roles and privileges that `change` names for such objects in `schema`.
+    /// The pairs of a role and a privilege that `change` grants or revokes on future objects of
+    /// this kind in `schema`.
     fn list_entries(self, schema: &str, change: &PrivilegeChange) -> Vec<(String, Privilege)> {
         match self {
             Self::Tables => {
@@ -42,12 +47,13 @@ impl FutureKind {
 }
 
 impl DefinitionReader {
-    /// The roles besides those of the API that have default privileges.
+    /// The roles that receive default privileges, except for `API_ROLES`.
     pub(in crate::commands) fn list_default_grantees(&self) -> BTreeSet<String> {
         let roles = self.model.grants.list_defaults().map(|default| default.role);
         roles.filter(|role| !API_ROLES.contains(role)).map(str::to_owned).collect()
     }
 
+    /// Parses and applies what follows `ALTER DEFAULT PRIVILEGES`.
     pub(in crate::commands) fn alter_default_privileges(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -80,6 +86,8 @@ impl DefinitionReader {
         for creator in creators.iter().filter(|role| !is_internal_role(role)) {
             self.change_role_defaults(creator, objects, &schemas, &change)?;
         }
+        // The rest changes the defaults of `postgres`, so it applies to no schema unless the
+        // statement is for that role.
         if creators.iter().all(|role| role != "postgres") {
             schemas.clear();
         }
@@ -97,6 +105,9 @@ impl DefinitionReader {
         if objects == FutureKind::Sequences {
             self.warn_of_unenforced(&change);
         }
+        // Supabase's built-in defaults apply to the objects that connections create only once a
+        // statement has declared them. A dump marks the statements that merely repeat those
+        // defaults, so that restoring it declares nothing.
         let is_built_in = is_granted && cursor.text.contains(BUILT_IN_MARK);
         let is_declared = is_granted && !is_built_in && !self.is_below_level_11;
         for schema in &schemas {
@@ -151,7 +162,8 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Records the implied privileges that `service_role` loses or regains on future objects.
+    /// Records the privileges that `service_role` loses or regains on future objects. That role has
+    /// them without a grant, so they are stored as revocations.
     fn change_service_defaults(
         &mut self,
         kind: FutureKind,
@@ -167,7 +179,8 @@ impl DefinitionReader {
         };
         let object = GrantObject::future(kind, schema);
         if change.is_granted && schema != "public" {
-            // This overrides a revocation in the other scope.
+            // Store an explicit grant, because a revocation can be for one schema and the grant for
+            // all schemas, or the reverse. The grant then overrides it.
             self.model.grants.grant(object, privileges.into_iter().map(|it| (SERVICE_ROLE, it)));
         } else {
             self.model.grants.change_implied(object, SERVICE_ROLE, &privileges, change.is_granted);

@@ -1,4 +1,8 @@
-//! The grants that new objects start with.
+//! Computes the grants that a new object starts with, from the default privileges.
+//!
+//! The result depends on who creates the object. A login role has its own default privileges. For
+//! `postgres`, `InitialGrants` selects which defaults of the API's clients apply. `BACKEND_ROLE` is
+//! a grantee that stands for `PUBLIC` without those clients.
 
 use aerodb_engine::view::InitialGrants;
 use aerodb_sql::BACKEND_ROLE;
@@ -12,6 +16,7 @@ impl DefinitionReader {
     /// The grants that a table or view in `schema` starts with.
     pub(in crate::commands) fn list_initial_table_grants(&self, schema: &str) -> GrantSet {
         let mut grants = self.list_initial_grants(FutureKind::Tables, schema);
+        // In `public`, `service_role` needs no grant, so none is stored.
         if schema == "public" {
             grants.remove_if(|grant| grant.role == SERVICE_ROLE);
         }
@@ -27,7 +32,8 @@ impl DefinitionReader {
         }
         let mut grants = self.list_initial_grants(FutureKind::Sequences, schema);
         grants.remove_if(|grant| grant.role == SERVICE_ROLE);
-        // Without the setting, every role could otherwise use the sequence.
+        // Without `aerodb.postgres_rules`, every role can use a sequence unless it is granted to
+        // `BACKEND_ROLE`. Add that grant, so that this sequence's privileges are enforced.
         if !is_enforced {
             grants.grant(GrantObject::Itself, ["update", "usage"].map(|it| (BACKEND_ROLE, it)));
         }
@@ -55,8 +61,9 @@ impl DefinitionReader {
         for default in defaults.filter(|it| it.kind == kind && it.applies_in(schema)) {
             let DefaultGrant { role, privilege, .. } = default;
             let applies = match self.initial_grants {
-                // Project files and stored definitions also create the objects that are older than
-                // the defaults, and reset only the API's roles on them.
+                // Loading project files or stored definitions also creates objects that are older
+                // than the defaults. Their SQL resets only the grants of the API roles, so a
+                // default for any other role would wrongly stay on them.
                 InitialGrants::All => self.is_strict() || API_ROLES.contains(&role),
                 InitialGrants::Declared => !default.is_built_in(),
                 InitialGrants::Private => !["public", "anon", "authenticated"].contains(&role),
@@ -64,7 +71,9 @@ impl DefinitionReader {
             if applies {
                 grants.grant(GrantObject::Itself, [(role, privilege)]);
             } else if role == "public" && privilege == "execute" {
-                // Read-only logins and an application's own roles rely on PostgreSQL's default.
+                // PostgreSQL lets `PUBLIC` execute a new function. Keep that for everyone except
+                // the API's clients, because read-only logins and an application's own roles rely
+                // on it.
                 grants.grant(GrantObject::Itself, [(BACKEND_ROLE, privilege)]);
             }
         }

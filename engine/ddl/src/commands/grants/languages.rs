@@ -1,4 +1,5 @@
-//! `USAGE` on languages, which a login role needs to define a function.
+//! Applies `GRANT` and `REVOKE` of `USAGE` on a language, which a login role needs in order to
+//! define a function in it.
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SqlError, SqlResult};
@@ -27,6 +28,7 @@ impl DefinitionReader {
         for language in languages {
             for role in &change.roles {
                 let object = GrantObject::Language(language.name.clone());
+                // `PUBLIC` has `USAGE` without a grant, so only its revocation is stored.
                 if role == "public" {
                     self.model.grants.change_implied(object, role, &["usage"], change.is_granted);
                 } else {

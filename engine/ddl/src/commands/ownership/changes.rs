@@ -1,4 +1,5 @@
-//! Checks that a login role's statement has changed only what the role owns or may create.
+//! Checks that a login role's statement has changed only what the role owns or may create. It
+//! compares the models before and after the statement, as the parent module describes.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ use crate::model::{
 use crate::rendering::RoutineHead;
 use crate::syntax::triggers::TriggerParts;
 
-/// The extensions that only add types and pure functions.
+/// The extensions that a login role can create, because they only add types and pure functions.
 const TRUSTED_EXTENSIONS: [&str; 12] = [
     "btree_gin",
     "btree_gist",
@@ -34,10 +35,11 @@ const TRUSTED_EXTENSIONS: [&str; 12] = [
     "vector",
 ];
 
-/// The effect of one statement. Its new objects have no owner yet.
+/// The models before and after one statement of the role `login`. The objects that the statement
+/// has created have no owner yet.
 pub(super) struct LoginChange<'c> {
     pub(super) login: &'c str,
-    /// The roles whose privileges and objects `login` has.
+    /// `login`, `public`, and the roles from which `login` inherits privileges and ownership.
     pub(super) grantees: &'c BTreeSet<&'c str>,
     pub(super) before: &'c DefinitionModel,
     pub(super) after: &'c DefinitionModel,
@@ -59,7 +61,7 @@ fn list_triggers(model: &DefinitionModel) -> BTreeSet<&StoredTrigger> {
     model.triggers.values().flatten().chain(&model.service_triggers).collect()
 }
 
-/// The functions of `model` that `other` lacks, or has with another owner or other grants.
+/// The functions of `model` that `other` lacks, or that have a different owner or grants there.
 fn list_own_functions<'m>(
     model: &'m DefinitionModel,
     other: &DefinitionModel,
@@ -79,7 +81,8 @@ pub(super) fn list_named_types(facts: &CodeFacts) -> impl Iterator<Item = FullNa
     facts.types.iter().map(|it| FullName::new(it.schema.as_deref().unwrap_or("public"), &it.name))
 }
 
-/// Requires `USAGE` on a type, because a dependent object keeps its owner from changing it.
+/// Fails unless one of `grantees` owns the type `key` or has `USAGE` on it. This is required
+/// because an object that depends on a type keeps the type's owner from changing it.
 pub(super) fn require_type_usage(
     model: &DefinitionModel,
     grantees: &BTreeSet<&str>,
@@ -95,7 +98,8 @@ pub(super) fn require_type_usage(
 }
 
 impl LoginChange<'_> {
-    /// Returns the new schemas, relations and types that need an owner.
+    /// Fails if the statement has changed anything that the role may not change. Otherwise returns
+    /// the new schemas, relations and types, which the caller must give to the role.
     pub(super) fn authorize(&self) -> SqlResult<Vec<ObjectName>> {
         let Self { before, after, .. } = *self;
         self.authorize_shared_state()?;
@@ -107,6 +111,7 @@ impl LoginChange<'_> {
         let mut created = Vec::new();
         for object in self.list_changed_objects() {
             self.require_owned(&object)?;
+            // The sequence of a column has the owner of its table, and needs none of its own.
             let mut is_independent = true;
             if let ObjectName::Relation(key) = &object {
                 if let Some(table) = after.tables.get(key) {
@@ -150,11 +155,13 @@ impl LoginChange<'_> {
         objects
     }
 
+    /// Whether `owner` is the login role or a role that it inherits from. `None` is `postgres`.
     pub(super) fn is_held(&self, owner: Option<&str>) -> bool {
         owner.is_some_and(|owner| self.grantees.contains(owner))
     }
 
-    /// Fails unless the role owns `object` both before and after the statement, where it exists.
+    /// Fails unless the role owns `object` before the statement, if it existed then, and after the
+    /// statement, if it exists then. A new object that has no owner yet is accepted.
     fn require_owned(&self, object: &ObjectName) -> SqlResult<()> {
         let find_owner = |model: &'_ DefinitionModel| {
             let parent =
@@ -189,13 +196,13 @@ impl LoginChange<'_> {
         require_type_usage(self.before, self.grantees, key)
     }
 
-    /// Requires `USAGE` on the types that code names.
+    /// Requires `USAGE` on each type that the SQL described by `facts` names.
     pub(super) fn require_types(&self, facts: &CodeFacts) -> SqlResult<()> {
         list_named_types(facts).try_for_each(|key| self.require_type(&key))
     }
 
-    /// Returns whether the new `object` is the role's own, rather than a part of the storage of a
-    /// materialized view.
+    /// Fails unless the role may create `object`. Returns whether the role becomes its owner. That
+    /// is false for the hidden view and schema in which a materialized view stores its query.
     fn authorize_creation(&self, object: &ObjectName) -> SqlResult<bool> {
         let Self { before, after, .. } = *self;
         let new_tables = after.tables.keys().filter(|key| !before.tables.contains_key(*key));
@@ -209,7 +216,8 @@ impl LoginChange<'_> {
                 self.require_schema(&key.schema, "create").map(|()| true)
             }
             ObjectName::Schema(name) => {
-                // The API and the search paths of other roles would find its objects.
+                // Refuse the names of built-in and exposed schemas, and those of other roles. The
+                // API, or the search path of that role, would otherwise find the objects in it.
                 let is_reserved = !is_app_schema(name)
                     || before.is_exposed(name)
                     || name == QUEUE_EXTENSION
@@ -226,10 +234,12 @@ impl LoginChange<'_> {
         }
     }
 
-    /// Checks what `table` has begun to use of other objects.
+    /// Checks the references to other objects that the statement has added to `table`: foreign
+    /// keys, sequences, column types, the schemas of partitions, and the roles in policies.
     fn authorize_table(&self, key: &FullName, table: &ModelTable) -> SqlResult<()> {
         let former = self.before.tables.get(key).cloned().unwrap_or_default();
-        // A foreign key reveals rows of its target, and blocks their deletion.
+        // The role must own the target of a new foreign key, because the key reveals which rows
+        // exist there and blocks their deletion.
         for foreign_key in &table.foreign_keys {
             let is_known = former
                 .foreign_keys
@@ -251,7 +261,9 @@ impl LoginChange<'_> {
         for partition in table.list_partitions().filter(|it| !former.has_partition(it)) {
             self.require_schema(&partition.schema, "create")?;
         }
-        // Without PostgreSQL's rules, naming a role changes the policies of its users everywhere.
+        // Without `aerodb.postgres_rules`, naming a custom role in one policy changes which
+        // policies apply to that role's users on all tables. Accept only roles for which that is
+        // harmless, or that this table already names.
         for role in table.policies.iter().flat_map(|policy| &policy.roles) {
             let is_known = self.before.behavior().resolves_role_membership
                 || is_built_in(role)
@@ -267,6 +279,7 @@ impl LoginChange<'_> {
         Ok(())
     }
 
+    /// Checks the functions that the statement has dropped, changed or created.
     fn authorize_functions(&self) -> SqlResult<()> {
         let deny_function =
             |key: &FullName| require_ownership(&format!("function {}", describe_key(key)));
@@ -289,11 +302,13 @@ impl LoginChange<'_> {
             }
             let facts = CodeFacts::of_script(&function.source);
             self.require_types(&facts)?;
-            // An owner can change the privileges on a routine that it could no longer define.
+            // The source is unchanged, so skip the remaining checks. An owner can change the
+            // privileges on a routine even if it could no longer define that routine.
             if self.before.functions.iter().any(|known| known.source == function.source) {
                 continue;
             }
-            // Like the calls of a view, support functions are resolved without further checks.
+            // Check the support functions of an aggregate now. Like the calls in a view, they are
+            // later resolved without further checks.
             if keyword == "aggregate" {
                 let can_advance = false;
                 facts.calls.iter().try_for_each(|call| self.authorize_call(call, can_advance))?;
@@ -315,7 +330,8 @@ impl LoginChange<'_> {
         Ok(())
     }
 
-    /// Checks the changes of comments and annotations, which include owners.
+    /// Checks that the role owns each object whose comments or annotations have changed. Owners and
+    /// the privileges on the database are stored as annotations too.
     fn authorize_descriptions(&self) -> SqlResult<()> {
         let blank = ObjectIdentity::default();
         for (object, current) in self.after.identities.iter() {
@@ -336,7 +352,8 @@ impl LoginChange<'_> {
                 _ => return Err(require_ownership(&describe_object(object))),
             }
         }
-        // The schema `public` holds these.
+        // The privileges on the database are an annotation of the schema `public`. The role must
+        // not change them, even if it owns that schema.
         let [former, current] = [self.before, self.after].map(|model| {
             model.identities.find_annotation(
                 &ObjectName::of_database(),
@@ -347,10 +364,13 @@ impl LoginChange<'_> {
         if former == current { Ok(()) } else { Err(require_ownership("database postgres")) }
     }
 
-    /// Checks everything that belongs to no single object.
+    /// Checks the parts of the model that belong to no single object, such as roles, settings and
+    /// extensions. It builds the model that would result from only the permitted changes, and
+    /// requires the actual model to equal it.
     fn authorize_shared_state(&self) -> SqlResult<()> {
         let Self { login, before, after, .. } = *self;
-        // `allowed` gets the changes that the role may make, or that are checked elsewhere.
+        // Start from `before`, and copy in the parts that other methods check. The code below adds
+        // the changes that the role may make.
         let mut allowed = DefinitionModel {
             schemas: after.schemas.clone(),
             enums: after.enums.clone(),

@@ -1,8 +1,10 @@
 //! The owners of objects, and what a login role may define.
 //!
-//! A login role's statement must be of a listed kind. It is then applied, and the models before and
-//! after it are compared ([`changes`]), so that no clause or cascade can reach an object that the
-//! role does not own. New kinds of statements and new fields of the model are refused by default.
+//! A *login role* is a custom role with which a client connects to the PostgreSQL port. Its
+//! statement must be of a kind that is listed here. The statement is then applied, and the models
+//! before and after it are compared ([`changes`]), so that no clause or cascade can reach an object
+//! that the role does not own. A kind of statement or a field of the model that is added later is
+//! therefore refused by default.
 
 mod changes;
 mod owned_objects;
@@ -19,7 +21,7 @@ use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
 use changes::LoginChange;
 
-/// The keywords that stand for the author where a statement expects a role.
+/// The keywords that stand for the current role where a statement expects a role's name.
 pub(super) const CURRENT_ROLE_KEYWORDS: [&str; 3] =
     ["current_role", "current_user", "session_user"];
 /// The objects that a login role can create, alter and drop.
@@ -44,7 +46,7 @@ const OWNED_KINDS: [&str; 19] = [
     "unlogged table",
     "view",
 ];
-/// The other statements that it can run.
+/// The other statements that a login role can run, by their first words.
 const OTHER_STATEMENTS: [&str; 10] = [
     "alter role",
     "alter user",
@@ -58,13 +60,15 @@ const OTHER_STATEMENTS: [&str; 10] = [
     "set",
 ];
 
-/// Who has sent the statements. The functions hash a password, which needs randomness.
+/// Who has sent the statements. The function in a variant hashes a password. The caller provides
+/// it, because hashing needs randomness.
 #[derive(Clone, Debug, Default)]
 pub enum DefinitionAuthor {
-    /// A file or a developer, which acts as `postgres` but cannot confirm passwords.
+    /// A file, or a caller who is not an owner of the cluster. It acts as `postgres`, but the
+    /// passwords that it sets have no effect.
     #[default]
     Script,
-    /// A database that is being migrated, without its logins and owners.
+    /// A database that is being migrated to AeroDB. Its logins and owners are not imported.
     Import,
     /// An owner of the cluster.
     Owner(fn(&str) -> SqlPassword),
@@ -101,20 +105,23 @@ impl DefinitionAuthor {
     }
 }
 
-/// `reason` follows `permission denied`.
+/// Builds the error `permission denied <reason>`.
 pub(super) fn deny(reason: &str) -> SqlError {
     SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied {reason}"))
 }
 
+/// Builds the error `must be owner of <object>`.
 fn require_ownership(object: &str) -> SqlError {
     SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of {object}"))
 }
 
+/// Whether the statement `text` is of a kind that a login role may run.
 fn is_open_to_logins(text: &str) -> bool {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     if cursor.eat("comment on") {
-        // The planner evaluates a comment with the rights of `postgres`.
+        // Refuse a parenthesis in the comment's value. The planner evaluates that value with the
+        // rights of `postgres`, so it must not contain a call or a subquery.
         cursor.take_until(&["is"]);
         return !cursor.tokens.0.iter().any(|token| token.is("("));
     }
@@ -124,14 +131,17 @@ fn is_open_to_logins(text: &str) -> bool {
 }
 
 impl DefinitionReader {
-    /// Whether logins and the owners of objects besides functions take effect.
+    /// Whether logins, and the owners of schemas, relations and types, are stored. That needs
+    /// feature level 11, and is never so in an import. The owners of functions do not depend on
+    /// this.
     pub(super) fn stores_owners(&self) -> bool {
         !self.is_below_level_10
             && !self.is_below_level_11
             && !matches!(self.author, DefinitionAuthor::Import)
     }
 
-    /// Applies a statement that is not a block, if its author may run it.
+    /// Applies a statement other than a `DO` block. If its author is a login role, this fails and
+    /// leaves the model unchanged unless that role may make all of the statement's changes.
     pub(super) fn apply_authorized(&mut self, text: &str) -> SqlResult<()> {
         let Some(login) = self.author.login().map(str::to_owned) else {
             return self.apply_plain(text);
@@ -143,7 +153,7 @@ impl DefinitionReader {
         let before = self.model.clone();
         let result = self.apply_plain(text).and_then(|()| self.claim_changes(&login, &before));
         if result.is_err() {
-            // A block can catch the error.
+            // Undo the partial change, because a `DO` block can catch the error and continue.
             self.model = before;
             self.has_new_routines = false;
         }
@@ -151,7 +161,8 @@ impl DefinitionReader {
         result
     }
 
-    /// Checks what has changed since `before`, and gives the new objects to `login`.
+    /// Checks that `login` may make the changes since `before`, and makes it the owner of the new
+    /// objects.
     fn claim_changes(&mut self, login: &str, before: &DefinitionModel) -> SqlResult<()> {
         self.collect_routines();
         self.spend(self.model.tables.len() + self.model.functions.len())?;
@@ -174,6 +185,8 @@ impl DefinitionReader {
                 function.owner = Some(login.to_owned());
             }
         }
+        // The login may have stored code in any object of these roles. Record that, so that their
+        // code never runs with more rights than they have.
         for name in grantees.into_iter().filter(|name| before.roles.contains(name)) {
             self.model.roles.edit(name, |role| role.has_login_code = true);
         }

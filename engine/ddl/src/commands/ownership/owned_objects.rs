@@ -22,6 +22,7 @@ fn remove_policy_roles(policies: &mut Vec<PolicyStatement>, roles: &[String]) {
 }
 
 impl DefinitionReader {
+    /// Parses a list of roles, each of which must have been defined by `CREATE ROLE`.
     fn read_created_roles(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<Vec<String>> {
         let roles = read_roles(cursor, &self.author)?;
         match roles.iter().find(|role| !self.model.roles.contains(role)) {
@@ -36,14 +37,14 @@ impl DefinitionReader {
         }
     }
 
-    /// The schemas, relations and types of `roles`.
+    /// The schemas, relations and types that one of `roles` owns.
     fn list_owned_objects(&self, roles: &[String]) -> Vec<ObjectName> {
         let mut owners = self.model.list_owners();
         owners.retain(|(_, owner)| roles.iter().any(|role| role == owner));
         owners.into_iter().map(|(object, _)| object.clone()).collect()
     }
 
-    /// Reads what follows `REASSIGN OWNED BY`.
+    /// Parses and applies what follows `REASSIGN OWNED BY`.
     pub(in crate::commands) fn reassign_owned(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -65,7 +66,8 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Reads what follows `DROP OWNED BY`.
+    /// Parses and applies what follows `DROP OWNED BY`. It removes the roles from all policies,
+    /// drops their objects, and revokes their privileges.
     pub(in crate::commands) fn drop_owned(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -109,13 +111,13 @@ impl DefinitionReader {
                 }
                 ObjectName::Relation(key) => objects.push(CatalogObject::Relation(key)),
                 ObjectName::Type(key) => objects.push(CatalogObject::Type(key)),
-                // This schema always exists, so it returns to `postgres`.
+                // `public` cannot be dropped, so give it back to `postgres` instead.
                 ObjectName::Schema(ref name) if name == "public" => self.set_owner(&object, None),
                 ObjectName::Schema(name) => schemas.push(name),
                 _ => {}
             }
         }
-        // Objects that are dropped together can depend on each other.
+        // Drop them in one call, so that dependencies among them need no `CASCADE`.
         let subject = format!("an object of {}", roles.join(", "));
         self.drop_with_dependents(objects, &subject, cascades)?;
         self.collect_routines();

@@ -23,10 +23,12 @@ use crate::system_catalog::uses_catalog;
 
 /// The schemas of the built-in functions that stored code can call.
 const OPEN_SCHEMAS: [&str; 4] = ["auth", EXTENSIONS_SCHEMA, "pg_catalog", "public"];
-/// The built-in functions that act on the session or on sequences, besides those named `pg_*`.
+/// The built-in functions that act on the session or on sequences, which stored code must not call.
+/// Those named `pg_*` are refused too.
 const SESSION_FUNCTIONS: [&str; 6] =
     ["currval", "lastval", "nextval", "read_sequence", "set_config", "setval"];
-/// The built-in trigger functions that change only their row.
+/// The built-in trigger functions that a login role can use, because they change only the row for
+/// which they fire.
 const ROW_TRIGGERS: [&str; 3] =
     ["moddatetime", "tsvector_update_trigger", "tsvector_update_trigger_column"];
 
@@ -55,6 +57,7 @@ pub(super) fn require_select(
 }
 
 impl LoginChange<'_> {
+    /// Checks each definition that the statement has added or changed, except for functions.
     pub(super) fn authorize_stored_code(&self) -> SqlResult<()> {
         let list = |model: &DefinitionModel| {
             BTreeSet::from_iter(model.list_definitions(|kind, _| kind != DefinitionKind::Function))
@@ -72,6 +75,8 @@ impl LoginChange<'_> {
     fn authorize_definition(&self, definition: &Definition) -> SqlResult<()> {
         let facts = definition.collect_facts();
         let is_query = matches!(definition.kind, DefinitionKind::View | DefinitionKind::Policy);
+        // Refuse what the checks below cannot cover: SQL that does not parse, uses of the system
+        // catalog, and relations in anything but a view or a policy.
         let is_unchecked = facts.has(CodeFeature::InvalidSyntax)
             || uses_catalog(&facts)
             || (!is_query && facts.relations().next().is_some());
@@ -85,11 +90,14 @@ impl LoginChange<'_> {
             require_select(self.after, self.grantees, &key)?;
         }
         self.require_types(&facts)?;
-        // The interpreter checks the sequence of a default.
+        // A default may call `nextval`, because the interpreter checks the privilege on the
+        // sequence when the default is evaluated.
         let is_default = definition.kind == DefinitionKind::Default;
         facts.calls.iter().try_for_each(|call| self.authorize_call(call, is_default))
     }
 
+    /// Fails unless the role can execute every overload of `call`, and none would act with the
+    /// rights of whoever runs the stored code. `can_advance` allows `nextval`.
     pub(super) fn authorize_call(&self, call: &QualifiedName, can_advance: bool) -> SqlResult<()> {
         let schema = call.schema.as_deref().unwrap_or("public");
         let name = call.name.as_str();
@@ -100,6 +108,7 @@ impl LoginChange<'_> {
                 || (name.starts_with("pg_") && name != "pg_typeof");
             is_session_function && !(can_advance && name == "nextval")
         } else {
+            // Without a user-defined overload, it can be a built-in such as `net.http_post`.
             overloads.is_empty()
         };
         if has_caller_rights
@@ -125,13 +134,15 @@ impl LoginChange<'_> {
         Err(deny(&format!("for function {name}")))
     }
 
+    /// Fails unless the role may use the function of the trigger that `source` creates.
     fn authorize_trigger(&self, source: &str) -> SqlResult<()> {
         let Some(function) = SqlStatement::parse(source)?.trigger_function() else {
             return Err(deny("to create this trigger"));
         };
         let overloads = self.catalog.list_overloads(&function.schema, &function.name);
         overloads.iter().try_for_each(|overload| self.require_execute(overload))?;
-        // Only `CREATE MATERIALIZED VIEW` creates a table together with a trigger.
+        // Accept the trigger that guards a materialized view against writes only if its table is
+        // new. Only `CREATE MATERIALIZED VIEW` creates both in one statement.
         let is_guard = format!("{}.{}", function.schema, function.name) == GUARD_FUNCTION
             && !self.before.has_relation(&TriggerParts::read(source)?.table);
         let is_defined = overloads.iter().any(|overload| overload.is_trigger());

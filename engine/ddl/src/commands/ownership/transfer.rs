@@ -1,5 +1,5 @@
-//! `OWNER TO` and `AUTHORIZATION`. As in PostgreSQL, the privileges of an owner are ordinary
-//! grants, which move with the ownership.
+//! Changes the owner of an object, for `OWNER TO` and `AUTHORIZATION`. As in PostgreSQL, the
+//! privileges of an owner are ordinary grants, which move with the ownership.
 
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
@@ -12,7 +12,7 @@ use crate::model::{AnnotationKind, ObjectName, ObjectPart};
 use crate::syntax::cursor::StatementCursor;
 
 impl DefinitionReader {
-    /// Reads the name of an owner. `None` is `postgres`.
+    /// Parses the name of the new owner. Returns `None` for `postgres` and its equivalents.
     pub(in crate::commands) fn read_new_owner(
         &self,
         cursor: &mut StatementCursor<'_>,
@@ -29,7 +29,7 @@ impl DefinitionReader {
         read_owner_role(cursor).map(|()| None)
     }
 
-    /// Reads `OWNER TO`, and refuses any other action.
+    /// Parses `OWNER TO` and applies it to `object`. Any other action is refused.
     pub(in crate::commands) fn change_owner(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -45,7 +45,8 @@ impl DefinitionReader {
             return read_owner(cursor);
         }
         let owner = self.read_new_owner(cursor)?;
-        // Indexes, partitions and the sequences of columns follow their table.
+        // Indexes, partitions and the sequences of columns have the owner of their table, so the
+        // statement has no effect on them.
         let is_independent = match object {
             ObjectName::Relation(key) => {
                 model.tables.contains_key(key)
@@ -101,6 +102,7 @@ impl DefinitionReader {
                 transfer(&mut sequence.grants, GrantObject::Itself, &SEQUENCE_PRIVILEGES);
             }
         }
+        // The owner of a materialized view also owns the hidden view that has its query.
         if let Some(query) = model.find_query_view(key) {
             model
                 .grants

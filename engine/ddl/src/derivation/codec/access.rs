@@ -16,10 +16,12 @@ pub(super) fn decode_privilege(keyword: &str) -> SqlResult<Privilege> {
     }
 }
 
+/// Encodes the grants that one relation holds.
 pub(super) fn encode_relation_access(grants: &GrantSet) -> SqlAccess {
     SqlAccess::new(encode_grants(grants), Vec::new())
 }
 
+/// Encodes the roles, and the grants that belong to no relation, such as those on schemas.
 pub(super) fn encode_shared_access(grants: &GrantSet, roles: &RoleSet) -> SqlAccess {
     let roles = roles.entries().map(|(name, role)| encode_role(name, role));
     SqlAccess::new(encode_grants(grants), roles.collect())

@@ -1,4 +1,5 @@
-//! The objects that anonymous callers can read or write without any policy.
+//! Finds the tables, views and functions through which anonymous callers can read or write without
+//! any policy. Such an object is called *open*.
 
 use aerodb_sql::{FullName, SqlResult};
 
@@ -6,10 +7,11 @@ use super::{SchemaAdvisor, SchemaFinding};
 use crate::rendering::quote_key;
 
 impl SchemaAdvisor<'_> {
-    /// One finding for the open tables and views, and one for the `SECURITY DEFINER` functions.
-    /// Each names all of its objects, and has the statement that closes them to all clients.
+    /// Returns up to two findings: one for the open tables and views, and one for the
+    /// `SECURITY DEFINER` functions that `anon` can call. Each names all of its objects, and has
+    /// the `REVOKE` statement that makes them inaccessible to all clients.
     pub fn list_open_objects(&self) -> SqlResult<Vec<SchemaFinding>> {
-        // A materialized view is both a table and a view.
+        // The model lists a materialized view as both a table and a view. Count it only once.
         let views = self.model.views.keys().filter(|key| !self.model.tables.contains_key(*key));
         let tables = self.model.tables.keys().filter(|key| self.is_open_table(key));
         let relations = tables.chain(views.filter(|key| self.is_open_view(key)));
@@ -34,7 +36,8 @@ impl SchemaAdvisor<'_> {
         !table.has_row_security && grantees.any(|it| self.can_reach("anon", &key.schema, it))
     }
 
-    /// With `security_invoker`, a view shows no more than its tables do.
+    /// Whether `anon` can use the view with its owner's rights. A `security_invoker` view is not
+    /// open, because it shows no more than its tables do.
     fn is_open_view(&self, key: &FullName) -> bool {
         let Some(view) = self.model.views.get(key) else { return false };
         !view.is_invoker

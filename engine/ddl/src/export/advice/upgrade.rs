@@ -134,8 +134,8 @@ impl ScannedDefinition {
     }
 }
 
-/// What the other definitions tell about the one being examined. Names have no schema, because an
-/// unqualified reference depends on the search path.
+/// Facts about all definitions, which are needed to examine a single one. Names are stored without
+/// their schema, because an unqualified reference depends on the search path.
 #[derive(Default)]
 struct UpgradeContext {
     has_postgres_rules: bool,

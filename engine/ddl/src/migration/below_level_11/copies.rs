@@ -1,4 +1,5 @@
-//! `COPY` in a script below feature level 11, where the leader can only run it as an `INSERT`.
+//! Rewrites each `COPY ... FROM stdin` of a script as an `INSERT`, because a leader below feature
+//! level 11 cannot run it as a `COPY`.
 
 use std::ops::Range;
 
@@ -29,6 +30,7 @@ fn render_insert(block: &CopyBlock<'_>) -> SqlResult<String> {
     Ok(format!("insert into {target} overriding system value values{line_breaks}{rows}\n;\n"))
 }
 
+/// Converts one line of `COPY` data to a row of `VALUES`.
 fn convert_row(format: &CopyFormat, row: &str) -> SqlResult<String> {
     let mut values = Vec::new();
     for field in format.read_fields(row.as_bytes()) {
@@ -45,6 +47,8 @@ fn convert_row(format: &CopyFormat, row: &str) -> SqlResult<String> {
     Ok(format!("({})", values.join(",")))
 }
 
+/// Quotes `text` as a string literal with escaped line breaks, so that the script keeps its line
+/// numbers.
 fn quote_on_one_line(text: &str) -> String {
     let text = quote_string(text);
     if !text.contains(['\n', '\r']) {
@@ -54,7 +58,8 @@ fn quote_on_one_line(text: &str) -> String {
 }
 
 impl MigrationStep {
-    /// The [`Self::copy_positions`] for a request that has only the statements in `batch`.
+    /// The [`Self::copy_positions`] that are in the range of statements `batch`, counted from the
+    /// start of that range. It serves a request that sends only those statements.
     pub fn list_copies_in(&self, batch: Range<usize>) -> Vec<u32> {
         let copies = self.copy_positions.iter().filter(|at| batch.contains(&(**at as usize)));
         copies.map(|at| at - batch.start as u32).collect()
@@ -62,7 +67,8 @@ impl MigrationStep {
 }
 
 impl MigrationPlanner<'_, '_> {
-    /// Marks the statement that was planned last, if its `source` stands for `COPY ... FROM`.
+    /// Adds the statement that was planned last to its step's `copy_positions`, if `source` is an
+    /// `INSERT` that replaces a `COPY ... FROM`.
     pub(in crate::migration) fn note_copy(&mut self, source: &ScriptStatement<'_>) {
         if self.catalog.is_below_level_11
             && self.copies.contains(&source.position)

@@ -1,5 +1,8 @@
-//! Qualifies the definitions in a `DO` block, with which migration tools make them repeatable. The
-//! planner runs a block with the default path, so the rest of it must not depend on the path.
+//! Adds schemas to the names in the DDL statements of a `DO` block, according to the connection's
+//! `search_path`. Migration tools wrap DDL in such blocks to make it idempotent.
+//!
+//! The planner runs a block with the default path. Only its DDL is rewritten, so the block is
+//! refused if any other part of it could depend on the path.
 
 use aerodb_sql::catalog::names::{apply_edits, quote_string};
 use aerodb_sql::{FullName, SqlResult};
@@ -12,7 +15,8 @@ use crate::syntax::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
 const DEFINITION_VERBS: [&str; 6] = ["create", "alter", "drop", "comment on", "grant", "revoke"];
 /// The tokens after which a statement starts.
 const SEPARATORS: [&str; 5] = [";", "begin", "then", "else", "loop"];
-/// The words that read the path, resolve a computed name, or can run a trigger.
+/// The words that make code depend on the search path, because they read it, resolve a name at run
+/// time, or can fire a trigger.
 const PATH_WORDS: &str = "current_schema current_schemas current_setting currval delete do execute \
                           insert merge nextval regclass regproc regprocedure regtype set \
                           set_config setval update";
@@ -37,11 +41,12 @@ impl NameQualifier<'_> {
         })
     }
 
-    /// Rewrites the statement, which is a block with the body `code`.
+    /// Rewrites the current statement, a `DO` block with the body `code`, or refuses it.
     pub(super) fn read_block(&mut self, code: &str) -> SqlResult<()> {
         let tokens = tokenize(code);
         let mut cursor = TokenCursor(&tokens);
         let mut edits = Vec::new();
+        // The tokens outside of DDL statements, which are not rewritten.
         let mut others: Vec<SqlToken> = Vec::new();
         while let [first, rest @ ..] = cursor.0 {
             let is_start =
@@ -57,7 +62,9 @@ impl NameQualifier<'_> {
         let calls_own_function = others
             .windows(4)
             .any(|call| call[1].is(".") && call[3].is("(") && is_app_schema(&call[0].text));
-        // An object that the block creates would have to hide its namesake in `public`.
+        // Refuse an unqualified name of an object in `public` even in DDL, because the block could
+        // create an object of the same name that hides it. The other tests find code outside of DDL
+        // that could depend on the path.
         if self.names_object_in(&tokens, "public")
             || self.path.iter().any(|schema| self.names_object_in(&others, schema))
             || others.iter().any(can_read_path)
@@ -70,6 +77,7 @@ impl NameQualifier<'_> {
         Ok(())
     }
 
+    /// Returns the DDL statement `text` with its names qualified.
     fn qualify_nested(&self, text: &str) -> SqlResult<String> {
         let tokens = tokenize(text);
         let mut nested = NameQualifier {

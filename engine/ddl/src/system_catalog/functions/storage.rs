@@ -8,9 +8,10 @@ use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{RelationEntry, RelationKind, find_extension_version};
 use crate::system_catalog::row_set::CatalogCell;
 
-/// Measuring a temporary table reads its rows.
+/// The bytes of a temporary table that cost one step of the work budget. Measuring such a table
+/// reads all its rows.
 const MEASURED_BYTES_PER_STEP: u64 = 32;
-/// The size of a sequence, and of an empty index.
+/// PostgreSQL's page size, which is reported as the size of a sequence and of an empty index.
 const PAGE_BYTES: u64 = 8_192;
 
 fn list_available_extensions(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -21,7 +22,8 @@ fn list_available_extensions(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> 
     call.return_rows(call.catalog.list_available_extensions().into_iter().map(describe).collect())
 }
 
-/// The size of the rows of a table. Partitions share a collection, so each gets an equal part.
+/// The size in bytes of the rows of a table. All partitions of a table are stored in one
+/// collection, so each reports an equal share of it.
 fn measure_rows(call: &FunctionCall<'_>, relation: &RelationEntry) -> SqlResult<u64> {
     if relation.is_temporary() {
         let bytes = (call.measure_table)(relation.oid)?;
@@ -35,7 +37,8 @@ fn measure_rows(call: &FunctionCall<'_>, relation: &RelationEntry) -> SqlResult<
     Ok((call.measure_table)(table.definition.id)?.div_ceil(partition_count.max(1) as u64))
 }
 
-/// No counter has the size of an index, so it is estimated from its share of the columns.
+/// Estimates the size of an index, which is not tracked, as the table's size times the fraction of
+/// its columns that the index has.
 fn estimate_index(call: &FunctionCall<'_>, entry: &RelationEntry) -> SqlResult<u64> {
     let table = call.catalog.find_root(entry);
     if table.kind == RelationKind::PartitionedTable {
@@ -110,7 +113,8 @@ pub(super) fn register(table: &mut FunctionTable) {
     table.add("pg_database_size", "text -> int8; oid -> int8", measure_database);
     // The only tablespace is the default one, for which PostgreSQL reports no path.
     table.add("pg_tablespace_location", "oid -> text", |_| Ok("".into()));
-    // Exporters call these for each row of `pg_stat_replication`, which has none.
+    // Monitoring exporters call these for each row of `pg_stat_replication`. That view is empty, so
+    // the functions only have to exist, and fail if they are called.
     for (name, signature) in [
         ("pg_current_wal_lsn", "-> text"),
         ("pg_last_wal_receive_lsn", "-> text"),

@@ -16,13 +16,14 @@ use crate::model::{AnnotationKind, ObjectName, is_key};
 use crate::system_catalog::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
-/// The extension that every database has. A built-in object that has no SQL definition is listed
-/// as its member unless its own extension is installed, so that tools do not try to create it.
+/// The extension that every database has. A built-in object that has no SQL definition and belongs
+/// to no other extension is listed as a member of this one, so that tools do not try to create it.
 pub(crate) const CORE_EXTENSION: &str = "plpgsql";
 const VAULT_EXTENSION: &str = "supabase_vault";
 
 pub(crate) fn find_extension_oid(name: &str) -> Oid {
-    // A dump must not create these. PostgreSQL has no Vault, and queues are ordinary objects here.
+    // These three get OIDs in the range of built-in objects, so that `pg_dump` writes no
+    // `CREATE EXTENSION` for them. PostgreSQL has no Vault, and queues are ordinary objects here.
     match name {
         CORE_EXTENSION => 13_021,
         VAULT_EXTENSION => 13_022,
@@ -31,7 +32,8 @@ pub(crate) fn find_extension_oid(name: &str) -> Oid {
     }
 }
 
-/// The extension that provides a function, type or operator class, or an operator on strings.
+/// The extension that provides the function, type or operator class `name`. An operator's symbol is
+/// taken to be that of the operator on strings.
 pub(crate) fn find_provider(name: &str) -> Option<&'static str> {
     Some(match name {
         "crypt" | "digest" | "gen_random_bytes" | "gen_random_uuid" | "gen_salt" | "hmac" => {
@@ -68,9 +70,10 @@ impl CatalogSnapshot {
         }
     }
 
-    /// The name that an object has in PostgreSQL. The members of extensions are listed in the
-    /// schema `extensions`, but a printed definition must name the schema of `CREATE EXTENSION`.
-    /// `operand` is the first input type, which tells the `=` of `citext` from that of `vector`.
+    /// Returns `key` with the schema that the object would have in PostgreSQL. AeroDB lists all
+    /// members of extensions in the schema `extensions`, but a printed definition must use the
+    /// schema that `CREATE EXTENSION` named. `operand` is the first input type, which distinguishes
+    /// the `=` of `citext` from that of `vector`.
     pub(crate) fn locate(&self, key: &FullName, operand: Option<&FullName>) -> FullName {
         let FullName { schema, name } = key;
         if schema != EXTENSIONS_SCHEMA
@@ -93,6 +96,7 @@ impl CatalogSnapshot {
         self.model.extensions.contains(extension).then_some(extension)
     }
 
+    /// The extension that lists `relation` as a member, so that `pg_dump` omits it.
     pub(crate) fn find_relation_extension(&self, relation: &RelationEntry) -> Option<&'static str> {
         if is_key(&relation.key, "realtime", "messages") {
             // Queries cannot read this table, so it cannot be dumped.
@@ -104,6 +108,7 @@ impl CatalogSnapshot {
         }
     }
 
+    /// The extension that lists `routine` as a member, so that `pg_dump` omits it.
     pub(crate) fn find_routine_extension(&self, routine: &RoutineEntry) -> Option<&'static str> {
         let FullName { schema, name } = &routine.key;
         if routine.function().is_some() || find_equivalent_body(schema, name).is_some() {

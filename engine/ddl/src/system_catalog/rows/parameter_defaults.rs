@@ -1,4 +1,5 @@
-//! The rows that describe what `ALTER DATABASE` and `ALTER ROLE` have set.
+//! Builds `pg_db_role_setting`, which lists the parameter defaults that `ALTER DATABASE` and
+//! `ALTER ROLE` have set.
 
 use aerodb_sql::ConnectionSettings;
 
@@ -11,7 +12,7 @@ const DATABASE_OID: Oid = 5;
 /// Stands for every database or every role.
 const ANY_OID: Oid = 0;
 
-/// The defaults of a role, or of the database, as `name=value`.
+/// The defaults of `role`, or of the database if that is `None`, each as `name=value`.
 pub(super) fn list_defaults(catalog: &CatalogSnapshot, role: Option<&str>) -> Vec<String> {
     let mut listed = Vec::new();
     for default in catalog.model.parameter_defaults.iter().filter(|it| it.role.as_deref() == role) {

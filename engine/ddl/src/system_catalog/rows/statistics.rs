@@ -1,5 +1,6 @@
-//! The rows of the `pg_stat_*` and `pg_statio_*` views. The values that change are not cached: a
-//! scan counts the live rows, and the node adds its connections and transactions.
+//! Builds the rows of the `pg_stat_*` and `pg_statio_*` views. These rows are cached, so the values
+//! that change are filled in later: each scan counts the live rows, and the node adds its
+//! connections and transactions.
 
 use aerodb_sql::SqlValue;
 
@@ -7,7 +8,8 @@ use crate::system_catalog::objects::{RelationEntry, RelationKind};
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
-/// Adds the only row of a view such as `pg_stat_database`. Exporters need a time of reset.
+/// Adds the only row of a view such as `pg_stat_database`. Its `stats_reset` is a fixed timestamp,
+/// because monitoring exporters need one.
 pub(super) fn add_totals(_: &CatalogSnapshot, rows: &mut RowSet) {
     add_row!(rows, { stats_reset: SqlValue::TimestampTz(0) });
 }

@@ -1,4 +1,5 @@
-//! The views of `information_schema` that tell what columns, domains, triggers and views use.
+//! Builds the views of `information_schema` that list what columns, domains, triggers and views
+//! use, such as `view_table_usage`.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +11,7 @@ use crate::system_catalog::objects::{ColumnEntry, RelationEntry, RelationKind};
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
+/// Starts a row about `table`. The caller sets its other columns.
 fn add_table(table: &RelationEntry, rows: &mut RowSet) {
     rows.subject = RowSubject::OwnerOnly;
     add_row!(rows, { table_schema: table.schema(), table_name: table.name() });
@@ -83,7 +85,8 @@ pub(super) fn add_trigger_columns(
     }
 }
 
-/// The OID of each relation that a view reads, with a column number or 0.
+/// The relations and columns that a view reads, as pairs of an OID and a column number. The number
+/// 0 stands for the relation as a whole.
 fn list_view_inputs(catalog: &CatalogSnapshot, view: &RelationEntry) -> Vec<(Oid, i32)> {
     let (RelationKind::View, Some(source)) = (view.kind, catalog.find_view(view)) else {
         return Vec::new();

@@ -5,13 +5,17 @@ use crate::syntax::tokens::TokenCursor;
 
 /// A change that an upgrade step in `CHANGELOG.md` describes.
 pub(super) struct BehaviorChange {
+    /// The name by which the changelog refers to the change.
     pub(super) kind: &'static str,
+    /// What changes, and what to do about it.
     pub(super) detail: &'static str,
-    /// When in doubt, this returns true: a finding only asks for a review.
+    /// Whether the change can affect a definition. When in doubt, it returns true, because a
+    /// finding only asks for a review.
     pub(super) can_affect: fn(&ScannedDefinition, &UpgradeContext) -> bool,
 }
 
-/// `now()` is included because comparing it with a date or a local time uses the time zone.
+/// The token sequences that can make a policy depend on the time zone. `now()` is included because
+/// comparing it with a date or a local time uses the time zone.
 const TIME_PHRASES: &[&str] = &[
     "now (",
     "current_timestamp",
@@ -169,6 +173,7 @@ fn read_name(mut cursor: TokenCursor<'_>) -> Option<String> {
     Some(cursor.qualified_name()?.name)
 }
 
+/// Whether the definition has `ONLY` before a partitioned table.
 fn reads_only_parent(definition: &ScannedDefinition, context: &UpgradeContext) -> bool {
     let cursor = definition.cursor();
     let tables = cursor.after_each("only").chain(cursor.after_each("only ("));
@@ -184,7 +189,8 @@ fn has_changed_write_clause(definition: &ScannedDefinition) -> bool {
     }
 }
 
-/// Whether it uses more of `TG_ARGV` than single elements, whose subscripts have not changed.
+/// Whether the definition uses `TG_ARGV` as a whole array or takes a slice of it. Reading single
+/// elements is unaffected, because their subscripts have not changed.
 fn uses_argument_array(definition: &ScannedDefinition) -> bool {
     let mut uses = definition.cursor().after_each("tg_argv");
     uses.any(|mut rest| !rest.eat("[") || rest.take_until(&["]"]).contains(":"))
@@ -197,6 +203,7 @@ fn is_partition_trigger(definition: &ScannedDefinition, context: &UpgradeContext
         && table.is_some_and(|table| context.partitioned_tables.contains(&table))
 }
 
+/// Whether the definition applies `IS NULL` or `IS NOT NULL` to the result of a `void` function.
 fn tests_void_result(definition: &ScannedDefinition, context: &UpgradeContext) -> bool {
     let returns_void = |name: &str| {
         matches!(name, "pg_notify" | "pg_sleep" | "pg_advisory_lock" | "pg_advisory_xact_lock")

@@ -1,7 +1,7 @@
 //! The resolved name of an object.
 
-/// The schema and name of a table, view, sequence, type or function. Unlike in a name that a
-/// statement writes, the schema is always known. Names are ordered by schema first.
+/// The schema and name of a table, view, sequence, type or function. Unlike in a `QualifiedName`,
+/// the schema is always known. Names are ordered by schema first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FullName {
     /// The schema, such as `public`.

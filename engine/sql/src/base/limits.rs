@@ -1,6 +1,9 @@
-//! The limits that the `SqlMeter` enforces. Work is counted, never timed, so a call meets the
-//! same limit on every machine. The exception is a [timed](SqlLimits::timed) read, which runs until
-//! its host interrupts it, as does a [streaming](SqlLimits::STREAMING) call.
+//! The interpreter's limits: constants for sizes and nesting, and the `SqlLimits` of one call,
+//! which the `SqlMeter` enforces.
+//!
+//! Work is counted in *steps* instead of being timed, so a call reaches its limit at the same point
+//! on every machine. The exceptions are [timed](SqlLimits::timed) reads and
+//! [streaming](SqlLimits::STREAMING) calls, which run until their host interrupts them.
 
 use super::memory_pool::is_memory_contended;
 use crate::base::{SqlError, SqlResult, sqlstate};
@@ -58,7 +61,8 @@ pub(crate) const VIEW_DEPTH_MAX: usize = 16;
 pub(crate) const BARRIER_OPERANDS_MAX: usize = 16;
 /// Relations in a join that is planned by cost. Larger joins run in their written order.
 pub(crate) const COSTED_RELATIONS_MAX: usize = 24;
-/// The size, in nodes and expressions, of a join or subquery of which a plan keeps one more copy.
+/// The maximum size, in nodes and expressions, of a join or subquery of which a plan keeps an extra
+/// copy, such as the one for planning a join again at run time.
 pub(crate) const RETAINED_NODES_MAX: usize = 2_000;
 /// Inner-joined relations that the binder reorders without statistics.
 pub(crate) const REORDERED_RELATIONS_MAX: usize = 12;
@@ -75,15 +79,17 @@ pub(crate) const NEAREST_ROWS_MAX: usize = 1_000;
 pub(crate) const PAGE_ROWS_MAX: usize = 256;
 /// The rows that a streaming statement queues before it writes them.
 pub(crate) const SLICE_ROWS_MAX: usize = 1_024;
-/// The size of those rows.
+/// The maximum total size of the rows that a streaming statement queues.
 pub(crate) const SLICE_BYTES_MAX: usize = 1 << 20;
-/// A count that no call reaches, and that hosts can still add to or convert to their own units.
+/// Stands for no limit. No call reaches it, yet hosts can add to it or convert it to their own
+/// units without an overflow.
 const UNLIMITED: u64 = 1 << 56;
 /// Steps between two calls of [`crate::SessionHost::check_interrupt`].
 pub(crate) const INTERRUPT_INTERVAL_STEPS: u64 = 50_000;
 /// Bytes that count as one step when they are read or written.
 pub(crate) const BYTES_PER_STEP: usize = 16;
-/// The most steps that a sort costs for each byte of its rows. It is charged in advance.
+/// The maximum number of steps that a sort costs for each byte of its rows. A sort is charged in
+/// advance, so a timed read must allow that many steps at once.
 const SORT_STEPS_PER_BYTE_MAX: u64 = 2;
 /// Free stack below which a new segment is allocated. It covers the recursion over values and
 /// syntax trees that does not pass through [`with_stack`].
@@ -124,13 +130,15 @@ pub struct SpillThreshold {
 }
 
 impl SpillThreshold {
-    /// Operators leave this fraction of the memory to values, and to each other's minimum.
+    /// Operators spill once all but `1 / RESERVE_DIVISOR` of the memory is in use. The rest is left
+    /// for computed values, and for the minimum that each operator can keep.
     pub(crate) const RESERVE_DIVISOR: usize = 4;
-    /// An operator can always keep this fraction. Spilling less would free too little.
+    /// An operator can always keep `1 / MINIMUM_DIVISOR` of the memory, because spilling less than
+    /// that would free too little.
     pub(crate) const MINIMUM_DIVISOR: usize = 64;
-    /// The fraction that an operator uses as its buffer once it has spilled.
+    /// An operator that has spilled uses `1 / BUFFER_DIVISOR` of the memory as its buffer.
     const BUFFER_DIVISOR: usize = 8;
-    /// The size of a row by which a low `rows_max` reduces that buffer.
+    /// The assumed size of a row, with which a low `rows_max` also limits that buffer.
     const BUFFERED_ROW_BYTES: usize = 1 << 10;
 
     pub(crate) fn choose_buffer_bytes(self) -> usize {
@@ -162,8 +170,8 @@ pub struct SqlLimits {
 }
 
 impl SqlLimits {
-    /// Whether these limits are for a call that can write. Those of a read can allow one write, so
-    /// that the host gets to refuse it.
+    /// Whether these limits are for a call that can write. The limits of a read can allow one
+    /// written row, so that the attempt reaches the host, which then refuses it.
     pub(crate) fn allows_writes(&self) -> bool {
         self.written_rows_max > 1
     }
@@ -180,7 +188,8 @@ impl SqlLimits {
         self.is_timed || self.is_streaming()
     }
 
-    /// The memory of a statement up to which it buffers rows that it could also read again.
+    /// A statement buffers rows that it could also read again only while it uses less memory than
+    /// this.
     pub(crate) fn cache_bytes_max(&self) -> usize {
         self.memory_bytes_max / if self.is_timed { 2 } else { 8 }
     }
@@ -222,7 +231,8 @@ impl SqlLimits {
         spill: None,
     };
 
-    /// Lets operators continue in temporary files from `threshold` on.
+    /// Returns these limits with spilling enabled: operators move their rows to temporary files
+    /// when they reach `threshold`.
     #[must_use]
     pub fn with_spilling(self, threshold: SpillThreshold) -> Self {
         let memory_bytes_max = self.memory_bytes_max.max(threshold.memory_bytes);

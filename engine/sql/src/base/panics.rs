@@ -1,4 +1,4 @@
-//! Contains the panics of the interpreter.
+//! Catches panics in the interpreter and turns them into SQL errors.
 
 use std::panic::AssertUnwindSafe;
 use std::panic::catch_unwind;

@@ -1,8 +1,9 @@
 //! Prefix compression for a sequence of byte strings. The Raft log contains such blocks, so their
 //! format must not change.
 //!
-//! Each record is the length of the prefix that it shares with its predecessor, the length of the
-//! rest, and that rest. Lengths are LEB128 varints.
+//! A *block* is a sequence of records. Each is encoded as the length of the prefix that it shares
+//! with the previous record, the length of the remaining bytes, and those bytes. Lengths are LEB128
+//! varints.
 
 use crate::base::{SqlResult, sqlstate};
 

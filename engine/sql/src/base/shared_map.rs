@@ -12,8 +12,10 @@ use std::{fmt, slice};
 /// A change copies one chunk, which has at most this many entries.
 const CHUNK_ENTRIES_MAX: usize = 24;
 
-/// Consecutive entries. It is never empty.
+/// A range of consecutive entries, which clones of the map share. It is never empty.
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
+/// An iterator that maps the items of `I` to `T`. It uses a function pointer so that methods can
+/// name their return types.
 type Projection<I, T> = Map<I, fn(<I as Iterator>::Item) -> T>;
 type ChunkEntriesMut<'m, K, V> = Projection<slice::IterMut<'m, (K, V)>, (&'m K, &'m mut V)>;
 type ChunkOpener<'m, K, V> = fn(&'m mut Chunk<K, V>) -> ChunkEntriesMut<'m, K, V>;
@@ -131,7 +133,8 @@ impl<K: Ord, V> SharedMap<K, V> {
         }
     }
 
-    /// The keys that only one map has, or whose values fail `is_same`. Shared entries are skipped.
+    /// The keys that only one of the maps has, or whose two values fail `is_same`. Chunks that the
+    /// maps share are skipped without comparing them.
     pub fn list_differences<'m>(
         &'m self,
         other: &'m Self,

@@ -1,8 +1,9 @@
-//! Decides whether parameters can stand for the literals of a statement, so that one plan serves
-//! all their values.
+//! Decides whether the literals of a statement can be replaced by parameters, so that statements
+//! that differ only in those values can share one cached plan.
 //!
-//! That is so only where neither the binder nor the optimizer reads the value: in a comparison with
-//! a column, and in a value that is written to one. Scans choose their indexes when they run.
+//! That is safe only where neither the binder nor the optimizer looks at the value: in a comparison
+//! with a column, and in a value that is written to a column. The choice of an index is not
+//! affected, because a scan makes it at run time.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ use crate::value::SqlType;
 use crate::value::types::TypeCategory;
 
 /// Returns the type to which each literal must be converted, or `None` if the plan could depend on
-/// a value. The parameters of `program` replace literals of the `written` types.
+/// a value. In `program`, the literals are already replaced by parameters. `written` has the type
+/// of each original literal, which is `Unknown` for a string.
 pub(crate) fn infer_literal_types(
     catalog: &SqlCatalog,
     path: SearchPath<'_>,
@@ -33,7 +35,11 @@ pub(crate) fn infer_literal_types(
     let mut binder = QueryBinder::new(catalog, path, program, written);
     binder.inferred_parameters = vec![None; written.len()];
     let output = binder.bind_statement(query, true).ok()?;
-    // A comparison with a `name` depends on the length of the literal. A view can rename `ctid`.
+    // Give up in four cases. A string can act as a `name`, or its declared type can decide an
+    // overload or a collation, and the plan then depends on the literal, for example on its length.
+    // A view can rename `ctid`, which `is_column` would miss. A partition adds a condition that
+    // `SafeParameters` has not seen. A schemaless field reads a parameter differently from a
+    // literal.
     let has_names = binder.needs_declared_types || !binder.inferred_strings.is_empty();
     if has_names
         || !binder.views.is_empty()
@@ -51,8 +57,9 @@ pub(crate) fn infer_literal_types(
     types.collect()
 }
 
-/// The type of the parameter for a string that is converted to `inferred`. It keeps its length or
-/// precision, so that a value that exceeds them fails before the statement runs.
+/// The parameter type for a string literal that the statement converts to `inferred`, or `None` if
+/// that type is not supported here. The type keeps its length or precision, so that a value that
+/// exceeds them fails before the statement runs.
 fn choose_string_target(inferred: &SqlType) -> Option<SqlType> {
     use SqlType::*;
     match inferred {
@@ -65,21 +72,25 @@ fn choose_string_target(inferred: &SqlType) -> Option<SqlType> {
     }
 }
 
-/// Whether a value meets a schemaless field, which reads a parameter differently from a literal.
+/// Whether `plan` casts a value to the type of a schemaless field, which reads a parameter
+/// differently from a literal.
 fn casts_to_dynamic(plan: &PlanNode) -> bool {
     let mut is_cast = |kind: &ExprKind| matches!(kind, ExprKind::Cast(_, SqlType::Dynamic));
     plan.list_exprs().into_iter().any(|expr| expr.any(&mut is_cast))
         || with_stack(|| plan.list_inputs().into_iter().any(casts_to_dynamic))
 }
 
-/// Whether `expr` is a column. The binder inspects the literals that are compared with `ctid`.
+/// Whether `expr` is a column other than `ctid`. That one is excluded because the binder inspects
+/// the literals that are compared with it.
 fn is_column(expr: &SyntaxExpr) -> bool {
     matches!(expr, SyntaxExpr::Name(path, _) if path.last().is_some_and(|name| name != "ctid"))
 }
 
 /// Collects the parameters in positions where they mean the same as a literal.
 struct SafeParameters<'a> {
+    /// The type of the literal that each parameter replaces.
     written: &'a [SqlType],
+    /// The safe parameters so far, numbered from 1.
     numbers: BTreeSet<usize>,
 }
 
@@ -112,6 +123,7 @@ impl SafeParameters<'_> {
 
     fn add_change(&mut self, change: &ChangeSyntax) {
         for (_, value) in &change.assignments {
+            // In `SET total = total + 1`, the number is safe too.
             if let SyntaxExpr::Operator(symbol, operands, _) = value
                 && matches!(symbol.as_str(), "+" | "-")
                 && let [column, amount @ SyntaxExpr::Parameter(_)] = &operands[..]
@@ -126,7 +138,8 @@ impl SafeParameters<'_> {
         self.add_conditions(change.filter.as_slice());
     }
 
-    /// `OR` is not entered, because the optimizer factors equal terms out of its branches.
+    /// Adds the parameters that `conditions` compare with a column. Those under `OR` are not safe,
+    /// because the optimizer factors equal terms out of its branches, which depends on the values.
     fn add_conditions(&mut self, conditions: &[SyntaxExpr]) {
         for condition in conditions {
             let SyntaxExpr::Operator(symbol, operands, _) = condition else { continue };
@@ -137,7 +150,8 @@ impl SafeParameters<'_> {
                 {
                     values.iter().for_each(|value| self.add_value(value));
                 }
-                // The common type of a mixed list could change once its strings have types.
+                // The list must have only strings or no strings. The common type of a mixed list
+                // could change once its strings are typed parameters.
                 ("in", [column, values @ ..])
                     if is_column(column)
                         && (values.iter().all(|it| self.is_string(it))
@@ -155,7 +169,7 @@ impl SafeParameters<'_> {
             SyntaxExpr::Parameter(number) => {
                 self.numbers.insert(*number);
             }
-            // A number is not safe here: its parameter includes a sign, but the cast comes first.
+            // Only strings are safe: `-1::t` means `-(1::t)`, but the parameter would hold `-1`.
             SyntaxExpr::Cast(operand, _) if self.is_string(operand) => self.add_value(operand),
             _ => {}
         }

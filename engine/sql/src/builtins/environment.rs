@@ -1,4 +1,5 @@
-//! What the functions of this layer need from the session that calls them.
+//! The interface through which built-in functions use the session that calls them. The session is
+//! in the higher layer `run`, which this layer cannot import.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +40,8 @@ pub(crate) trait CallEnvironment {
     /// The value that `set_config` has assigned.
     fn find_assigned_setting(&self, name: &str) -> Option<&str>;
 
-    /// Whether the request has the setting `name`, and no user-defined function is running.
+    /// Whether the request has the setting `name`. It is always false inside a user-defined
+    /// function.
     fn has_top_level_setting(&self, name: &str) -> bool;
 
     /// Sorts `values` as `ORDER BY` does, and charges for it.
@@ -57,6 +59,6 @@ pub(crate) trait CallEnvironment {
     /// The compiled patterns that all sessions share.
     fn shared_regexes(&self) -> Arc<RegexCache>;
 
-    /// The patterns that this session has been charged for compiling.
+    /// The patterns whose compilation this session has already paid for, by their source.
     fn active_regexes(&mut self) -> &mut BTreeMap<String, ActiveRegex>;
 }

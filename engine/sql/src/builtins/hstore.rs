@@ -8,10 +8,11 @@ use crate::value::SqlValue::{Bool, Null, Text};
 use crate::value::hstore::{HstorePair, build_hstore, build_pair};
 use crate::value::{JsonValue, SqlType, SqlValue};
 
-/// The cost of sorting one pair, or of finding one key.
+/// The cost in steps of sorting one pair, or of finding one key.
 const PAIR_STEPS: usize = 16;
 const FORMATTED_BYTES_PER_STEP: usize = 4;
 
+/// Builds an `hstore` from `pairs`, and charges for the work and the memory.
 fn build(context: &mut CallContext<'_, '_>, pairs: Vec<HstorePair>) -> SqlResult<SqlValue> {
     let bytes: usize = pairs.iter().map(|(key, value)| key.len() + value.measure().0).sum();
     context.spend(pairs.len() * PAIR_STEPS + bytes / FORMATTED_BYTES_PER_STEP)?;
@@ -156,6 +157,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_extension("@>", "hstore, hstore -> bool", |c, a| contains(c, &a[0], &a[1]));
     r.add_extension("<@", "hstore, hstore -> bool", |c, a| contains(c, &a[1], &a[0]));
     r.add_extension("||", "hstore, hstore -> hstore", |c, a| {
+        // The right operand comes first, because the first pair with each key is kept.
         build(c, [a[1].hstore().members(), a[0].hstore().members()].concat())
     });
     r.add_extension("- delete", "hstore, text -> hstore", |c, a| {

@@ -1,11 +1,13 @@
-//! The signatures of the system catalog's functions, which the embedding crate installs.
+//! Holds the signatures of the system catalog's functions, such as `pg_get_indexdef`. Another crate
+//! implements them, and installs them here once for the whole process.
 
 use std::sync::OnceLock;
 
 use super::{BuiltInFunction, FunctionRegistry};
 
-/// The function that computes a printed column of a system relation from the scanned value. It
-/// trusts that value, so SQL cannot call it by name.
+/// The internal function that renders a column such as `pg_policies.qual` as SQL, from a reference
+/// that the scan returns. It trusts the scan to have authorized that reference, so SQL cannot call
+/// it by name.
 pub const PRINT_FUNCTION: &str = "print_column";
 
 /// A function that the system catalog implements. An app's own function with the same
@@ -27,7 +29,7 @@ struct InstalledFunctions {
 
 static INSTALLED: OnceLock<InstalledFunctions> = OnceLock::new();
 
-/// Later calls have no effect.
+/// Registers the system catalog's functions. Only the first call has an effect.
 pub(crate) fn install_functions(functions: Vec<SystemFunction>) {
     let (internal, callable): (Vec<_>, Vec<_>) =
         functions.into_iter().partition(|it| it.name == PRINT_FUNCTION);

@@ -12,7 +12,7 @@ const TYPES: &str = "box cid circle datemultirange int4multirange int8multirange
     macaddr8 nummultirange path pg_lsn pg_snapshot polygon tid tsmultirange tstzmultirange varbit \
     xid";
 
-/// Besides these, each type has a function of its name.
+/// The absent functions, separated by spaces. The name of each type in `TYPES` counts as one too.
 const FUNCTIONS: &str = "bound_box cash_words cursor_to_xml database_to_xml multirange \
     pg_input_error_info query_to_xml schema_to_xml slope table_to_xml xml_is_well_formed xmlagg \
     xmlcomment xmlconcat xmltext xpath xpath_exists";
@@ -23,7 +23,8 @@ const LARGE_OBJECT_FUNCTIONS: &str = "lo_close lo_creat lo_create lo_export lo_f
 const REPLICATION_FUNCTIONS: &str = "pg_create_logical_replication_slot pg_drop_replication_slot \
     pg_logical_emit_message pg_logical_slot_get_binary_changes pg_logical_slot_get_changes \
     pg_logical_slot_peek_binary_changes pg_logical_slot_peek_changes pg_replication_slot_advance";
-/// The functions that detect PostGIS or create its values, which the other functions need.
+/// The functions that detect PostGIS or create its values. The others need not be listed, because
+/// they take such values as arguments.
 const POSTGIS_FUNCTIONS: &str = "addgeometrycolumn postgis_full_version postgis_lib_version \
     postgis_version st_geogfromtext st_geographyfromtext st_geomfromewkt st_geomfromgeojson \
     st_geomfromtext st_geomfromwkb st_makeenvelope st_makepoint st_point";
@@ -48,17 +49,20 @@ pub fn is_absent_type(name: &str) -> bool {
     TYPES.split(' ').any(|absent| absent == name)
 }
 
-/// Whether `name` can refer to a built-in object. In another schema, PostgreSQL lacks it too.
+/// Whether `name` can refer to a built-in object, because it is unqualified or in `pg_catalog`.
+/// With any other schema, PostgreSQL would not find the object either.
 pub(crate) fn can_be_built_in(name: &QualifiedName) -> bool {
     matches!(name.schema.as_deref(), None | Some("pg_catalog"))
 }
 
-/// Builds the "not supported" error. It is raised when that for an unknown name would be.
+/// Builds the "not supported" error that replaces the error for an unknown name. SQL cannot catch
+/// it, because PostgreSQL would not raise it.
 pub(crate) fn report_absent(what: &str, alternative: &str) -> SqlError {
     SqlError::unsupported(what, alternative).restricted()
 }
 
-/// Replaces the `error` of a call that matches no overload, if PostgreSQL has such a function.
+/// Improves the `error` of a call that matches no overload. If PostgreSQL or PostGIS has such a
+/// function, this adds a hint or returns a "not supported" error instead.
 pub(crate) fn explain_failed_call(
     function: &QualifiedName,
     types: &[&SqlType],

@@ -3,8 +3,8 @@
 //! Code asks for the behavior that it implements. Only code that stores, changes or reports the
 //! setting reads the setting itself.
 
-/// Where PostgreSQL and Supabase differ from earlier releases of AeroDB. Each field describes the
-/// former.
+/// The behaviors in which PostgreSQL and Supabase differ from earlier releases of AeroDB. Each
+/// field describes the behavior of PostgreSQL and Supabase, and is true if the setting is on.
 #[derive(Debug)]
 pub struct SqlBehavior {
     /// A custom role has only its own and its inherited privileges and policies, and an undefined
@@ -37,12 +37,14 @@ pub struct SqlBehavior {
     /// Calls, conflict targets and filters that PostgreSQL rejects are errors, even if they have a
     /// meaning here.
     pub rejects_lenient_sql: bool,
-    /// The created extensions are stored, so that the others are known to be absent.
+    /// `CREATE EXTENSION` is recorded, so an extension that was never created is known to be
+    /// absent.
     pub tracks_extensions: bool,
-    /// Repeated foreign keys, and the unique indexes that are not constraints, are stored as such.
-    /// PostgREST's relationships depend on them.
+    /// Duplicate foreign keys are kept, and a unique index is distinguished from a unique
+    /// constraint. PostgREST's relationships depend on both.
     pub records_key_details: bool,
-    /// A text index has only PostgreSQL's analysis, without that of the document API.
+    /// A text search index holds only the lexemes that PostgreSQL would produce, and not also the
+    /// terms of the document API's text analysis.
     pub indexes_only_lexemes: bool,
     /// The `statement_timeout` of API roles is stored and enforced.
     pub applies_role_timeouts: bool,

@@ -21,8 +21,9 @@ pub(crate) fn find_placeholder(syntax: &TypeSyntax) -> Option<SqlType> {
 }
 
 impl SqlCatalog {
-    /// Adds a domain. `checks` are pairs of a name and an expression of `value`. Without any
-    /// constraint, the domain is just another name for `base`.
+    /// Adds a domain. Each of `checks` is a constraint's name and its condition on `value`. A
+    /// domain without constraints is just another name for `base`. Any other is stored as a table
+    /// with the single column `value`, which carries the constraints.
     pub fn add_domain(
         &mut self,
         (schema, name): (&str, &str),

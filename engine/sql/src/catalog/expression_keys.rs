@@ -28,7 +28,8 @@ pub struct ExpressionKey {
     pub has_equal_nulls: bool,
 }
 
-/// Finds the row that a proposed one conflicts with.
+/// The parsed expressions and queries that find the row with which a proposed row conflicts under
+/// one constraint.
 #[derive(Debug)]
 pub(crate) struct KeySearch {
     pub(crate) name: String,
@@ -39,14 +40,17 @@ pub(crate) struct KeySearch {
     pub(crate) keys: Vec<ProgramSyntax>,
     /// Returns the storage key of a conflicting row. Its variables are the values of `keys`.
     pub(crate) query: ProgramSyntax,
-    /// Like `query`, but returns an array of up to two keys, because a stored row finds itself.
+    /// Like `query`, but returns an array of up to two storage keys. It is for a row that is
+    /// already stored, which the search finds as one of the two.
     pub(crate) pair_query: ProgramSyntax,
-    /// The positions of the keys that are equal in conflicting rows, whoever computes them.
+    /// The positions in `keys` of the values that identify the lock on a search. These are compared
+    /// for equality and depend on no session setting, so two sessions that write conflicting rows
+    /// always compute the same values.
     pub(crate) locked_keys: Vec<usize>,
     pub(crate) definition: ExpressionKey,
 }
 
-/// The usual functions of keys. Their results depend only on their arguments.
+/// Functions that are common in keys, and whose results depend only on their arguments.
 const PURE_FUNCTIONS: &str = "abs btrim coalesce concat concat_ws digest encode greatest least \
     left length lower ltrim md5 nullif regexp_replace replace right rtrim split_part substr \
     substring translate trim unaccent upper";
@@ -67,6 +71,7 @@ fn is_session_independent(table: &TableDefinition, key: &ProgramSyntax) -> bool 
     parts.iter().all(|part| match part {
         SyntaxExpr::Name(names, _) => {
             let column = table.columns.iter().find(|it| Some(&it.name) == names.last());
+            // A key that is only a column involves no conversion, so its type does not matter.
             parts.len() == 1 || column.is_some_and(|it| ignores_settings(&it.column_type))
         }
         SyntaxExpr::Call(call) => PURE_FUNCTIONS.split(' ').any(|it| it == call.name.name),

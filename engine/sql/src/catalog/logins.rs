@@ -1,4 +1,5 @@
-//! The roles that log in, and the objects that custom roles own.
+//! Describes the custom roles that log in over the PostgreSQL protocol, and the objects that custom
+//! roles own. `run/program/authors.rs` uses this to limit the rights of their code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,12 +7,13 @@ use std::sync::Arc;
 use super::{BACKEND_ROLE, SqlCatalog, SqlTable};
 use crate::base::{SqlResult, sqlstate};
 
-/// A role that logs in, or whose objects a login has changed. Its code is not trusted.
+/// A role that logs in, or whose objects a login has changed. Its code is not trusted, so it never
+/// runs with more rights than the role has.
 #[derive(Debug)]
 pub struct ConfinedRole {
     /// Its name.
     pub name: String,
-    /// The grantees whose privileges it has.
+    /// The roles whose privileges it has: itself, `public`, and those that it inherits from.
     pub grantees: BTreeSet<String>,
     /// The roles that it can switch to, including itself.
     pub assumable: BTreeSet<String>,
@@ -26,18 +28,19 @@ pub struct ObjectOwner {
     pub is_subject_to_policies: bool,
 }
 
-/// What limits login roles and their code.
+/// The data with which the interpreter limits login roles and their code.
 #[derive(Debug, Default)]
 pub struct LoginCatalog {
-    /// By name.
+    /// The confined roles, by name.
     pub roles: BTreeMap<String, Arc<ConfinedRole>>,
-    /// By the schema and then the name of the object.
+    /// The owner of each object that a custom role owns, by schema and then by object name.
     pub owners: BTreeMap<String, BTreeMap<String, ObjectOwner>>,
     /// The roles that can call a function such as `nextval`, by sequence and function name.
     pub sequence_grantees: BTreeMap<(String, String), BTreeSet<String>>,
 }
 
 impl ConfinedRole {
+    /// Whether a privilege that is granted to `grantees` applies to this role.
     pub(crate) fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
         grantees.contains(BACKEND_ROLE) || !self.grantees.is_disjoint(grantees)
     }
@@ -47,7 +50,8 @@ impl LoginCatalog {
     pub(crate) fn find_owner(&self, table: &SqlTable) -> Option<&ObjectOwner> {
         let definition = &table.definition;
         let owner = self.owners.get(&definition.schema)?.get(&definition.name);
-        // A native collection can have taken the name of a table that the native API has dropped.
+        // A schemaless collection has no SQL owner. An entry under its name is left over from a
+        // table that was dropped through the document API.
         if definition.is_schemaless { None } else { owner }
     }
 }
@@ -58,10 +62,11 @@ impl SqlCatalog {
         let mut assumable = self.logins.roles.get(login).into_iter().flat_map(|it| &it.assumable);
         let is_allowed = match name {
             "role" => ["", "none"].contains(&value) || assumable.any(|role| role == value),
-            // `postgres` is the default, under which a login keeps its own role.
+            // `postgres` is the parameter's default value. It leaves a login with its own role.
             "session_authorization" => value == login || value == "postgres",
             "session_replication_role" => !value.eq_ignore_ascii_case("replica"),
-            // Definer functions and policies trust the claims, so they need a role of users.
+            // Definer functions and policies trust the JWT claims in these settings. So only a
+            // login that can already switch to a client role other than `anon` may set them.
             _ if name.starts_with("request.") => {
                 value.is_empty()
                     || assumable.any(|role| role != "anon" && self.is_client_role(role))

@@ -41,7 +41,7 @@ pub enum SourceAccess {
     Denied,
     /// The text without literals and comments.
     Redacted,
-    /// Everything of the objects that its role owns, and the rest as with `Redacted`.
+    /// The full text of the objects that the current role owns, and the redacted text of the rest.
     Owned,
     /// Everything.
     Full,
@@ -94,7 +94,8 @@ impl PartialEq for TemporaryRelation {
     }
 }
 
-/// Identifies a system catalog. Only its clones are the same version.
+/// Identifies one version of the system catalog by the address of its `Arc`. Two values are the
+/// same version only if one is a clone of the other.
 #[derive(Clone, Default)]
 pub struct CatalogVersion(pub(crate) Arc<()>);
 

@@ -10,7 +10,7 @@ use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::syntax::commands::definitions::SqlStatement;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
-/// The total size of the definitions.
+/// The maximum total size of one connection's temporary function definitions.
 const FUNCTION_BYTES_MAX: usize = 1 << 20;
 
 /// The `CREATE` statements of a connection's temporary functions. A clone shares them.
@@ -23,8 +23,9 @@ impl TemporaryFunctions {
         self.0.iter().map(|source| source.len()).sum()
     }
 
-    /// The definitions that the statement `source` can need. As in PostgreSQL, the search path
-    /// never finds a temporary function. A false match only costs time.
+    /// The definitions that the statement `source` may need: all of them if it mentions `pg_temp`,
+    /// and otherwise none. As in PostgreSQL, the search path never finds a temporary function, so a
+    /// call must name that schema. A false match only costs time.
     pub fn list_needed(&self, source: &str) -> Vec<String> {
         if self.0.is_empty() || !source.to_ascii_lowercase().contains(TEMPORARY_SCHEMA) {
             return Vec::new();
@@ -45,7 +46,7 @@ impl TemporaryFunctions {
         cursor.read_qualified().is_ok_and(|it| it.schema.as_deref() == Some(TEMPORARY_SCHEMA))
     }
 
-    /// Returns the functions that such a statement leaves.
+    /// Applies the `CREATE` or `DROP` statement `source`, and returns the new set of functions.
     ///
     /// # Errors
     /// If the statement is invalid, or the functions exceed their limit.
@@ -59,7 +60,8 @@ impl TemporaryFunctions {
         catalog.define(&statement)?;
         let mut changed = Self::default();
         for function in catalog.functions().filter(|it| it.name().0 == TEMPORARY_SCHEMA) {
-            // It records no owner, and so would run with the rights of `postgres`.
+            // A temporary function records no owner, so as a definer it would run with the rights
+            // of `postgres`.
             if function.is_definer() {
                 refuse!("SECURITY DEFINER on a temporary function", "Use a permanent function.");
             }
@@ -74,15 +76,16 @@ impl TemporaryFunctions {
 }
 
 impl SqlCatalog {
-    /// The catalog with the temporary functions that `sources` create, and without those of a
-    /// migration that is in progress.
+    /// Returns this catalog with the temporary functions that `sources` create. They replace any
+    /// that a migration in progress has created.
     pub fn with_temporary_functions(&self, sources: &[impl AsRef<str>]) -> Cow<'_, Self> {
         if sources.is_empty() {
             return Cow::Borrowed(self);
         }
         let mut catalog = self.without_temporary_functions();
         for source in sources {
-            // This fails if a type of the signature was dropped, which drops the function too.
+            // Ignore an error. It means that a type in the signature was dropped, and in PostgreSQL
+            // that drops the function too.
             let _ = SqlStatement::parse(source.as_ref()).and_then(|it| catalog.define(&it));
         }
         Cow::Owned(catalog)

@@ -41,6 +41,8 @@ fn are_same_overloads(left: &[Arc<SqlFunction>], right: &[Arc<SqlFunction>]) -> 
 }
 
 impl SqlCatalog {
+    /// Whether both catalogs have the same extensions, domains and `aerodb.postgres_rules`. A
+    /// change of these can affect any definition.
     fn has_same_environment(&self, other: &Self) -> bool {
         let mut domains = self.domains.values().zip(other.domains.values());
         self.has_postgres_rules == other.has_postgres_rules
@@ -54,7 +56,7 @@ impl SqlCatalog {
     }
 
     /// The unqualified names of the relations, types and functions that may differ from those of
-    /// `other`. Returns `None` if any definition can have another meaning.
+    /// `other`. Returns `None` if the catalogs differ in a way that can affect every definition.
     pub fn list_changed_names(&self, other: &Self) -> Option<BTreeSet<String>> {
         if !self.has_same_environment(other) {
             return None;
@@ -66,7 +68,8 @@ impl SqlCatalog {
         Some(types.into_iter().chain(functions).map(|key| key.name.clone()).collect())
     }
 
-    /// Whether `names`, which `other` has resolved, certainly mean the same here.
+    /// Whether `names`, which were resolved in `other`, are certain to mean the same in this
+    /// catalog.
     pub(crate) fn resolves_like(&self, other: &Self, names: &BoundNames) -> bool {
         let is_same_call = |key: &FullName| {
             [key.schema.as_str(), "public"].into_iter().all(|schema| {
@@ -103,7 +106,8 @@ impl SqlCatalog {
         let is_same = **known == *wanted
             && known.declared == wanted.declared
             && fields.all(|((_, left), (_, right))| left.is_identical(right));
-        // A domain has the row type of its base type, which must not get a second name.
+        // Exclude a domain over a composite type. It resolves to the row type of its base type, and
+        // reusing that would give one row type two names.
         (is_same && !self.declared_domains.contains_key(&key)).then(|| known.clone())
     }
 

@@ -48,7 +48,8 @@ pub struct SqlView {
     /// does not store it.
     pub table: Arc<SqlTable>,
     pub(crate) query: Arc<SqlStatement>,
-    /// What `query` names. It is resolved when a later catalog wants to share the view.
+    /// The objects that `query` names, or `None` if they cannot be resolved. It is computed on
+    /// first use, to decide whether a later version of the catalog can reuse this view.
     pub(crate) names: OnceLock<Option<BoundNames>>,
 }
 

@@ -1,8 +1,9 @@
 //! The optimizer, which rewrites the plans that the binder passes to it.
 //!
-//! [`optimize`] walks a plan from the top. At each node it applies the [`rules`] in their order,
-//! around [`pushdown`], which descends to the node's inputs and orders [`joins`]. The rules use no
-//! statistics, so a plan depends only on the catalog. [`join_costs`] serves planning at run time.
+//! [`optimize`] walks a plan from the top. At each node it applies a first list of [`rules`], then
+//! [`pushdown`], which descends to the node's inputs and orders [`joins`], and then a second list
+//! of rules. The rules use no statistics, so a plan depends only on the catalog. [`join_costs`] is
+//! for the join orders that are chosen at run time.
 
 pub(crate) mod barrier;
 pub(crate) mod cursor_plan;
@@ -63,7 +64,8 @@ pub(crate) fn optimize(mut plan: PlanNode, mut conditions: Vec<BoundExpr>) -> Pl
         for rule in rules::BEFORE_PUSHDOWN {
             rule(&mut plan, &mut conditions);
         }
-        // Filters and joins are replaced by nodes that are already optimized.
+        // Pushdown replaces a filter or a join with nodes that are already optimized, so the second
+        // list of rules must not run on the result again.
         let is_replaced = matches!(plan, PlanNode::Filter(..) | PlanNode::Join(_));
         let mut plan = pushdown::push_into_inputs(plan, &mut conditions);
         if !is_replaced {
@@ -80,6 +82,7 @@ pub(crate) trait SlotAllocator {
     /// Returns the first of `count` new slots.
     fn add_slots(&mut self, count: usize) -> SqlResult<usize>;
 
+    /// Returns the index of a new row buffer.
     fn add_buffer(&mut self) -> usize;
 }
 

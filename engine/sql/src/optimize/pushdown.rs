@@ -127,7 +127,8 @@ fn take_copyable(conditions: &mut Vec<BoundExpr>, sides: &[PlanNode]) -> Vec<Bou
         branches += usize::from(matches!(plan, PlanNode::SetOperation { .. }));
         plans.extend(plan.list_inputs());
     }
-    // Any condition fits into two branches.
+    // Divide the budget among the branches. The factor 2 lets any condition be copied into a set
+    // operation with only two branches.
     let mut nodes_left = 2 * PLAN_NODES_MAX / branches;
     let copyable = conditions.extract_if(.., |condition| {
         let nodes = count_copied_nodes(Vec::new(), vec![&*condition], nodes_left, |_| true);
@@ -137,7 +138,8 @@ fn take_copyable(conditions: &mut Vec<BoundExpr>, sides: &[PlanNode]) -> Vec<Bou
     copyable.collect()
 }
 
-/// Optimizes the inputs of `plan` under those `conditions` that can pass it, and leaves the rest.
+/// Pushes `conditions` into the inputs of `plan` where that keeps the result, and optimizes those
+/// inputs. The conditions that cannot be pushed down remain in `conditions`.
 pub(super) fn push_into_inputs(plan: PlanNode, conditions: &mut Vec<BoundExpr>) -> PlanNode {
     let descend = |input: Box<PlanNode>, conditions| Box::new(optimize(*input, conditions));
     match plan {

@@ -1,4 +1,4 @@
-//! The plans of the queries of one program.
+//! Caches the plans of the queries in one *program*: a function body, `DO` block or statement.
 
 use std::sync::OnceLock;
 
@@ -9,10 +9,11 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::TypeSyntax;
 use crate::value::{DeclaredType, SqlType, TextOrder};
 
-/// The maximum number of cached plans for one query, whose `record` variables can change type.
+/// The maximum number of cached plans for one query. It can need several, because its `record`
+/// variables can change type.
 const PLAN_VARIANTS_MAX: usize = 4;
 
-/// What makes a function body need separate plans.
+/// The context in which a function is called, if that needs its own plans for the function's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProgramUse {
     /// A trigger on the table with this ID.

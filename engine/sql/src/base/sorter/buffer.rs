@@ -1,7 +1,9 @@
-//! Sorts records in memory, without an allocation for each.
+//! Sorts records in memory. All records share one buffer, which avoids an allocation for each.
 
+/// The location of one record in the buffer. Sorting moves only these slots.
 struct RecordSlot {
-    /// The first bytes, padded with zeros. They decide most comparisons without a cache miss.
+    /// The record's first 16 bytes, padded with zeros. They decide most comparisons without a cache
+    /// miss.
     prefix: u128,
     start: usize,
     end: usize,

@@ -15,7 +15,7 @@ use runs::{BLOCK_BYTES, RunFile, RunMerger};
 use crate::base::SqlResult;
 use crate::base::spool::SpoolDisk;
 
-/// Where and when a sort overflows.
+/// The disk to which a sort spills, and the memory that it can use before it does.
 #[derive(Clone)]
 pub struct SortSpace {
     /// Provides the files.
@@ -24,7 +24,7 @@ pub struct SortSpace {
     pub memory_bytes: usize,
 }
 
-/// Collects the records to sort. It must be dropped after an error.
+/// Collects the records to sort. It must not be used again after an error.
 pub struct ExternalSorter {
     space: Option<SortSpace>,
     buffer: SortBuffer,
@@ -65,7 +65,8 @@ impl ExternalSorter {
         };
         write_run(&mut buffer, &mut file)?;
         drop(buffer);
-        // The reader of a run holds a block, which can end with the largest record, and a record.
+        // Merge as many runs at once as fit into memory. The reader of each run holds one block,
+        // which can exceed `BLOCK_BYTES` by the largest record, and one decoded record.
         let fan_in = (space.memory_bytes / (BLOCK_BYTES + 2 * largest_record_bytes)).max(2);
         while file.count_runs() > fan_in {
             file = file.merge_groups(fan_in, &*space.disk, is_cancelled)?;
@@ -83,7 +84,7 @@ fn write_run(buffer: &mut SortBuffer, file: &mut RunFile) -> SqlResult<()> {
     file.end_run()
 }
 
-/// The result of a sort. It must be dropped after an error.
+/// The sorted records, in ascending order. It must not be used again after an error.
 pub struct SortedRecords(RecordSource);
 
 enum RecordSource {

@@ -13,11 +13,13 @@ use crate::base::{PrefixDecoder, PrefixEncoder, SqlResult, sqlstate};
 pub(super) const BLOCK_BYTES: usize = 32 << 10;
 const LENGTH_BYTES: usize = size_of::<u64>();
 
+/// A temporary file that holds sorted runs, one after the other.
 pub(super) struct RunFile {
     file: Arc<dyn SpoolFile>,
     length: u64,
     /// The offsets of the complete runs.
     runs: Vec<Range<u64>>,
+    /// The block that is being filled, and is not yet in the file.
     unwritten: PrefixEncoder,
 }
 
@@ -132,6 +134,7 @@ impl PartialEq for RunReader {
 
 impl Eq for RunReader {}
 
+/// A k-way merge that returns the records of several runs in ascending order.
 pub(super) struct RunMerger {
     file: Arc<dyn SpoolFile>,
     /// The runs that have records left.

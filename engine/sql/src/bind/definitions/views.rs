@@ -49,8 +49,8 @@ impl SqlCatalog {
         Ok(())
     }
 
-    /// Like [`Self::add_view`], but takes the view of `previous` if nothing that it names has
-    /// changed. `source` is the text of `query`.
+    /// Like [`Self::add_view`], but reuses the bound view of the catalog `previous` if neither the
+    /// view nor anything that it names has changed. `source` is the text of `query`.
     pub fn share_view(
         &mut self,
         definition: ViewDefinition,

@@ -1,5 +1,7 @@
-//! Binds user-defined aggregates. `array_agg` collects the inputs, which gives them `DISTINCT`,
-//! `ORDER BY`, `FILTER` and `OVER`. An [`AggregateFold`] then reduces that array.
+//! Binds calls of user-defined aggregates, in two stages. First `array_agg` collects the inputs, so
+//! `DISTINCT`, `ORDER BY`, `FILTER` and `OVER` work as for any built-in aggregate. An
+//! [`AggregateFold`] then reduces that array with the aggregate's *support functions*: its
+//! transition function and its final function.
 
 use std::sync::Arc;
 
@@ -79,7 +81,7 @@ impl SqlCatalog {
 }
 
 impl QueryBinder<'_> {
-    /// The call that collects the `inputs` of all rows into one flat array.
+    /// Builds the `array_agg` call that collects the `inputs` of all rows into one flat array.
     pub(super) fn describe_collector(
         &mut self,
         call: &CallSyntax,
@@ -88,7 +90,8 @@ impl QueryBinder<'_> {
         if !call.argument_names.is_empty() || call.has_within_group {
             refuse!("this call of a user-defined aggregate", "Pass its arguments by position.");
         }
-        // A scalar selects the overload that does not stack arrays.
+        // Resolve `array_agg` with a dummy scalar argument. Its overload for arrays would build a
+        // multidimensional array instead.
         let scalar = BoundExpr::constant(SqlValue::Null, SqlType::Bool);
         let ExprKind::BuiltIn(function) = self.call_built_in("array_agg", vec![scalar])?.kind
         else {
@@ -98,7 +101,7 @@ impl QueryBinder<'_> {
         self.describe_aggregate(call, function, bound)
     }
 
-    /// The result of the aggregate `function` for the `collected` inputs.
+    /// Builds the expression that computes the aggregate `function` from the `collected` array.
     pub(super) fn fold_collected(
         &self,
         function: &Arc<SqlFunction>,

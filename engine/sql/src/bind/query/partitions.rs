@@ -9,8 +9,9 @@ use crate::plan::BoundExpr;
 use crate::syntax::tree::QualifiedName;
 
 impl<'a> QueryBinder<'a> {
-    /// The table and position of the partition `name`. A definition cannot name one, because that
-    /// dependency would not be tracked.
+    /// Finds the partition `name`, and returns its table and its position among that table's
+    /// partitions. Returns `None` inside a stored definition, such as a view or a policy, because
+    /// its dependency on the partition would not be tracked.
     pub(in crate::bind) fn find_partition(
         &self,
         name: &QualifiedName,

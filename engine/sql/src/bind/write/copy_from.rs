@@ -11,7 +11,7 @@ use crate::syntax::keywords::ColumnSource;
 use crate::value::wire::copy::{CopyDirection, CopyFormat};
 use crate::value::{DeclaredType, RowType, SqlType};
 
-/// The listed fields, or else all columns except generated ones.
+/// The fields that `copy` fills: those that it lists, or else all columns except generated ones.
 fn list_copied_fields(table: &SqlTable, copy: &CopyFromSyntax) -> SqlResult<Vec<TableField>> {
     if !copy.columns.is_empty() {
         return find_fields(table, copy.columns.iter(), sqlstate::DUPLICATE_COLUMN);
@@ -19,7 +19,8 @@ fn list_copied_fields(table: &SqlTable, copy: &CopyFromSyntax) -> SqlResult<Vec<
     let columns = table.definition.columns.iter().enumerate();
     let written = columns.filter(|(_, it)| !matches!(it.source, ColumnSource::Generated(_)));
     let mut fields: Vec<_> = written.map(|(at, _)| TableField::Column(at)).collect();
-    // As in 0.3.0, the rows of a script can omit the last columns.
+    // As in version 0.3.0, the rows of a `COPY` in a script can omit trailing columns. The first
+    // row decides how many there are.
     if let CopyOrigin::Script(rows) = &copy.origin {
         let format = CopyFormat::new(&rows.options, &table.row_type, CopyDirection::FromClient)?;
         let first_row = rows.data.lines().next().unwrap_or_default();

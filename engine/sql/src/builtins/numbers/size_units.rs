@@ -8,7 +8,7 @@ use crate::value::{ExactDecimal, SqlType, SqlValue};
 
 const SIZE_UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
 
-/// A size is shown in the first unit in which it is below this.
+/// `pg_size_pretty` uses the smallest unit in which the amount is below this.
 const SHOWN_SIZE_END: i64 = 10 * 1_024;
 
 fn format_size(bytes: &ExactDecimal) -> SqlResult<SqlValue> {

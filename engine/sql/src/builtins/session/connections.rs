@@ -1,4 +1,4 @@
-//! The signatures of the functions for notifications and sleeping.
+//! Declares `pg_notify` and `pg_sleep`.
 
 use super::SessionFunction::Connection;
 use crate::builtins::{FunctionBody, FunctionRegistry};

@@ -1,4 +1,5 @@
-//! The signatures of the functions for the caller, rewritten statements and HTTP requests.
+//! Declares the functions that identify the caller, such as `auth.uid()`, those that send HTTP
+//! requests, and the internal ones in `aerodb_guards` into which some statements are rewritten.
 
 use super::SessionFunction::{self, Context};
 use crate::base::sqlstate;

@@ -1,4 +1,4 @@
-//! The signatures of the functions for changes of the role and the claims.
+//! Declares the internal function that ends a transaction-local change of the role and JWT claims.
 
 use super::SessionFunction::Identity;
 use crate::builtins::{FunctionBody, FunctionRegistry};

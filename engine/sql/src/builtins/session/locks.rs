@@ -4,10 +4,11 @@ use super::SessionFunction::Lock;
 use crate::base::QualifiedName;
 use crate::builtins::{FunctionBody, FunctionRegistry};
 
+/// The function into whose calls the parser rewrites `LOCK TABLE`.
 pub(crate) const LOCK_TABLE: &str = "aerodb_guards.lock_table";
 
-/// User SQL cannot call this function or [`PROBE_ROW`] by name. It can therefore lock only the rows
-/// that its policies let it update.
+/// Locks one row, for `SELECT ... FOR UPDATE` and similar clauses. User SQL cannot call this
+/// function or [`PROBE_ROW`] by name, so it can lock only the rows that its policies let it update.
 pub(crate) const LOCK_ROW: &str = "pg_catalog.lock_row";
 
 /// Tests whether a row could be locked, for `SKIP LOCKED`.

@@ -17,7 +17,7 @@ pub(crate) mod vault;
 
 use super::{FunctionBody, FunctionRegistry};
 
-/// A function that the executor implements.
+/// Identifies a built-in function whose body is in `run/session_functions`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SessionFunction {
     Connection(connections::ConnectionFunction),
@@ -35,7 +35,7 @@ pub(crate) enum SessionFunction {
     Vault(vault::VaultFunction),
 }
 
-/// The counterparts of the `add` methods.
+/// These register a `SessionFunction`, as the `add` methods register a function with its body.
 impl FunctionRegistry {
     fn declare(&mut self, names: &str, signatures: &'static str, body: SessionFunction) {
         self.register(names, signatures, FunctionBody::Session(body), |_| {});
@@ -53,6 +53,8 @@ impl FunctionRegistry {
         self.register(names, signatures, FunctionBody::Session(body), |it| it.is_extension = true);
     }
 
+    /// Registers a function that PostgreSQL 15 lacks. An app's own function with the same signature
+    /// takes precedence.
     fn declare_recent(&mut self, names: &str, signatures: &'static str, body: SessionFunction) {
         self.register(names, signatures, FunctionBody::Session(body), |it| it.is_recent = true);
     }

@@ -11,7 +11,7 @@ pub(crate) enum RealtimeFunction {
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    // The realtime service sets it before it evaluates the policies of a channel.
+    // The realtime service sets the topic before it evaluates the policies of a channel.
     r.declare("realtime.topic", "-> text", Realtime(RealtimeFunction::Topic));
     for (name, signature, body) in [
         (

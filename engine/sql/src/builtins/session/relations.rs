@@ -1,18 +1,19 @@
-//! The signatures of the functions for the system columns `xmin` and `ctid`.
+//! Declares the internal functions that implement the system columns `xmin` and `ctid`.
 
 use super::SessionFunction::Relation;
 use crate::builtins::FunctionRegistry;
 
-/// `(schema, table, key)`: the `xmin` of a scanned row.
+/// Takes a schema, a table and the key of a scanned row, and returns that row's `xmin`.
 pub(crate) const XMIN_FUNCTION: &str = "pg_catalog.xmin";
 
-/// The `xmin` of the rows that the transaction writes.
+/// Returns the `xmin` of the rows that the current transaction writes.
 pub(crate) const WRITTEN_XMIN_FUNCTION: &str = "pg_catalog.written_xmin";
 
-/// `(schema, table, key)`: the `ctid` of a scanned row.
+/// Takes a schema, a table and the key of a scanned row, and returns that row's `ctid`.
 pub(crate) const CTID_FUNCTION: &str = "pg_catalog.ctid";
 
-/// `(schema, table, value)`: the row key for a `ctid`, or for each in an array.
+/// Takes a schema, a table and a `ctid`, and returns the key of that row. For an array of `ctid`
+/// values, it returns an array of keys.
 pub(crate) const RESOLVE_CTID_FUNCTION: &str = "pg_catalog.resolve_ctid";
 
 #[derive(Clone, Copy, Debug)]

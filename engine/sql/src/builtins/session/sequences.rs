@@ -7,7 +7,8 @@ use crate::base::SqlResult;
 use crate::builtins::{FunctionBody, FunctionRegistry};
 use crate::value::{RowType, SqlType};
 
-/// Returns the row of a sequence in `FROM`. User SQL cannot call this function by name.
+/// Implements `SELECT ... FROM sequence`, by returning the sequence's only row. User SQL cannot
+/// call this function by name.
 pub(crate) const READ_SEQUENCE: &str = "pg_catalog.read_sequence";
 
 pub(crate) fn build_sequence_row_type() -> SqlResult<Arc<RowType>> {

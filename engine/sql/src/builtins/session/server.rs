@@ -22,7 +22,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     // A request without a PostgreSQL connection gets an ID derived from its start time.
     r.declare("pg_backend_pid", "-> int4", Server(ServerFunction::ProcessId));
 
-    // The identifier is the same in every cluster.
+    // Its `system_identifier` is the same in every cluster.
     r.declare(
         "pg_control_system",
         "-> row pg_control_version:int4 catalog_version_no:int4 system_identifier:int8 \

@@ -1,16 +1,18 @@
-//! Postpones output columns until after a sort.
+//! Postpones the evaluation of output columns until after a sort, so that they are computed in the
+//! order of the result, and only for the rows that are returned.
 
 use crate::plan::{BoundExpr, ExprKind, PlanNode, SortPlan};
 use crate::value::{SqlType, SqlValue};
 
-/// Volatile outputs are evaluated in the order of the result.
+/// Postpones the volatile outputs of a sort, so that they are evaluated in the order of the result.
 pub(super) fn defer_volatile(plan: &mut PlanNode) {
     if let PlanNode::Sort(sort) = plan {
         sort.defer_outputs(ExprKind::is_volatile);
     }
 }
 
-/// Postpones the subqueries and user-defined calls, for a sort under a limit.
+/// Postpones the outputs with subqueries or user-defined calls if the sort is under a `LIMIT`, so
+/// that they are not computed for the discarded rows.
 pub(super) fn defer_costly(plan: &mut PlanNode) {
     if let PlanNode::Limit { input, limit: Some(_), .. } = plan
         && let PlanNode::Sort(sort) = &mut **input

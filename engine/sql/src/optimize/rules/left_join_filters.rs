@@ -1,4 +1,5 @@
-//! Filters the left side of a left join by what the conditions above the join imply.
+//! Derives conditions on the left side of a left join from the `OR` conditions above the join, so
+//! that pushdown can filter that side before it is joined.
 
 use crate::optimize::reads_any;
 use crate::optimize::rules::disjunctions::restrict_disjunction;

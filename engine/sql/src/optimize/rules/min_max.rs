@@ -1,4 +1,4 @@
-//! Turns `min` and `max` into a read of one row.
+//! Lets `min` and `max` of an indexed column read one row from the index instead of all rows.
 
 use std::cmp::Ordering;
 

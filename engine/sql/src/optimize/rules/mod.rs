@@ -18,7 +18,7 @@ use crate::plan::{BoundExpr, PlanNode};
 /// Rewrites a node, or the conditions that have been pushed down to it.
 type ConditionRule = fn(&mut PlanNode, &mut Vec<BoundExpr>);
 
-/// The rules that see a node whose inputs are still as the statement wrote them.
+/// The rules that run on a node before its inputs are optimized.
 pub(super) const BEFORE_PUSHDOWN: &[ConditionRule] = &[
     |plan, _| disjunctions::factor_filter(plan),
     |plan, _| stable_parts::cache_in_filter(plan),
@@ -28,7 +28,8 @@ pub(super) const BEFORE_PUSHDOWN: &[ConditionRule] = &[
     |plan, conditions| index_search::request_text_search(plan, conditions),
 ];
 
-/// The rules that see a node whose inputs are optimized. They see no filters or joins.
+/// The rules that run on a node after its inputs are optimized. They do not run on filters or
+/// joins.
 pub(super) const AFTER_PUSHDOWN: &[fn(&mut PlanNode)] = &[
     min_max::read_one_row,
     stable_parts::cache_in_outputs,

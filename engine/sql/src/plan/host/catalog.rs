@@ -1,4 +1,5 @@
-//! [`CatalogHost`], and the behavior of a host that lacks it.
+//! [`CatalogHost`], the host capability for the system catalog and for JSON Schemas, and its
+//! fallback for the hosts that implement `WithoutCatalog`.
 
 use std::sync::Arc;
 
@@ -11,8 +12,9 @@ pub trait CatalogHost {
     /// The system catalog for the definitions that the call runs with.
     fn open_system_catalog(&mut self) -> SqlResult<Arc<dyn SystemCatalog>>;
 
-    /// Fails with `reason` if the call must not see a definition that PostgreSQL prints
-    /// differently, because a migration could branch on that text.
+    /// Called when the code reads a definition whose text differs from what PostgreSQL would print.
+    /// Fails with `reason` if the host cannot allow that, because a migration could branch on the
+    /// text.
     fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()>;
 
     /// Compiles a JSON Schema, and charges for it.

@@ -1,11 +1,13 @@
-//! [`DefinitionHost`], and the behavior of a host that lacks it.
+//! [`DefinitionHost`], the host capability for DDL in `DO` blocks, and its fallback for the hosts
+//! that implement `WithoutDefinitions`.
 
 use crate::base::SqlResult;
 use crate::plan::host::QueryResult;
 use crate::syntax::program::ProgramSyntax;
 use crate::value::{DeclaredType, SqlType, SqlValue};
 
-/// Runs the `DO` blocks that change definitions.
+/// Runs the statements of `DO` blocks that contain DDL. Such a block is *delegated*: the
+/// interpreter follows its control flow, and passes each statement and expression to the host.
 pub trait DefinitionHost {
     /// Runs a statement other than a query or write, such as DDL. It comes from `EXECUTE` or from a
     /// `DO` block in a migration.

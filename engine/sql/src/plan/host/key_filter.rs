@@ -1,8 +1,10 @@
-//! A Bloom filter of the keys of a hash join, by which a scan skips rows before it decodes them.
+//! A Bloom filter of the keys of a hash join. A scan uses it to skip the rows that cannot match,
+//! before it decodes them.
 
 use crate::value::SqlValue;
 
-/// With one hash function, about one in this many other values passes.
+/// The filter's size for each key. It uses one hash function, so the false positive rate is at most
+/// about one in this number.
 const BITS_PER_KEY: usize = 32;
 const WORD_BITS: usize = u64::BITS as usize;
 /// 2^64 divided by the golden ratio. The hash has no seed, so that scans stay deterministic.
@@ -13,7 +15,7 @@ const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 pub struct KeyFilter {
     /// The position of the column.
     pub column: usize,
-    /// The length is a power of two.
+    /// The bits of the filter. The length is a power of two.
     words: Vec<u64>,
 }
 

@@ -17,7 +17,7 @@ pub enum LockScope {
 /// The key of an advisory lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AdvisoryKey {
-    /// The number. The first of two integers is its upper half.
+    /// The key. If it was given as two 32-bit integers, the first one is the upper half.
     pub value: i64,
     /// Whether it was given as two integers. The two forms never name the same lock.
     pub is_pair: bool,
@@ -52,17 +52,19 @@ pub enum RowVersion {
     },
     /// This transaction has written or deleted it.
     Uncommitted {
-        /// How often it has done so since the row last left memory.
+        /// The number of those writes since the row was last spilled. A large transaction spills
+        /// its rows from memory to storage before it commits.
         write_count: usize,
-        /// The revision at which that happened, if it has.
+        /// The revision at which the row was last spilled, or `None` if it never was.
         spill_revision: Option<u64>,
     },
 }
 
 /// Takes locks, and identifies the versions of rows.
 pub trait LockHost {
-    /// Takes, probes or releases a lock, and returns whether that succeeded. In order to wait, the
-    /// host ends the call and runs it again. A host that only reads a snapshot needs no locks.
+    /// Takes, probes or releases a lock, and returns whether that succeeded. This never blocks: to
+    /// wait for a lock, the host aborts the call and runs it again later. A host that only reads a
+    /// snapshot needs no locks.
     fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool>;
 
     /// The version of the row `key` that the statement's scans see, if the host can tell.

@@ -1,8 +1,9 @@
 //! The [`SqlHost`] trait, through which the interpreter reads and writes data, and its argument
 //! types.
 //!
-//! Each capability is a trait without default methods, such as [`WriteHost`]. A host implements
-//! either all of it, or the marker that says that it lacks it, such as [`WithoutWrites`].
+//! `SqlHost` combines several *capabilities*. Each is a trait without default methods, such as
+//! [`WriteHost`]. A host either implements the whole trait, or implements an empty marker trait,
+//! such as [`WithoutWrites`], which provides a fallback for hosts without that capability.
 
 mod catalog;
 mod cursors;
@@ -111,7 +112,8 @@ pub trait SqlHost:
     /// Provides the temporary files of operators, if the call's limits let them spill.
     fn find_spill_disk(&self) -> Option<Arc<dyn crate::base::spool::SpoolDisk>>;
 
-    /// Fills `bytes` from a secret seed. The results are used as tokens.
+    /// Fills `bytes` with random data. The seed must be secret, because SQL code uses the results
+    /// as tokens.
     fn fill_random(&mut self, bytes: &mut [u8]);
 
     /// The caller, which stays the same inside `security definer` functions.
@@ -134,7 +136,7 @@ pub trait SqlHost:
     /// Opens a savepoint inside the current one.
     fn open_savepoint(&mut self);
 
-    /// Closes the innermost savepoint. Unless it `is_kept`, its writes and requests are undone.
+    /// Closes the innermost savepoint. If `is_kept` is false, its writes and requests are undone.
     fn close_savepoint(&mut self, is_kept: bool);
 }
 

@@ -1,12 +1,13 @@
-//! [`RoleHost`], and the behavior of a host that lacks it.
+//! [`RoleHost`], the host capability for switching roles, and its fallback for the hosts that
+//! implement `WithoutRoles`.
 
 use crate::base::SqlResult;
 use crate::plan::host::SqlCaller;
 
 /// Runs code as a role other than the caller.
 pub trait RoleHost {
-    /// Whether the running code has the privileges of `service_role`, and not the owner's rights
-    /// that the service key has in scripts.
+    /// Whether the running code has only the privileges of `service_role`. This is false in a
+    /// script that is sent with the service key, which has the database owner's rights.
     fn is_service_request(&self) -> bool;
 
     /// Whether the caller can read redacted definitions without having the owner's rights.
@@ -16,7 +17,8 @@ pub trait RoleHost {
     /// `security definer` functions is running. [`super::SqlHost::set_definer`] takes precedence.
     fn function_owner(&self) -> Option<&str>;
 
-    /// The grantees whose privileges apply, for a function's owner or a role that no client has.
+    /// The roles whose privileges apply while the code runs as a function's owner, or as a role
+    /// that no API client can have. Otherwise `None`.
     fn list_role_grantees(&self) -> Option<&[String]>;
 
     /// Changes [`Self::function_owner`].

@@ -1,16 +1,18 @@
-//! [`SequenceHost`], and the behavior of a host that lacks it.
+//! [`SequenceHost`], the host capability for sequences, and its fallback for the hosts that
+//! implement `WithoutSequences`.
 
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::syntax::keywords::RowOperation;
 
 /// Reads and advances sequences.
 pub trait SequenceHost {
-    /// Fails if the sequence `schema.name` is outside the scope of the caller's key. `operation` is
-    /// an insert for `nextval`, and an update for `setval`. It is not called in triggers.
+    /// Fails if the caller uses a scoped API key whose scope excludes the sequence `schema.name`.
+    /// `operation` is an insert for `nextval`, and an update for `setval`. It is not called in
+    /// triggers.
     fn authorize_sequence(&mut self, name: &str, operation: RowOperation) -> SqlResult<()>;
 
-    /// Advances the sequence `schema.name`, or sets it to the value and the `is_called` flag of
-    /// `setval`. Savepoints do not undo this.
+    /// Advances the sequence `schema.name`. If `restart` is given, this instead sets the value and
+    /// the `is_called` flag, as `setval` does. Savepoints do not undo this.
     fn advance_sequence(&mut self, name: &str, restart: Option<(i64, bool)>) -> SqlResult<i64>;
 
     /// Reads the sequence `schema.name`. The interpreter has checked the privilege.

@@ -1,11 +1,13 @@
-//! [`SessionHost`], and the behavior of a host that lacks it.
+//! [`SessionHost`], the host capability for settings, cancellation and notifications, and its
+//! fallback for the hosts that implement `WithoutSession`.
 
 use crate::base::SqlResult;
 use crate::value::SessionZone;
 
 /// Connects a call to its request: settings, cancellation and notifications.
 pub trait SessionHost {
-    /// A monotonic clock, by which `clock_timestamp()` advances. Without one, it follows the work.
+    /// Reads the monotonic clock that advances `clock_timestamp()`. If this returns `None`, the
+    /// elapsed time is estimated from the steps of work so far.
     fn read_clock(&self) -> Option<std::time::Instant>;
 
     /// The value of `txid_current()`, which no two transactions share.
@@ -23,8 +25,8 @@ pub trait SessionHost {
     /// Fails if the request cannot set the custom parameter `name`.
     fn authorize_setting(&mut self, name: &str) -> SqlResult<()>;
 
-    /// Says whether a volatile function is running, which sees the writes of the statement that
-    /// calls it. Returns the previous value.
+    /// Tells the host whether a volatile function is running. Such a function sees the writes of
+    /// the statement that calls it. Returns the previous value.
     fn set_volatile(&mut self, is_volatile: bool) -> bool;
 
     /// Queues a notification, which listeners receive after the commit. Returns whether that has

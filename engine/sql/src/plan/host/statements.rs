@@ -1,4 +1,5 @@
-//! [`StatementHost`], and the behavior of a host that lacks it.
+//! [`StatementHost`], the host capability for statement snapshots and key checks, and its fallback
+//! for the hosts that implement `WithoutStatements`.
 
 use std::sync::Arc;
 
@@ -19,12 +20,14 @@ pub trait StatementHost {
     /// Ends the innermost statement, after its AFTER triggers or its failure.
     fn end_statement(&mut self);
 
-    /// The current position in the sequence of writes. Statements nest through triggers and
-    /// functions, and each runs cascades and constraint checks only for the writes since its mark.
+    /// Returns a *mark*: the current position in the sequence of writes. Statements nest through
+    /// triggers and functions. Each takes a mark when it starts, and runs cascades and constraint
+    /// checks only for the writes since then.
     fn mark_writes(&self) -> usize;
 
-    /// Enforces the keys of the statement's `writes`, until a foreign key requires an action such
-    /// as a cascading delete. Each action is returned once.
+    /// Enforces the keys for the range `writes` until a foreign key requires an action, such as a
+    /// cascading delete, and returns that action. Each action is returned once, and `None` means
+    /// that none is left.
     fn next_cascade(
         &mut self,
         writes: std::ops::Range<usize>,
@@ -35,7 +38,8 @@ pub trait StatementHost {
     /// since `mark`, after the last AFTER trigger.
     fn check_constraints(&mut self, mark: usize, meter: &mut SqlMeter) -> SqlResult<()>;
 
-    /// Where the queued triggers of a streaming call overflow. Otherwise they count as memory.
+    /// The temporary storage to which a streaming call spills its queued triggers. If there is
+    /// none, they count against the memory limit.
     fn find_spool(&self) -> Option<SpoolTarget<'_>>;
 }
 
@@ -79,6 +83,7 @@ pub struct CascadeAction {
     pub table: Arc<SqlTable>,
     /// The referencing row, as it is now. If there is none, only statement triggers fire.
     pub row: Option<StoredRow>,
-    /// New values by field, where `None` is the default. Without a list, the row is deleted.
+    /// The new value of each field, where `None` stands for its default. If the whole list is
+    /// `None`, the row is deleted.
     pub assignments: Option<Vec<(TableField, Option<SqlValue>)>>,
 }

@@ -1,4 +1,5 @@
-//! [`StatisticsHost`], and the behavior of a host that lacks it.
+//! [`StatisticsHost`], the host capability for estimates and profiles, and its fallback for the
+//! hosts that implement `WithoutStatistics`.
 
 use crate::base::{QueryProfile, SqlResult};
 use crate::catalog::SqlTable;
@@ -7,7 +8,8 @@ use crate::value::SqlMeter;
 
 /// Describes tables and indexes to the planner, and collects profiles for `EXPLAIN`.
 pub trait StatisticsHost {
-    /// Whether the last refresh of a materialized view had data. `None` before the first.
+    /// Whether the materialized view was last refreshed `WITH DATA`. Returns `None` if it was never
+    /// refreshed.
     fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>>;
 
     /// About how many rows a scan for `request` would examine under the caller's policies, or

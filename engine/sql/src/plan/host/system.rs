@@ -1,4 +1,5 @@
-//! The content of the system catalog, and what it can ask of the session that reads it.
+//! The traits between the interpreter and the system catalog: `SystemCatalog` provides the rows and
+//! functions of `pg_catalog`, and `SystemContext` gives it access to the calling session.
 
 use std::sync::Arc;
 
@@ -22,12 +23,13 @@ pub trait SystemCatalog: Send + Sync {
     /// How many rows a scan would examine.
     fn estimate_rows(&self, request: &ScanRequest<'_>) -> SqlResult<usize>;
 
-    /// How clients know a type. A domain is described as its base type.
+    /// The type as the wire protocol describes it to clients. A domain is described as its base
+    /// type.
     fn identify_type(&self, _resolved: &SqlType, _declared: &DeclaredType) -> WireType {
         WireType::UNKNOWN
     }
 
-    /// How clients know a column of a table.
+    /// The column of a table as the wire protocol identifies it to clients.
     fn identify_column(&self, _table: &SqlTable, _name: &str) -> Option<WireColumn> {
         None
     }
@@ -37,7 +39,7 @@ pub trait SystemCatalog: Send + Sync {
         bail!(crate::base::sqlstate::UNDEFINED_OBJECT, "type with OID {oid} does not exist")
     }
 
-    /// The details that [`Self::find_type`] omits.
+    /// The declared details of the type `oid`, which the `SqlType` of [`Self::find_type`] lacks.
     fn find_declared_type(&self, _oid: u32) -> DeclaredType {
         DeclaredType::default()
     }
@@ -98,7 +100,8 @@ pub trait SystemContext {
         extend: &dyn Fn(&[TemporaryRelation]) -> Arc<dyn SystemCatalog>,
     ) -> SqlResult<Option<Arc<dyn SystemCatalog>>>;
 
-    /// Warns that a definition is not printed as in PostgreSQL, or fails if the host needs that.
+    /// Reports that a printed definition differs from PostgreSQL's. This is a warning, or an error
+    /// if the host requires the exact text.
     fn report_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()>;
 
     /// The rows of `pg_settings`. `constants` names the settings of the `SystemLibrary`.

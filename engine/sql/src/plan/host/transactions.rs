@@ -1,4 +1,5 @@
-//! [`TransactionHost`], and the behavior of a host that lacks it.
+//! [`TransactionHost`], the host capability for transactions that write, and its fallback for the
+//! hosts that implement `WithoutTransactions`.
 
 use std::sync::Arc;
 
@@ -6,10 +7,11 @@ use crate::base::{SqlError, SqlResult};
 use crate::catalog::{SqlTable, TriggerMode};
 use crate::value::{SqlMeter, SqlValue};
 
-/// Keeps a transaction that commits: its revision, deferred constraints and trigger mode.
+/// Holds the state of a transaction that can commit, such as its revision, its deferred constraints
+/// and its trigger mode.
 pub trait TransactionHost {
-    /// The value of `clock_timestamp()` when the time is about `estimate_micros`. A host that
-    /// writes returns a later time from every call, even in another session.
+    /// Returns the value for `clock_timestamp()`, given an estimate of the current time. On a host
+    /// that writes, the results increase strictly, even across sessions.
     fn advance_clock(&mut self, estimate_micros: i64) -> i64;
 
     /// Whether the unique or exclusion constraint `name` of `table` is `DEFERRABLE`.
@@ -18,20 +20,23 @@ pub trait TransactionHost {
     /// Whether the unique or exclusion constraint `name` of `table` is currently deferred.
     fn is_constraint_deferred(&self, table: &SqlTable, name: &str) -> bool;
 
-    /// Whether `SET CONSTRAINTS` has deferred the constraint `name`, if it has named it.
+    /// Whether `SET CONSTRAINTS` has made the constraint `name` deferred or immediate: true means
+    /// deferred. Returns `None` if no such statement has named it.
     fn find_constraint_mode(&self, name: &str) -> Option<bool>;
 
     /// Called with the table when an outermost trigger function starts, and with `None` when it
     /// ends. In between, [`super::SqlHost::caller`] may return a different caller.
     fn set_outer_trigger(&mut self, table: Option<&SqlTable>);
 
-    /// The revision that identifies the transaction's rows, before and after its commit.
+    /// Returns the `xmin` of the rows that the transaction writes. It is a revision, and stays the
+    /// same after the commit.
     fn assign_xmin(&mut self) -> SqlResult<Option<u64>>;
 
-    /// The revision of the transaction's writes, if it can write. All its calls have one result.
+    /// The revision at which the transaction is expected to commit, or `None` if it cannot write.
+    /// Repeated calls in one transaction return the same result.
     fn predict_revision(&mut self) -> Option<WriteRevision>;
 
-    /// Which triggers writes fire.
+    /// Selects which triggers fire on writes.
     fn trigger_mode(&self) -> TriggerMode;
 
     /// Deletes all rows of `table`, without triggers or foreign key checks. The caller must also
@@ -41,9 +46,10 @@ pub trait TransactionHost {
     /// The tables whose foreign keys reference `table`, or `None` if it cannot be truncated.
     fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<Arc<SqlTable>>>;
 
-    /// Receives a new row with its defaults, before its BEFORE triggers. Fails with `42501` if the
-    /// caller cannot insert into the table at all. Fills in an ID that the host assigns. The row
-    /// is `None` if the statement gives its serial key a value, even `NULL`.
+    /// Prepares a new row after its defaults are computed and before its BEFORE triggers run. It
+    /// fails with `42501` if the caller cannot insert into the table at all, and fills in the ID if
+    /// the host assigns it. `values` is `None` if the statement gives the serial key an explicit
+    /// value, even `NULL`, so that no ID is assigned.
     fn prepare_insert(
         &mut self,
         table: &SqlTable,
@@ -72,8 +78,9 @@ pub trait TransactionHost {
     /// Whether the transaction stays open after this call, concurrently with other writes.
     fn is_interactive(&self) -> bool;
 
-    /// Announces that a constraint's trigger is about to search its table. Rows can conflict only
-    /// if their searches have the same `hash`. `None` follows the search.
+    /// Announces that the trigger of a constraint is about to search its table for a conflicting
+    /// row, so that the host can lock the searched key. Two rows can conflict only if their
+    /// searches have the same `hash`. It is called again with `None` after the search.
     fn set_searched_key(&mut self, hash: Option<u64>);
 
     /// Lets the statement wait and run again if another transaction is changing the row `key`.
@@ -164,8 +171,8 @@ impl<Host: WithoutTransactions> TransactionHost for Host {
 /// The revision at which a transaction commits.
 #[derive(Clone, Copy, Debug)]
 pub enum WriteRevision {
-    /// No other write can come first.
+    /// The revision is certain, because no other write can commit first.
     Final(u64),
-    /// It holds only if no other write commits first.
+    /// The revision is correct only if no other write commits first.
     Expected(u64),
 }

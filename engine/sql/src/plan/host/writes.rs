@@ -1,4 +1,5 @@
-//! [`WriteHost`], and the behavior of a host that lacks it.
+//! [`WriteHost`], the host capability for writing rows, and its fallback for the hosts that
+//! implement `WithoutWrites`.
 
 use crate::base::{SqlError, SqlResult};
 use crate::catalog::SqlTable;

@@ -7,14 +7,16 @@ use crate::catalog::system::ListedSetting;
 use crate::run::SqlSession;
 use crate::value::SqlValue;
 
-/// PostgreSQL omits these from the list, as it does custom parameters such as `app.tenant`.
+/// The parameters that PostgreSQL omits from `pg_settings`. It also omits custom parameters, such
+/// as `app.tenant`.
 const UNLISTED_SETTINGS: [&str; 4] =
     ["default_with_oids", "is_superuser", "role", "session_authorization"];
 /// The steps for looking up one parameter.
 const SETTING_STEPS: usize = 16;
 
 impl ListedSetting {
-    /// `shown` is the result of `current_setting`.
+    /// Builds the row for the parameter `name`. `shown` is its value as `current_setting` returns
+    /// it.
     fn new(name: &str, shown: &str) -> Self {
         let parameter = find_parameter(name);
         let kind = parameter.map_or(ParameterKind::ReadOnly, |it| it.kind);
@@ -51,7 +53,8 @@ impl ListedSetting {
 }
 
 impl SqlSession<'_> {
-    /// Lists the parameters that `current_setting` knows. `constants` names those of the server.
+    /// Lists the parameters that `current_setting` knows. `constants` names the server's fixed
+    /// parameters, such as `server_version`.
     pub(crate) fn list_settings(&mut self, constants: &[&str]) -> SqlResult<Vec<ListedSetting>> {
         let mut names = constants.to_vec();
         names.push("aerodb.postgres_rules");

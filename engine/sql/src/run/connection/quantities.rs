@@ -18,7 +18,7 @@ pub(super) struct QuantityRange {
     pub(super) is_integer: bool,
     pub(super) min: f64,
     pub(super) max: f64,
-    /// The unit of the bounds, and of a number without one.
+    /// The parameter's base unit. It applies to `min`, `max`, and any value without a unit.
     pub(super) unit: Option<&'static str>,
 }
 
@@ -26,7 +26,8 @@ impl QuantityRange {
     pub(super) const TIMEOUT: Self =
         Self { is_integer: true, min: 0.0, max: i32::MAX as f64, unit: Some("ms") };
 
-    /// The accepted units, and the size of the parameter's own on their scale.
+    /// Returns the accepted units with their sizes, and the size of the base unit. Sizes are in
+    /// milliseconds or bytes.
     fn list_units(self) -> (&'static [(&'static str, f64)], f64) {
         match self.unit {
             Some("ms") => (TIME_UNITS, 1.0),
@@ -38,7 +39,8 @@ impl QuantityRange {
         }
     }
 
-    /// Converts a value such as `4MB` to the parameter's unit. `None` if it is out of range.
+    /// Converts a value such as `4MB` to the base unit. Returns `None` if it is invalid or out of
+    /// range.
     pub(super) fn parse(self, value: &str) -> Option<f64> {
         let value = value.trim();
         let number = value.trim_end_matches(|it: char| it.is_ascii_alphabetic());

@@ -7,6 +7,8 @@ use crate::run::{QueryFrame, SqlSession};
 use crate::value::SqlValue;
 
 impl SqlSession<'_> {
+    /// Computes the aggregate `function` with the rights that its owner's code may have.
+    /// `collected` is one flat array of the arguments of all rows.
     #[inline(never)]
     pub(super) fn fold_aggregate(
         &mut self,
@@ -25,7 +27,10 @@ impl SqlSession<'_> {
         fold: &AggregateFold,
         collected: &SqlValue,
     ) -> SqlResult<SqlValue> {
+        // `variables` holds the state, followed by the arguments of the current row.
         let mut variables = vec![fold.initial_state.clone()];
+        // As in PostgreSQL, a strict transition function without an initial state takes the first
+        // input that is not null as the state.
         let mut awaits_state = fold.is_strict && fold.initial_state.is_null();
         for row in collected.items().chunks(function.inputs.len()) {
             self.meter.spend(1)?;

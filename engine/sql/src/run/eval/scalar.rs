@@ -73,7 +73,7 @@ impl ScalarExpression {
     }
 }
 
-/// Immutable functions never ask their host for anything.
+/// A host without data or services. It suffices because immutable functions never use their host.
 struct EmptyHost(SqlCaller);
 
 impl SqlHost for EmptyHost {

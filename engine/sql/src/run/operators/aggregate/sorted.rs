@@ -1,9 +1,14 @@
 //! Continues an aggregation that has outgrown memory. The groups so far and all later rows are
 //! sorted by their group's key, and then aggregated one group at a time.
 //!
-//! The records of a group form *sections*. The first has its saved state, and the second its later
-//! rows; both start with the group's *head*, which is what [`SqlSession::emit_group`] needs. Each
-//! call that keeps its inputs has a further section, in which they are in the call's order.
+//! The sorted records of a group form *sections*, whose number follows the group's key in the sort
+//! key. The first section has the state that the group had in memory, and the second has its later
+//! rows. The records of both start with the group's *head*: the column values that
+//! [`SqlSession::emit_group`] needs to output it.
+//!
+//! An aggregate call that needs all its inputs at once, such as one with `DISTINCT` or `ORDER BY`,
+//! has a further section, in which they are sorted in the call's order. An *input* of a call
+//! consists of its sort keys, a flag for its `FILTER`, and its arguments.
 
 use std::iter::repeat_n;
 
@@ -35,24 +40,27 @@ fn select_section(key: &mut Vec<u8>, section: usize) {
     key.extend_from_slice(&(section as u32).to_be_bytes());
 }
 
-/// Builds an input of `call` for `arguments` whose sort keys do not matter.
+/// Builds an input of `call` from `arguments`, with null sort keys, for cases where order is
+/// irrelevant.
 fn build_input(call: &AggregateCall, arguments: &[SqlValue]) -> Vec<SqlValue> {
     let leading = repeat_n(SqlValue::Null, call.order.len()).chain([SqlValue::Bool(true)]);
     leading.chain(arguments.iter().cloned()).collect()
 }
 
+/// Collects the saved groups and the later rows of an aggregation in an external sort.
 pub(super) struct GroupSorter<'p> {
     grouping: RowGrouping<'p>,
     calls: &'p [AggregateCall],
     sorter: RowSorter,
-    /// Reused for the input of each call.
+    /// A reused buffer for the input of each call.
     inputs: Vec<Vec<SqlValue>>,
-    /// Reused for each record.
+    /// A reused buffer for the record that is being written.
     row: Vec<SqlValue>,
 }
 
 impl<'p> GroupSorter<'p> {
-    /// Takes over the groups of `table`.
+    /// Moves the groups of the in-memory hash table `table` to a new sorter, and releases their
+    /// memory.
     pub(super) fn open(
         session: &mut SqlSession<'_>,
         grouping: RowGrouping<'p>,
@@ -65,7 +73,7 @@ impl<'p> GroupSorter<'p> {
         for group in 0..table.keys.count() {
             groups.save_group(session, &table, group)?;
         }
-        // Only `seen` has the inputs of `count(DISTINCT)`.
+        // `count(DISTINCT)` keeps its inputs only in the `seen` sets, so save them from there.
         for (index, seen) in table.seen.iter().enumerate().filter(|it| is_count(&calls[it.0])) {
             for number in 0..seen.count() {
                 let (arguments, group) = seen.get(number).split_at(calls[index].arguments.len());
@@ -122,7 +130,7 @@ impl<'p> GroupSorter<'p> {
         })
     }
 
-    /// Adds the row in the slots, whose grouping keys are `keys`.
+    /// Adds the current row of `frame`, whose grouping keys are `keys`, once for each grouping set.
     pub(super) fn add_row(
         &mut self,
         session: &mut SqlSession<'_>,
@@ -146,7 +154,8 @@ impl<'p> GroupSorter<'p> {
                     self.add_input(session, key, index, input)?;
                 }
             }
-            // Without keys, the only group already has a head in its saved state.
+            // Skip an empty record if there are no grouping keys. The only group then gets its head
+            // from its saved state.
             if !key.is_empty() || !self.row.is_empty() {
                 let write_key = |it: &mut Vec<u8>| write_section_key(key, ROW_SECTION, it);
                 self.sorter.push(session, &self.row, &write_key)?;
@@ -192,7 +201,7 @@ struct GroupReader {
     sorted: SortedRows,
     /// The key of a section of the current group.
     key: Vec<u8>,
-    /// Reused for each record.
+    /// A reused buffer for the record that is being read.
     row: Vec<SqlValue>,
 }
 
@@ -226,7 +235,8 @@ impl GroupReader {
                 session.accumulate(call, state, input)?;
                 unread = rest;
             }
-            // `min` and `max` count each value that is longer than the one that it replaces.
+            // Reset the memory count. `min` and `max` add to it whenever they keep a longer value,
+            // although they hold only one value at a time.
             session.meter.statement_bytes = held_bytes;
         }
         Ok(head.expect("a group has a saved state or a row"))

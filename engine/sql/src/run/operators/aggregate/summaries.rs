@@ -1,5 +1,5 @@
-//! Computes small results from more inputs than memory holds: statistics, percentiles and
-//! hypothetical ranks.
+//! Computes the aggregates that have a small result but can have more inputs than fit into memory:
+//! statistics, percentiles and hypothetical-set ranks.
 
 use std::iter::once;
 
@@ -12,14 +12,17 @@ use crate::run::operators::rows::compare_rows;
 use crate::run::operators::spill::{RowStore, SpillOwner};
 use crate::value::SqlValue;
 
-/// Ranks a row that has the call's arguments as its sort keys among the sorted inputs.
+/// Computes a hypothetical-set aggregate, such as `rank(5) WITHIN GROUP (ORDER BY x)`: the rank
+/// that a row with the call's arguments as its sort keys would have among the sorted inputs.
 #[derive(Default)]
 pub(super) struct HypotheticalRank {
     row_count: i64,
     rows_before: i64,
+    /// The number of inputs that sort equal to the hypothetical row.
     peer_count: i64,
-    /// The number of different sort keys before the row, and the last of them.
+    /// The number of distinct sort keys before the hypothetical row.
     keys_before: i64,
+    /// The last of those keys.
     last_keys: Vec<SqlValue>,
 }
 
@@ -49,12 +52,13 @@ impl HypotheticalRank {
     }
 }
 
-/// An aggregate whose inputs arrive in order. Unlike the many states of a hash table, it can move
-/// the arguments of an [`AggregateKind::Summarize`] to a file of its own.
+/// The state of one aggregate whose inputs arrive in order. An [`AggregateKind::Summarize`] needs
+/// all its arguments at the end, so this can spill them to a temporary file. The states in a hash
+/// table cannot, because there are too many to give each a file.
 #[derive(Default)]
 pub(in crate::run) struct SpillingAggregate {
     state: AggregateState,
-    /// One row for each of those arguments.
+    /// The collected arguments of such an aggregate, as one row for each.
     values: RowStore,
 }
 

@@ -1,8 +1,10 @@
-//! Bounds the depth of any tree that tokens can form. `sqlparser` builds chains of operators in a
-//! loop, but copies and drops them recursively.
+//! Prevents stack overflows by bounding, before parsing, the depth of the syntax tree that tokens
+//! can form. `sqlparser` builds a *chain* of operators, such as `1 + 1 + ...`, in a loop that its
+//! own recursion limit does not cover, but it copies and drops the tree recursively.
 //!
-//! It also reads most keywords as names where an operand is expected, so a word is certain to end
-//! an expression only if it follows an operand.
+//! The length of a chain in tokens is an upper bound of its depth. `sqlparser` reads most keywords
+//! as names where it expects an operand, so a keyword is certain to end an expression only if it
+//! follows an operand.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -11,31 +13,34 @@ use super::tokens::locate;
 use crate::base::SqlResult;
 use crate::base::limits::{CHAIN_TOKENS_MAX, check_syntax_depth, too_complex};
 
-/// What counts in a list that `AND`, `OR` or set operators join.
+/// How the depth of a list that is joined by `AND`, `OR` or set operators is estimated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ListWeight {
-    /// Its items, and the tokens of the longest one.
+    /// The number of its items, plus the tokens of the longest one.
     Items,
-    /// All its tokens, as on nodes below feature level 11.
+    /// The number of all its tokens, as on nodes below feature level 11.
     Tokens,
 }
 
 /// Token counts since the last comma or set operator.
 #[derive(Default)]
 struct ExpressionChain {
-    /// The operands of `AND` and `OR` that have ended, and the length of the longest.
+    /// The number of completed operands of `AND` and `OR`.
     operands: usize,
+    /// The length of the longest of those operands.
     longest_operand: usize,
     /// The tokens of the current operand.
     tokens: usize,
-    /// The longest chain in its brackets.
+    /// The longest chain inside the brackets of the current operand.
     deepest_child: usize,
     /// `tokens` at the last `CASE`, unless an `END` has followed.
     case_start: Option<usize>,
     /// The longest arm of a `CASE` that `tokens` no longer counts.
     longest_arm: usize,
-    /// Upper bounds of the constructs within which `AND` or `OR` does not end the operand.
+    /// An upper bound of the unfinished `CASE` expressions. Inside one, `AND` and `OR` do not end
+    /// the operand.
     open_cases: usize,
+    /// An upper bound of the `BETWEEN` operators that still expect their `AND`.
     open_betweens: usize,
 }
 
@@ -63,7 +68,7 @@ fn find_keyword(token: &Token) -> Keyword {
     }
 }
 
-/// Whether `token`, which is no bracket, is certain to complete an operand.
+/// Whether `token` is certain to complete an operand. The caller handles brackets.
 fn ends_operand(previous: &Token, token: &Token) -> bool {
     use Keyword::{FALSE, NULL, NoKeyword, TRUE};
     match token {
@@ -98,7 +103,7 @@ pub(super) fn check_chain_length(tokens: &[TokenWithSpan], weight: ListWeight) -
                 chain.case_start = None;
                 chain.open_cases = chain.open_cases.saturating_sub(usize::from(follows_operand));
             }
-            // The arms are siblings.
+            // The arms of a `CASE` are siblings in the tree, so only the longest one counts.
             Keyword::WHEN
                 if matches!(previous, Token::Number(..) | Token::SingleQuotedString(_)) =>
             {

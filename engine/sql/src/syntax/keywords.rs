@@ -1,4 +1,5 @@
-//! The choices that statements make by keywords, which later stages use unchanged.
+//! Small types for the options that SQL keywords select, such as lock modes and index kinds. The
+//! parser creates them, and the later stages use them unchanged.
 
 /// A kind of write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ pub enum LockMode {
     AccessShare,
     /// On a row, `FOR SHARE`.
     RowShare,
-    /// What a write takes on its table.
+    /// The mode in which a write locks its table.
     RowExclusive,
     /// Conflicts with itself, but not with writes.
     ShareUpdateExclusive,
@@ -118,7 +119,7 @@ pub struct IndexOptions {
     pub descending: Vec<bool>,
 }
 
-/// How a column of a temporary table has declared its counter.
+/// The syntax that declared an auto-incrementing column of a temporary table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SerialKind {
     /// `smallserial`, `serial` or `bigserial`.
@@ -141,7 +142,7 @@ pub enum CommitAction {
     Drop,
 }
 
-/// How long a new value lasts.
+/// How long the new value of a setting lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingLifetime {
     /// Until the connection ends, unless the transaction is rolled back.

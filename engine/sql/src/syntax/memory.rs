@@ -1,7 +1,8 @@
 //! Estimates the memory of parsing before it is allocated.
 //!
-//! Only the entry points for a client's statements reserve it. The parser itself must not, because
-//! it also compiles stored definitions, and the catalog would cache a failure that is due to load.
+//! Only the entry points for a client's statements reserve this memory. The parser itself must not:
+//! it also compiles stored definitions, and if a reservation failed under load, the catalog would
+//! cache that failure.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -15,7 +16,8 @@ pub(crate) const SMALL_SOURCE_BYTES_MAX: usize = 4 << 10;
 /// A query with up to this many tokens is not measured.
 pub(super) const SMALL_QUERY_TOKENS_MAX: usize = 2_000;
 
-// The sizes of `sqlparser`'s types are constants, so that every build refuses the same statements.
+// These estimates of `sqlparser`'s types are constants instead of `size_of`, so that every build
+// refuses the same statements.
 const TOKEN_BYTES: usize = 96;
 const EXPRESSION_BYTES: usize = 384;
 /// An item of a clause such as `FROM` or `ORDER BY`.
@@ -32,7 +34,8 @@ struct StatementSize<'s> {
 }
 
 impl StatementSize<'_> {
-    /// Whether its strings can be code, which is parsed too.
+    /// Whether the statement's string literals can contain code, such as a function body, which is
+    /// parsed too.
     fn can_have_body(&self) -> bool {
         self.verb
             .is_some_and(|it| it.eq_ignore_ascii_case("do") || it.eq_ignore_ascii_case("create"))
@@ -90,12 +93,14 @@ pub(crate) fn reserve_parsing(script: &str) -> SqlResult<MemoryLease> {
     Ok(lease)
 }
 
-/// Fails if `sqlparser`'s tree for `tokens` would be too large. Their nesting must be checked.
+/// Fails if `sqlparser`'s tree for `tokens` would be too large. The caller must already have
+/// limited their nesting depth.
 pub(super) fn check_tree_size(tokens: &[TokenWithSpan]) -> SqlResult<()> {
     if tokens.len() <= SMALL_QUERY_TOKENS_MAX {
         return Ok(());
     }
-    // What a comma adds within the current brackets, and within each enclosing pair.
+    // `item_bytes` is the cost of another list item within the current brackets. `enclosing` saves
+    // that cost for each outer pair of brackets.
     let mut item_bytes = 0;
     let mut enclosing = Vec::new();
     let mut bytes = 0_usize;

@@ -6,6 +6,7 @@ use sqlparser::tokenizer::TokenWithSpan;
 use super::tokens::TokenCursor;
 use super::tree::QualifiedName;
 
+/// Returns the identifier in `token`, in lowercase unless it is quoted.
 pub(crate) fn read_name(token: &TokenWithSpan) -> Option<String> {
     match &token.token {
         Token::Word(word) if word.quote_style.is_some() => Some(word.value.clone()),
@@ -14,7 +15,8 @@ pub(crate) fn read_name(token: &TokenWithSpan) -> Option<String> {
     }
 }
 
-/// Whether `table` stands for a row, as opposed to qualifying a field or following `FROM`.
+/// Whether `tokens` refer to a whole row of `table`, as in `f(t)` or `t.*`. Uses such as `t.id` and
+/// `FROM t` do not count.
 pub(crate) fn names_whole_row(tokens: &[TokenWithSpan], table: &str) -> bool {
     let name_at = |at: usize| tokens.get(at).and_then(read_name);
     let is_period = |at: usize| tokens.get(at).is_some_and(|it| it.token == Token::Period);

@@ -1,8 +1,9 @@
 //! Parsing. `sqlparser` reads queries, and its tree is lowered to the smaller one in [`tree`],
 //! which can express only what the interpreter supports. Definitions and PL/pgSQL are parsed here.
 
-/// A name that carries syntax through `sqlparser`. It starts with a Unicode noncharacter, with
-/// which the tokenizer lets no name start, so it never equals a name in the source.
+/// Builds a *marker*: an artificial identifier that stands for syntax that `sqlparser` cannot
+/// parse. It starts with a Unicode noncharacter, which the tokenizer refuses at the start of a
+/// name, so it never equals a name in the source.
 macro_rules! marker {
     ($name:literal) => {
         concat!("\u{fdd0}", $name)

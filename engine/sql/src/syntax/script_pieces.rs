@@ -7,7 +7,7 @@ use crate::base::lexer::take_lexeme;
 use crate::base::limits::SCRIPT_BYTES_MAX;
 use crate::base::{SourcePosition, SqlResult};
 
-/// A piece ends at the first comma or semicolon from this size on.
+/// A piece ends at the first comma or semicolon after it has reached this size.
 const PIECE_BYTES_MIN: usize = 64 << 10;
 
 /// The part of a script that has not been tokenized yet.
@@ -30,7 +30,8 @@ impl<'s> ScriptPieces<'s> {
             let (piece, rest) = self.rest.split_at(length);
             let start = Location::new(self.origin.line, self.origin.column);
             let end = piece.chars().fold(start, advance_location);
-            // The tokenizer must agree with the lexer that the piece ends with a token.
+            // The lexer chose the boundary. Use it only if the last token of `sqlparser`'s
+            // tokenizer ends there too, and otherwise tokenize all the rest.
             if let Ok(tokens) = tokenize_at(piece, self.origin)
                 && tokens.last().is_some_and(|last| last.span.end == end)
             {
@@ -42,7 +43,8 @@ impl<'s> ScriptPieces<'s> {
         tokenize_at(std::mem::take(&mut self.rest), self.origin)
     }
 
-    /// The length of the next piece, or `None` if the rest must be tokenized or refused at once.
+    /// The length of the next piece, or `None` if the rest must be tokenized as a whole: it is
+    /// short, has no boundary, has `COPY` data, or is so long that the tokenizer will refuse it.
     fn measure_piece(&self) -> Option<usize> {
         if !(PIECE_BYTES_MIN..=SCRIPT_BYTES_MAX).contains(&self.rest.len()) {
             return None;

@@ -90,7 +90,8 @@ fn read_pairs(text: &str) -> Option<Vec<HstorePair>> {
     Some(pairs)
 }
 
-/// Returns the first string and what follows. Without quotes, it ends at whitespace or `delimiter`.
+/// Reads the string at the start of `text`, and returns it with the remaining text. An unquoted
+/// string ends at whitespace or `delimiter`.
 fn read_string(text: &str, delimiter: char) -> Option<(Arc<str>, &str)> {
     let is_quoted = text.starts_with('"');
     let mut characters = text[usize::from(is_quoted)..].chars();

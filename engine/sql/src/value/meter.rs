@@ -1,4 +1,6 @@
-//! The meter that enforces the [`SqlLimits`] of a call.
+//! The meter that enforces the [`SqlLimits`] of a *call*: one request to the interpreter, which can
+//! run several statements. It counts rows, memory and *steps*, which are abstract units of CPU
+//! work.
 
 use crate::base::limits::{BYTES_PER_STEP, check_value_depth};
 use crate::base::memory_pool::{TableAllowance, is_memory_contended};
@@ -25,18 +27,19 @@ pub struct SqlMeter {
     written_rows: u64,
     /// Memory that is released when the running statement ends.
     pub(crate) statement_bytes: usize,
-    /// The large values that a timed or streaming statement has computed. They are recounted
-    /// between rows.
+    /// The memory of the large values that a timed or streaming statement has computed. It is
+    /// recounted between rows, so that the values of finished rows no longer count.
     pub(crate) computed_bytes: usize,
     /// Memory that is released when the running function returns.
     pub(crate) function_bytes: usize,
+    /// Memory that is held until the call ends.
     session_bytes: usize,
     lease: MemoryLease,
     /// Set if the statement may have large temporary tables.
     pub(crate) table_allowance: Option<TableAllowance>,
-    /// The parts of the system catalog whose building has been charged.
+    /// The cached parts of the system catalog for which this call has paid. Each is charged once.
     pub(crate) catalog_builds: std::collections::BTreeSet<(u32, u32)>,
-    /// The path of the running scan.
+    /// How the running scan finds its rows.
     pub(crate) path: Option<ScanPath>,
     /// The `CREATE INDEX` that would narrow the running scan.
     pub(crate) missing_index: Option<String>,
@@ -97,7 +100,8 @@ impl SqlMeter {
         self.last_step.saturating_sub(self.steps)
     }
 
-    /// Gives a timed call its whole step limit again, when its deadline is checked.
+    /// Gives a timed call a full budget of steps again. This happens whenever its deadline is
+    /// checked, so the step limit only bounds the work between two checks.
     pub(crate) fn renew_steps(&mut self) {
         if self.limits.is_timed {
             self.last_step = self.steps.saturating_add(self.limits.steps_max);
@@ -195,7 +199,8 @@ impl SqlMeter {
         Ok(())
     }
 
-    /// Counts a write to a table, whose old and new rows have `bytes`.
+    /// Counts a write to a table, whose old and new rows have `bytes`. Under streaming limits,
+    /// these do not count as memory, because the host limits the rows that it holds.
     pub(crate) fn count_row_write(&mut self, bytes: usize) -> SqlResult<()> {
         if !self.limits.is_streaming() {
             return self.count_write(bytes);
@@ -204,13 +209,15 @@ impl SqlMeter {
         self.spend(bytes / BYTES_PER_STEP)
     }
 
-    /// Counts a request, broadcast, notification or job. A streaming host limits their memory.
+    /// Counts an HTTP request, broadcast, notification or job like a written row. Under streaming
+    /// limits, the host limits their memory.
     pub(crate) fn count_message(&mut self, bytes: usize) -> SqlResult<()> {
         self.count_row_write(bytes)?;
         self.spend(bytes / BYTES_PER_STEP)
     }
 
-    /// Counts the memory of a temporary table, which raises the limit while the allowance can grow.
+    /// Counts the memory of a temporary table. If the table allowance can cover it, the memory
+    /// limit rises by the same amount.
     pub(crate) fn hold_for_table(&mut self, bytes: usize) -> SqlResult<()> {
         if self.table_allowance.as_mut().is_some_and(|it| it.try_grow(bytes)) {
             self.limits.memory_bytes_max = self.limits.memory_bytes_max.saturating_add(bytes);
@@ -241,7 +248,8 @@ impl SqlMeter {
         self.must_spill_before(row_count, bytes, 0)
     }
 
-    /// Like [`Self::must_spill`], for an operator that will retain `further_bytes` for these rows.
+    /// Like [`Self::must_spill`], for an operator that will later need another `further_bytes` for
+    /// these rows.
     #[inline]
     pub(crate) fn must_spill_before(
         &self,
@@ -313,8 +321,8 @@ impl SqlMeter {
         self.statement_bytes = self.statement_bytes.saturating_sub(bytes);
     }
 
-    /// Like [`Self::release`], if the call can spill. Other calls keep counting the memory, which
-    /// covers their large results and ends an infinite recursion.
+    /// Like [`Self::release`], but only if the call can spill to disk. Other calls keep counting
+    /// the memory, because that limits the size of their results and stops an infinite recursion.
     pub(crate) fn release_spillable(&mut self, bytes: usize) {
         if self.limits.spill.is_some() {
             self.release(bytes);

@@ -1,7 +1,8 @@
 //! Holds the packed parameters of a statement, which for `COPY ... FROM` can exceed memory. On
 //! the leader, it also holds the result of `COPY ... TO`.
 //!
-//! The rows of `COPY` are a sequence of *batches*. Each is its length, and then a [`CopyBatch`].
+//! The rows of `COPY` are stored as a sequence of *batches*. Each is a [`CopyBatch`], preceded by
+//! its length.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ enum SpoolContent {
     },
 }
 
-/// Bytes that are appended, and then read any number of times. The default stays in memory.
+/// A byte buffer that is appended to, and then read any number of times. A spool that is created
+/// with `default` has no disk, and stays in memory.
 ///
 /// A clone serves as a savepoint: it does not see later appends. Clones share their file, so
 /// appending to one invalidates those that are longer.
@@ -72,7 +74,8 @@ impl ParameterSpool {
         Self { disk: self.disk.clone(), content: std::mem::take(&mut self.content) }
     }
 
-    /// Adds `bytes` at the end. A full disk can increase [`Self::measure_memory`].
+    /// Adds `bytes` at the end. If the disk is full, the content moves back to memory, which
+    /// increases [`Self::measure_memory`].
     pub fn append(&mut self, bytes: &[u8]) -> SqlResult<()> {
         let length = self.len() + bytes.len() as u64;
         let can_use_memory = length <= FULL_DISK_MEMORY_BYTES_MAX;

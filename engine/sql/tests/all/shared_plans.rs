@@ -1,4 +1,5 @@
-//! Statements that differ only in their literals: which share a plan, and that it changes nothing.
+//! Tests which statements share a plan when they differ only in their literals, and that sharing
+//! does not change their results.
 
 use std::sync::Arc;
 
@@ -26,8 +27,8 @@ fn observe(database: &mut MemoryDatabase, prepared: &PreparedStatement) -> SqlRe
     Ok(format!("{parameters:?} {columns:?} {result:?} {}", prepared.is_short_read(&[])))
 }
 
-/// Runs `pattern` with each literal for `?`, and compares that with the statement as written.
-/// Returns whether the two statements share a plan.
+/// Runs `pattern` twice, with each of the `literals` in place of `?`. Checks that the results equal
+/// those of a database that shares no plans. Returns whether the two statements share a plan.
 fn compare_runs(pattern: &str, literals: [&str; 2]) -> bool {
     let mut database = set_up(SCHEMA);
     let mut reference = set_up(SCHEMA);
@@ -103,7 +104,7 @@ fn plain_queries_are_split_as_the_tokenizer_splits_them() {
         "select 1 -- ;",
         "select ';",
     ] {
-        // A comment always leads to the tokenizer.
+        // A comment disables the fast path for plain queries, so this uses the tokenizer.
         let commented = format!("{script}/**/");
         assert_eq!(parse_session_script(script), parse_session_script(&commented), "{script}");
     }

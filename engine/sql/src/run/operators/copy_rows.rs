@@ -1,4 +1,5 @@
-//! The row source of `COPY ... FROM`. A connection's rows are in memory one batch at a time.
+//! Produces the rows that `COPY ... FROM` inserts. They come either from the lines of a script, or
+//! from the batches that a connection has sent, of which only one is in memory at a time.
 
 use crate::base::{SourcePosition, SqlResult, sqlstate};
 use crate::plan::CopyPlan;
@@ -23,7 +24,7 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         match &copy.origin {
             CopyOrigin::Connection => self.read_copy_batches(frame, copy, sink),
-            // The planner writes this form only as a statement of its own.
+            // The migration planner attaches a script's lines only to top-level statements.
             CopyOrigin::Script(_) if !self.call_stack.is_empty() => {
                 refuse!("COPY in a function or block", "Use INSERT.")
             }
@@ -57,7 +58,7 @@ impl<'a> SqlSession<'a> {
                 if !self.emit_copied_row(frame, copy, sink)? {
                     return Ok(false);
                 }
-                // The sink has counted the values that it keeps.
+                // Stop counting this row's memory. The sink has counted any values that it keeps.
                 self.meter.computed_bytes = outer_computed_bytes;
             }
         }
@@ -93,7 +94,8 @@ impl<'a> SqlSession<'a> {
         }
     }
 
-    /// Completes the decoded row in the slots of `copy`, and sends it to `sink`.
+    /// Finishes converting the decoded row in the slots of `copy`, charges for it, and sends it to
+    /// `sink`. Returns whether the sink wants more rows.
     fn emit_copied_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -110,6 +112,7 @@ impl<'a> SqlSession<'a> {
             }
             declared.truncate(&mut frame.slots[slot]);
         }
+        // The slot after the last field says that a row is present.
         let marker = copy.base + width;
         frame.slots[marker] = SqlValue::Bool(true);
         self.meter.check_memory(SqlValue::count_bytes(&frame.slots[copy.base..marker]))?;

@@ -1,7 +1,8 @@
 //! Collects the values of an `IN`, `ANY`, `ALL` or `ARRAY` subquery.
 //!
-//! The result is normally an array. Except for `ARRAY`, values that outgrow memory move to a
-//! [`StoredList`] in the frame, and the result is the number of that list.
+//! The result is normally an array, which is sorted and deduplicated except for `ARRAY`. If the
+//! values of `IN`, `ANY` or `ALL` outgrow memory, they move to a [`StoredList`] in the query's
+//! frame. The result is then an integer that identifies this list.
 
 use std::slice::from_ref;
 
@@ -50,7 +51,8 @@ impl ValueList<'_> {
         }
     }
 
-    /// Whether a subquery has returned `value`.
+    /// Whether the list contains `value`. It must come from a subquery, because only those arrays
+    /// are sorted.
     #[inline]
     pub(in crate::run) fn contains(&self, value: &SqlValue) -> SqlResult<bool> {
         Ok(match self {
@@ -59,7 +61,7 @@ impl ValueList<'_> {
         })
     }
 
-    /// Whether a subquery has returned a null.
+    /// Whether the list contains a null. It must come from a subquery, so that nulls are last.
     pub(in crate::run) fn has_null(&self) -> bool {
         match self {
             Self::Array(items) => items.last().is_some_and(SqlValue::is_null),
@@ -69,7 +71,8 @@ impl ValueList<'_> {
 }
 
 impl QueryFrame<'_> {
-    /// The values that an array, or the result of a subquery, stands for.
+    /// Returns the list that `value` represents: the items of an array, or the stored list that an
+    /// integer identifies.
     #[inline]
     pub(in crate::run) fn open_list<'v>(&'v self, value: &'v SqlValue) -> SqlResult<ValueList<'v>> {
         let SqlValue::Int(number) = value else { return Ok(ValueList::Array(value.items())) };
@@ -115,7 +118,7 @@ impl SqlSession<'_> {
             frame.stored_lists.insert(subquery.buffer, StoredList { rows, has_null });
             return Ok(SqlValue::Int(subquery.buffer as i64));
         }
-        // The array is counted instead of its items.
+        // Release the items, because `charge_value` below counts them again as an array.
         self.meter.release(bytes);
         if !is_array {
             self.charge_sort(items.len(), bytes)?;

@@ -1,4 +1,5 @@
-//! The plans that are bound to one version of a catalog.
+//! Caches the plans of statements and *programs*, such as function bodies, for one version of a
+//! catalog.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -10,8 +11,9 @@ use crate::plan::{ProgramCache, ProgramUse};
 use crate::syntax::program::ProgramSyntax;
 use crate::value::SqlType;
 
-/// The memory address of a program, its use, and the memory address of the search path. The catalog
-/// keeps both objects alive, so their addresses are unique.
+/// Identifies the plans of a program by its memory address, the trigger table or collation with
+/// which it is used, and the memory address of the search path. The catalog keeps the program and
+/// the path alive, so their addresses are not reused.
 type ProgramKey = (usize, Option<ProgramUse>, usize);
 
 #[derive(Default)]

@@ -25,7 +25,7 @@ impl PreparedStatement {
                 && !query.is_volatile
                 && query.outputs.iter().all(is_trivial)
                 && find_plain_scan(&query.plan).is_some_and(|scan| {
-                    // A scan's purpose is the write for which it reads rows.
+                    // `purpose` is set if the scan reads rows for a write.
                     scan.purpose.is_none()
                         && (is_unique_lookup(scan) || is_short_range(scan, values))
                 })
@@ -165,7 +165,7 @@ fn read_integer(mut expr: &BoundExpr, values: &[SqlValue]) -> Option<i64> {
     if let SqlValue::Int(integer) = value { Some(*integer) } else { None }
 }
 
-/// Whether `expr` has only columns, constants, parameters, comparisons and integer casts.
+/// Whether `expr` has only columns, constants, parameters, comparisons, `AND` and integer casts.
 fn is_trivial(expr: &BoundExpr) -> bool {
     let mut needs_computation = |kind: &ExprKind| match kind {
         ExprKind::Constant(_) | ExprKind::Slot(_) | ExprKind::Variable(_) | ExprKind::Once(_) => {

@@ -1,8 +1,9 @@
-//! Splits a statement into a *template* and its literals, in one pass of the lexer: `id = 7`
-//! becomes `id = $1`. Other literals, such as those of `LIMIT` and `LIKE`, stay in the template.
+//! Splits a statement into a *template* and its literals, so that statements that differ only in
+//! their literals can share a plan: `id = 7` becomes `id = $1`. Literals that affect the plan, such
+//! as those of `LIMIT` and `LIKE`, stay in the template.
 //!
-//! This only proposes parameters. `bind::literals` decides on the syntax tree whether the template
-//! means the same as the statement.
+//! This takes one pass of the lexer, and only proposes parameters. `bind::literals` then checks on
+//! the syntax tree whether the template means the same as the statement.
 
 use std::fmt::Write;
 
@@ -20,8 +21,9 @@ const OPERATOR_CHARACTERS: &str = "+-*/<>=~!@#%^&|?";
 const VERBS: &[&str] = &["select", "insert", "update", "delete"];
 /// A statement with one of these words after its verb is unlikely to have a usable template.
 const COMPLEX_WORDS: &[&str] = &["select", "or", "case"];
-/// The words that begin the clauses whose literals are extracted, and those that end them.
+/// The keywords that begin a clause whose literals are extracted.
 const CLAUSE_STARTS: &[&str] = &["where", "set", "values"];
+/// The keywords that end such a clause.
 const CLAUSE_ENDS: &[&str] = &["from", "group", "having", "order", "limit", "on", "returning"];
 /// The tokens that an extracted literal can follow.
 const TOKENS_BEFORE_LITERALS: &[&str] =
@@ -46,7 +48,7 @@ fn take_token<'s>(rest: &mut &'s str, expects_value: bool) -> Option<(LexemeKind
     }
     let lexeme = take_lexeme(rest).filter(|it| !it.is_unterminated)?;
     match lexeme.kind {
-        // The statement has parameters of its own, or a name that could be taken for one.
+        // Give up if the statement has its own parameters, or a name that looks like one.
         LexemeKind::Symbol | LexemeKind::QuotedName if lexeme.text.contains('$') => return None,
         LexemeKind::Symbol if OPERATOR_CHARACTERS.contains(lexeme.text) => {
             *rest = start.trim_start_matches(|it: char| OPERATOR_CHARACTERS.contains(it));
@@ -82,8 +84,8 @@ fn find_literal_type(kind: LexemeKind, token: &str) -> Option<SqlType> {
     Some(if i32::try_from(number).is_ok() { SqlType::Int4 } else { SqlType::Int8 })
 }
 
-/// The constant to which the binder would convert `literal`. Returns `None` if the literal is
-/// invalid, or if its value depends on the clock or the time zone.
+/// Returns the constant to which the binder would convert `literal`. Returns `None` if the literal
+/// is invalid, or if its value depends on the clock, the time zone, `DateStyle` or `IntervalStyle`.
 fn convert_literal(literal: &str, target: &SqlType) -> Option<SqlValue> {
     let Some(quoted) = literal.strip_prefix('\'') else {
         if target.is_integer() {
@@ -128,7 +130,7 @@ impl<'s> StatementTemplate<'s> {
         let mut copied_bytes = 0;
         let mut is_in_clause = false;
         let mut expects_value = false;
-        // The number of open brackets, from those of the outermost call or subscript on.
+        // The bracket depth within function calls and subscripts, whose literals are not extracted.
         let mut call_depth = 0_usize;
         while !rest.is_empty() {
             let offset = statement.len() - rest.len();
@@ -166,7 +168,8 @@ impl<'s> StatementTemplate<'s> {
         Some(template)
     }
 
-    /// The values of the literals for parameters of the types `targets`, if all are constants.
+    /// Converts the literals to the parameter types `targets`. Returns `None` if one is invalid or
+    /// has no constant value.
     pub(super) fn convert_literals(&self, targets: &[SqlType]) -> Option<Vec<SqlValue>> {
         let pairs = self.literals.iter().zip(targets);
         pairs.map(|(literal, target)| convert_literal(literal, target)).collect()

@@ -1,9 +1,12 @@
 //! Keeps the code of a login role from running with more rights than that role has.
 //!
-//! In PostgreSQL, a trigger, default or invoker function has all the rights of whoever causes it to
-//! run. Here, the confined role that owns such code is its *author*. The author's rights replace
-//! those of the database owner. Any other caller keeps its rights, but can use only the privileges
-//! that the author has too.
+//! In PostgreSQL, a trigger, default or `SECURITY INVOKER` function runs with all the rights of
+//! whoever causes it to run, so its owner could borrow an administrator's rights. AeroDB treats
+//! login roles as untrusted, or *confined*, and calls the confined role that owns such code its
+//! *author*.
+//!
+//! If the database owner runs the code, it runs with the author's rights instead. Any other caller
+//! keeps its own role, but can use only the privileges that the author has too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +17,7 @@ use crate::catalog::logins::ConfinedRole;
 use crate::plan::host::FieldUse;
 use crate::run::SqlSession;
 
-/// The steps for switching to a custom role, and back.
+/// The work units that the meter charges for switching to a custom role and back.
 const ROLE_SWITCH_STEPS: usize = 64;
 
 /// The login role of a session, and the authors of its running code.
@@ -25,7 +28,8 @@ pub(crate) struct SessionConfinement {
 }
 
 impl SqlSession<'_> {
-    /// The authors that limit the running code.
+    /// The authors whose privileges limit the running code. There are none while it runs with the
+    /// database owner's rights.
     pub(in crate::run) fn list_authors(&self) -> &[Arc<ConfinedRole>] {
         if self.is_definer { &[] } else { &self.confinement.authors }
     }
@@ -41,7 +45,8 @@ impl SqlSession<'_> {
         self.list_authors().iter().any(|author| login != Some(author.name.as_str()))
     }
 
-    /// Refuses an `action` on the session, unless that belongs to the author of the running code.
+    /// Fails if the running code has an author other than the session's login role. `action`
+    /// describes the refused operation in the error.
     pub(crate) fn refuse_other_authors(&self, action: &str) -> SqlResult<()> {
         if self.has_other_author() {
             bail!(
@@ -63,7 +68,8 @@ impl SqlSession<'_> {
             && self.is_granted(&BTreeSet::from([owner.role.clone()]))
     }
 
-    /// The author of the code that `owner` owns.
+    /// Returns the author of code that the role `owner` owns, or `None` if that role is not
+    /// confined.
     #[inline]
     pub(in crate::run) fn find_author(&self, owner: Option<&str>) -> Option<Arc<ConfinedRole>> {
         self.catalog.logins.roles.get(owner?).cloned()
@@ -78,7 +84,8 @@ impl SqlSession<'_> {
         self.find_author(self.catalog.logins.find_owner(table).map(|owner| owner.role.as_str()))
     }
 
-    /// Calls `run`, which runs the code of `author`.
+    /// Calls `run`, which executes code that `author` owns, with the rights that the module header
+    /// describes. Without an author, the rights do not change.
     #[inline]
     pub(in crate::run) fn run_as_author<T>(
         &mut self,

@@ -1,8 +1,10 @@
-//! Definitions inside functions. A statement runs with one catalog, so a connection runs them after
-//! the calling statement, in the same transaction.
+//! Postpones the *definitions* (DDL statements) that a function runs. A statement uses one version
+//! of the catalog throughout, so the connection runs them after the calling statement, in the same
+//! transaction.
 //!
-//! The rest of the statement must not notice the delay. A write whose result is unused is therefore
-//! postponed too, and any other query that could depend on a postponed statement is refused.
+//! The delay must not change what the rest of the statement observes. A later write whose result is
+//! unused is therefore postponed too, and any other query that could depend on a postponed
+//! statement is refused.
 
 use std::collections::BTreeSet;
 
@@ -22,15 +24,18 @@ use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::value::{SqlType, SqlValue, StructuredType};
 
-/// The `routine` of the error for a definition that its caller could run through the planner.
+/// The `routine` field of the error for a definition that a function could not run. It tells the
+/// caller that the script can succeed if it is run again through the migration planner.
 pub const UNPLANNED_DEFINITION: &str = "UnplannedDefinition";
-/// The statements that one statement can postpone.
+/// The maximum number of statements that one statement can postpone.
 const POSTPONED_STATEMENTS_MAX: usize = 1_000;
-/// The definitions that change no relation besides those that they name, unless they have a query.
+/// The definitions that change only the relations that they name, unless they contain `AS`, which
+/// can introduce a query.
 const ADDITIONS: [&str; 6] =
     ["create table", "create index", "create unique index", "create schema", "comment", "grant"];
 const WRITE_VERBS: [&str; 4] = ["insert", "update", "delete", "merge"];
-/// The definitions that can change an expression which names no relation or function.
+/// The definitions that can change the result of any expression, even one that names no relation or
+/// function.
 const CONVERSION_CHANGES: [&str; 5] =
     ["alter domain", "create cast", "drop cast", "create operator", "drop operator"];
 const SEQUENCE_FUNCTIONS: [&str; 4] = ["nextval", "setval", "currval", "lastval"];
@@ -43,12 +48,12 @@ enum ChangeScope {
     AnyExpression,
 }
 
-/// What runs the definitions of functions.
+/// The component that runs the definitions that functions contain.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum DefinitionRunner {
-    /// Nothing: they are refused.
+    /// None is available, so definitions are refused.
     Absent,
-    /// The host, which plans a migration. It defers writes until the migration runs.
+    /// The host, while it plans a migration. Writes are deferred until the migration runs.
     Planner,
     /// The connection, after the statement.
     Connection,
@@ -58,8 +63,9 @@ pub(crate) enum DefinitionRunner {
 pub struct PostponedStatement {
     /// The statement.
     pub source: String,
-    /// The settings of the function at that point.
+    /// The settings that were in effect when the function reached the statement.
     pub settings: ConnectionSettings,
+    /// The identifiers in `source`.
     names: BTreeSet<String>,
     scope: ChangeScope,
 }
@@ -71,7 +77,8 @@ fn scan_source(source: &str, verbs: &[&'static str]) -> SqlResult<(BTreeSet<Stri
     Ok((tokens.iter().filter_map(read_name).collect(), has_verb))
 }
 
-/// The name of a value's type, and a literal for it. A row type may have no name.
+/// Returns the SQL name of a value's type, and a literal for the value. Returns `None` for rows,
+/// because their type may have no name.
 fn render_value(value: &SqlValue, value_type: &SqlType) -> Option<(String, String)> {
     let type_name = match value_type.element().unwrap_or(value_type) {
         SqlType::Row(_) | SqlType::Record => return None,
@@ -120,20 +127,23 @@ impl SqlSession<'_> {
         is_login && !context.is_stable && !self.has_other_author()
     }
 
-    /// Passes `source` to the runner of definitions. Returns false if that cannot run it.
+    /// Postpones `source`, or passes it to the migration planner. Returns false if there is no
+    /// runner, or if it could not run the statement with the current rights and session state.
     fn postpone(&mut self, context: &QueryContext<'_>, source: &str) -> SqlResult<bool> {
         if self.definition_runner == DefinitionRunner::Absent || !self.has_login_rights(context) {
             return Ok(false);
         }
         if self.definition_runner == DefinitionRunner::Planner {
-            // The statements of a migration see nothing of this session.
+            // A migration's statements run outside this session, so they would lack its search
+            // path, settings and temporary tables.
             if context.path.is_some_and(|path| path.iter().any(|schema| !schema.is_empty()))
                 || !self.settings.is_empty()
                 || !self.temporary.list().is_empty()
             {
                 return Ok(false);
             }
-            // This session keeps its outdated catalog, so the statement is recorded too.
+            // This session's catalog does not change, so the statement is also added to `postponed`
+            // below, to detect later queries that depend on it.
             self.host.apply_definition(source)?;
         }
         if self.postponed.len() >= POSTPONED_STATEMENTS_MAX {
@@ -160,6 +170,7 @@ impl SqlSession<'_> {
         Ok(true)
     }
 
+    /// Tags `error` with `UNPLANNED_DEFINITION` if the definition failed only for lack of a runner.
     fn mark_unplanned(&self, context: &QueryContext<'_>, mut error: SqlError) -> SqlError {
         if self.definition_runner == DefinitionRunner::Absent && self.has_login_rights(context) {
             error.object_names.push(("routine", UNPLANNED_DEFINITION.to_owned()));
@@ -181,7 +192,8 @@ impl SqlSession<'_> {
         Err(self.mark_unplanned(context, refuse_in_function(verb)))
     }
 
-    /// Runs a statement of `EXECUTE` that the interpreter does not implement.
+    /// Runs a statement that `EXECUTE` has built and that the interpreter does not implement, by
+    /// postponing it or passing it to the host.
     pub(super) fn define_dynamic(
         &mut self,
         context: &QueryContext<'_>,
@@ -195,7 +207,8 @@ impl SqlSession<'_> {
             return Ok(());
         }
         let result = self.host.apply_definition(source);
-        // The errors of a delegated block come from the planner.
+        // A delegated block is a migration's `DO` block. The planner is already running it, so its
+        // errors need no tag.
         if !context.program.delegated.is_empty() {
             return result;
         }
@@ -207,7 +220,8 @@ impl SqlSession<'_> {
         self.definition_runner == DefinitionRunner::Planner || !self.postponed.is_empty()
     }
 
-    /// The identifiers of `source`, if it is a write of which the program needs no result.
+    /// Returns the identifiers of `source` if it is a write that can be postponed, because the
+    /// program uses neither its returned rows nor its row count.
     fn scan_plain_write(
         context: &QueryContext<'_>,
         source: &str,
@@ -219,7 +233,9 @@ impl SqlSession<'_> {
         Ok((is_write && !has_result && !names_buckets).then_some(names))
     }
 
-    /// Postpones the current statement if it is such a write, with the values of its variables.
+    /// Postpones the current statement if it is a write whose result is unused and that must follow
+    /// an earlier definition. It becomes a `DO` block that declares its variables with their
+    /// current values. Returns whether it was postponed.
     pub(super) fn postpone_static_write(
         &mut self,
         run: &ProgramRun<'_>,
@@ -248,7 +264,7 @@ impl SqlSession<'_> {
         self.postpone(&context, &format!("do {}", quote_string(&body)))
     }
 
-    /// Likewise for `EXECUTE source USING values`.
+    /// Like `postpone_static_write`, for `EXECUTE source USING values`.
     pub(super) fn postpone_dynamic_write(
         &mut self,
         context: &QueryContext<'_>,
@@ -267,19 +283,22 @@ impl SqlSession<'_> {
         self.postpone(context, &format!("do {}", quote_string(&(body + "; end"))))
     }
 
-    /// Replaces an error of the binder, which a postponed definition might have prevented.
+    /// Replaces a binder error with the error for a dependent query if any statement is postponed,
+    /// because that statement might have created the missing object.
     pub(in crate::run) fn blame_postponed(&self, error: SqlError) -> SqlError {
         if self.postponed.is_empty() { error } else { refuse_dependent_query(Some(&error)) }
     }
 
-    /// Keeps `error` from the handlers of a block, if the delay can have caused it or hidden an
-    /// earlier one. The block has started with `earlier_count` postponed statements.
+    /// Makes `error` uncatchable if the exception handlers of a block might not have seen it
+    /// without the delay: postponing may have caused it, or a postponed statement might have failed
+    /// first. `earlier_count` is the number of statements that were postponed when the block began.
     pub(super) fn bypass_handlers(&self, error: SqlError, earlier_count: usize) -> SqlError {
         let is_certain = self.postponed.len() == earlier_count
             && (earlier_count == 0 || error.code == sqlstate::RAISE_EXCEPTION);
         if is_certain { error } else { refuse_dependent_query(Some(&error)) }
     }
 
+    /// Whether a postponed statement may create, change or drop the relation `name`.
     fn can_change(&self, name: &QualifiedName) -> bool {
         self.postponed.iter().any(|it| {
             // A table's indexes and sequences are named after it.
@@ -357,8 +376,10 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// Fails if `query`, which has just run, can have overtaken a statement that its own functions
-    /// or `BEFORE` triggers have postponed. Its reads have used an earlier snapshot anyway.
+    /// Fails if `query`, which has just run, may have written to or called an object that a
+    /// postponed statement changes. Its own functions or `BEFORE` triggers can have postponed that
+    /// statement, which should then have run first. Reads need no check, because they use an
+    /// earlier snapshot anyway.
     #[cold]
     pub(in crate::run) fn check_postponed_order(
         &self,

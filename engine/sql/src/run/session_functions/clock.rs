@@ -1,4 +1,4 @@
-//! The session's reading of the host's clock.
+//! Computes `clock_timestamp()`, and resolves words such as `today`, from the host's clock.
 
 use crate::base::SqlResult;
 use crate::run::SqlSession;
@@ -6,8 +6,8 @@ use crate::value::SqlType;
 use crate::value::SqlValue::{self, Text};
 use crate::value::datetime::relative_times::replace_relative_words;
 
-/// The work steps that an optimized build runs in a microsecond. If the host has no clock, the
-/// elapsed time is estimated from the steps.
+/// The meter's work units (steps) that an optimized build runs in a microsecond. If the host has no
+/// clock, the elapsed time is estimated from them.
 const STEPS_PER_MICROSECOND: u64 = 20;
 
 impl SqlSession<'_> {
@@ -41,7 +41,7 @@ impl SqlSession<'_> {
                     && !self.is_in_stored_expression
                     && self.host.allows_relative_times() =>
             {
-                // A word of three letters can become a whole timestamp.
+                // Reserve for the worst case, in which each `now` expands to a whole timestamp.
                 self.meter.spend(text.len() * 4)?;
                 self.meter.check_memory(text.len() * 16)?;
                 let now = self.host.now_micros();

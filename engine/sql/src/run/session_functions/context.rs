@@ -128,7 +128,8 @@ pub(super) fn call(
         ContextFunction::SerialSequence => {
             charge_name(c, &a[0])?;
             if c.session.catalog.find_table(&QualifiedName::parse(a[0].str())?, c.path).is_err() {
-                // Other relations, such as views, own no sequence. This fails if there is none.
+                // Other relations, such as views, own no sequence, so the result is null. The cast
+                // only raises the error for a relation that does not exist.
                 let relation =
                     c.session.cast_value(a[0].clone(), &SqlType::Text, &SqlType::RELATION, c.path);
                 return relation.map(|_| Null);

@@ -1,4 +1,4 @@
-//! The session, as the functions in `builtins` see it.
+//! Implements `CallEnvironment`, through which the functions in `builtins` use the session.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -43,7 +43,7 @@ impl<'a> SessionCall<'_, 'a> {
         &mut self.session.meter
     }
 
-    /// The part that other built-in functions can also access.
+    /// Returns the more limited context that ordinary built-in functions receive.
     fn narrow(&mut self) -> CallContext<'_, 'a> {
         CallContext { session: &mut *self.session, result: self.result, has_ascii_rules: false }
     }

@@ -1,5 +1,5 @@
-//! System information functions that need no catalog: the identity of the server and the
-//! transaction, and tests of input.
+//! System information functions that need no system catalog: the IDs of the server, process and
+//! transaction, and `pg_input_is_valid`.
 
 use super::SessionCall;
 use crate::base::{ErrorKind, SqlError, SqlResult, sqlstate};
@@ -52,6 +52,7 @@ pub(super) fn call(
             if let Some(connection) = c.session.connection {
                 return Ok(Int(connection.process_id.into()));
             }
+            // Without a connection there is no process ID, so derive a plausible one from the time.
             Ok(Int((c.session.host.now_micros() / 1_000).rem_euclid(PROCESS_ID_COUNT) + 1))
         }
         ServerFunction::ControlSystem => {

@@ -6,7 +6,8 @@ use crate::builtins::session::vault::VaultFunction;
 use crate::plan::host::SecretChange;
 use crate::value::SqlValue;
 
-/// `parts` are the value, the name and the description. Vault itself ignores the key ID after them.
+/// Creates a secret, or updates the one with this `id`. `parts` are its value, name and
+/// description. A key ID can follow them, which is ignored, as in Supabase Vault.
 fn store_secret(
     context: &mut SessionCall<'_, '_>,
     id: Option<&SqlValue>,

@@ -1,5 +1,9 @@
-//! Checks the unique keys of large temporary tables on the client's node. An insert compares its
-//! rows only with those that it has received, so its cost does not grow with the table.
+//! Checks the unique keys of large temporary tables, which are stored in *segments* (see
+//! `segments.rs`).
+//!
+//! A plain insert does not receive the existing segments, so that its cost does not grow with the
+//! table, and it therefore cannot find duplicates in them. The client's node has all segments, and
+//! checks the new rows afterwards against cached hashes of their keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -21,7 +25,7 @@ const HASH_BYTES: usize = 16;
 #[derive(Clone, Debug, Default)]
 pub struct SegmentKeys(BTreeMap<(String, usize), HashedSegments>);
 
-/// The keys of one index in the leading segments of a table.
+/// The key hashes of one index, for those segments of a table that have been checked so far.
 #[derive(Clone, Debug, Default)]
 struct HashedSegments {
     definition: Arc<[u8]>,
@@ -32,7 +36,7 @@ struct HashedSegments {
 /// The keys of `packed` rows, except for those with a null.
 fn list_keys(index: &IndexDefinition, packed: &[u8]) -> SqlResult<Vec<Vec<SqlValue>>> {
     let mut rows = unpack_rows(packed)?;
-    // The last row holds the number of the next version.
+    // The last row is not data: it holds the next row version number.
     rows.pop();
     let keys = rows.iter().map(|row| read_key(index, row));
     Ok(keys.filter(|key| !key.iter().any(SqlValue::is_null)).collect())
@@ -52,6 +56,7 @@ impl HashedSegments {
                 suspects.insert(key);
             }
         }
+        // Equal hashes can be a collision, so compare the actual keys.
         if !suspects.is_empty() {
             for segment in &self.segments {
                 if list_keys(index, segment)?.iter().any(|key| suspects.contains(key)) {
@@ -62,6 +67,8 @@ impl HashedSegments {
         Ok(hashes)
     }
 
+    /// Checks the new segments of `table` and the rows that follow them. The cache is rebuilt if
+    /// the definition or an earlier segment has changed.
     fn check_table(&mut self, index: &IndexDefinition, table: &SavedTable) -> SqlResult<()> {
         let segments: Vec<_> = table.segments.iter().filter_map(|it| it.rows.clone()).collect();
         let is_prefix = self.segments.len() <= segments.len()

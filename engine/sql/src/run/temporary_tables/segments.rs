@@ -1,7 +1,9 @@
-//! Keeps the rows of a large temporary table in immutable *segments*, which travel separately.
+//! Splits the rows of a large temporary table into immutable *segments*, so that they need not all
+//! be sent with every statement.
 //!
-//! The client's node has all segments. A statement receives only those of the tables that it can
-//! read, and returns only those that it has written. Loading in batches takes linear time.
+//! Between statements, the node to which the client is connected keeps all segments. A statement
+//! receives only those of the tables that it can read, and returns only those that it has written.
+//! Loading a table in batches therefore takes linear time.
 
 use std::sync::Arc;
 
@@ -17,7 +19,8 @@ use crate::value::SqlValue;
 
 /// A segment ends once its unpacked rows take this much memory.
 const SEGMENT_BYTES: usize = 1 << 20;
-/// The largest packed size of the rows after the last segment, which travel with every statement.
+/// The maximum packed size of the *tail*: the rows after the last segment, which are sent with
+/// every statement.
 const TAIL_BYTES_MAX: usize = 16 << 10;
 
 /// Consecutive rows of a table.
@@ -47,7 +50,8 @@ impl RowSegment {
 }
 
 impl SavedTable {
-    /// The segments without their rows, as a result reports unchanged ones.
+    /// Returns the segments without their rows, which is how a statement's result reports that they
+    /// are unchanged.
     pub(super) fn list_unchanged_segments(&self) -> Vec<RowSegment> {
         self.segments.iter().map(|it| RowSegment { bytes: it.bytes, rows: None }).collect()
     }
@@ -59,7 +63,8 @@ impl SavedTable {
         })
     }
 
-    /// Whether an insert needs no earlier rows to convert an enum.
+    /// Whether an insert can do without the existing rows. It cannot if the enum type of a column
+    /// has changed, because those rows must then be converted.
     fn can_append(&self, catalog: &SqlCatalog) -> SqlResult<bool> {
         let (definition, _) = unpack_definition(self)?;
         let mut types = definition.columns.iter().map(|column| &column.column_type);
@@ -86,7 +91,8 @@ impl SavedTables {
         }
     }
 
-    /// The segments that the statement `source` may need. An empty one fires deferred triggers.
+    /// Returns the segments that the statement `source` may need. An empty `source` stands for
+    /// running the deferred triggers, which can need all of them.
     ///
     /// # Errors
     /// If `source` or the definition of a table is malformed.
@@ -126,7 +132,8 @@ impl SavedTables {
 }
 
 impl TableRows {
-    /// Packs the current rows, and returns the segments and the rows that follow them.
+    /// Packs the current rows, and returns the segments and the tail. The existing segments are
+    /// kept unless one of their rows has been updated or deleted.
     pub(super) fn pack_segments(&self) -> (Vec<RowSegment>, Arc<[u8]>) {
         let is_current = |row: &RowVersion| row.lifetime.end == STILL_CURRENT;
         let (sealed, added) = self.versions.split_at(self.segment_versions);
@@ -156,7 +163,8 @@ impl TableRows {
 }
 
 impl SqlSession<'_> {
-    /// Gives an allowance to a connection's statement that has no limit on its work.
+    /// Lets temporary tables use memory beyond the statement's own limit. This applies only if the
+    /// connection supports segments and the statement has no fixed work limit.
     pub(crate) fn allow_large_tables(&mut self) {
         let limits = &self.meter.limits;
         if self.connection.is_some_and(|it| it.accepts_segments)

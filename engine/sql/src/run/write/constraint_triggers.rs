@@ -1,4 +1,5 @@
-//! Makes the generated trigger of a unique or exclusion constraint act like an index: it locks only
+//! Some unique and exclusion constraints are enforced by a generated trigger that searches the
+//! table for a conflicting row. This module makes such a trigger act like an index: it locks only
 //! the written key, waits for the writer of a conflicting row, and names the key in its error.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,13 +17,14 @@ pub(super) fn is_conflict(error: &SqlError) -> bool {
     matches!(error.code, sqlstate::UNIQUE_VIOLATION | sqlstate::EXCLUSION_VIOLATION)
 }
 
-/// The search of the constraint `name`, and the written row.
+/// Returns the query that finds conflicts for the constraint `name`, and the new row of `change`.
 fn find_search<'c>(change: &'c RowChange, name: &str) -> Option<(&'c KeySearch, &'c [SqlValue])> {
     let SqlValue::Row(_, row) = &change.new else { return None };
     Some((change.table.key_searches.iter().find(|it| it.name == name)?, &row[..]))
 }
 
-/// Whether all transactions hash `value` alike. A new label can shift the positions of an enum.
+/// Whether `value` has the same hash in all transactions. An enum does not, because it is hashed by
+/// its position, which changes when a label is inserted.
 fn has_stable_hash(value: &SqlValue) -> bool {
     match value {
         SqlValue::Enum(..) => false,
@@ -46,7 +48,8 @@ fn describe_key(table: &SqlTable, search: &KeySearch, values: &[SqlValue]) -> St
 }
 
 impl SqlSession<'_> {
-    /// Tells the host what to lock if the trigger of the constraint `name` searches the table.
+    /// Tells the host which key to lock before the trigger of the constraint `name` searches the
+    /// table. The key is identified by a hash that is equal for rows that can conflict.
     pub(super) fn announce_search(&mut self, name: &str, change: &RowChange) -> SqlResult<()> {
         let table = &*change.table;
         let mut hasher = DefaultHasher::new();
@@ -68,8 +71,9 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// Returns `fired`, the result of `trigger`. If it violates a constraint, this adds the detail,
-    /// and lets the statement wait for a transaction that is changing the other row.
+    /// Passes on `fired`, the result of `trigger`. If that is a constraint violation, this adds the
+    /// key to the error, and lets the statement wait for any transaction that is changing the
+    /// conflicting row.
     pub(super) fn report_conflict(
         &mut self,
         trigger: &SqlTrigger,
@@ -91,7 +95,9 @@ impl SqlSession<'_> {
         Err(error)
     }
 
-    /// Awaits a row that conflicts with the stored `row`, and describes the conflict.
+    /// Finds the row that conflicts with `row`, which is already written, and returns the detail
+    /// for the error. The host lets the statement wait and retry if another transaction is changing
+    /// it.
     fn examine_conflict(
         &mut self,
         table: &SqlTable,

@@ -1,4 +1,5 @@
-//! The row changes that wait for a trigger. Under streaming limits, they overflow to a file.
+//! Queues the row changes for which AFTER triggers have yet to fire. Under `SqlLimits::STREAMING`,
+//! which allows any number of written rows, the queues overflow to a temporary file.
 
 use std::sync::Arc;
 
@@ -21,9 +22,11 @@ pub(crate) struct PendingTrigger {
 
 /// A trigger in the queue of its statement.
 pub(super) struct RowEvent {
-    /// The position after the row's write.
+    /// The host's position in its sequence of writes (`mark_writes`), just after this row's write.
     pub(super) written: usize,
-    /// The same, or one less if the trigger precedes the row's keys.
+    /// The foreign key cascades of the writes before this position run before the trigger. It is
+    /// `written - 1` if the trigger's name sorts before PostgreSQL's foreign key triggers, and
+    /// otherwise `written`.
     pub(super) position: usize,
     pub(super) pending: PendingTrigger,
 }
@@ -35,7 +38,9 @@ pub(crate) struct TransitionTable {
 }
 
 impl TransitionTable {
-    /// Returns the row at `ordinal`. All changes have one operation, so all or none have a row.
+    /// Returns the row at `ordinal`, or `None` after the last one. All changes have the same
+    /// operation, so a missing row, such as the old row of an insert, means that the table is
+    /// empty.
     pub(crate) fn read_row(&mut self, ordinal: usize) -> SqlResult<Option<SqlValue>> {
         let Some(change) = self.changes.get(ordinal)? else { return Ok(None) };
         let row = if self.is_new { &change.new } else { &change.old };
@@ -43,8 +48,9 @@ impl TransitionTable {
     }
 }
 
-/// Builds a row whose composite values have the catalog's types again. An unpacked type lacks the
-/// domains of its fields, and the memory address by which overloads are resolved.
+/// Builds a row that was read from a file, and gives its composite values the catalog's type
+/// objects again. The unpacked copy of a type lacks the domains of its fields, and overload
+/// resolution compares types by memory address.
 fn restore_row(row_type: &Arc<RowType>, mut values: Vec<SqlValue>) -> SqlValue {
     for (value, (_, field_type)) in values.iter_mut().zip(row_type.fields()) {
         if let SqlType::Row(composite) = field_type.element().unwrap_or(field_type) {
@@ -133,7 +139,8 @@ impl SpooledItem for RowEvent {
 }
 
 impl SqlSession<'_> {
-    /// Adds `event` to `list`. Limits other than streaming ones have already charged for its rows.
+    /// Adds `event` to `list`. Under streaming limits, this also lets the list overflow and checks
+    /// its memory. Under other limits, the write has already been charged for the event's rows.
     pub(crate) fn push_event<T: SpooledItem>(
         &mut self,
         list: &mut SpooledList<T>,

@@ -1,4 +1,6 @@
-//! Remembers which rows a statement has written or claimed, so that it changes none twice.
+//! Remembers which rows a statement has written or is about to write, so that it changes none
+//! twice. A streaming statement can write any number of rows, so after the first few it keeps only
+//! a 128-bit digest of each.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -44,7 +46,8 @@ impl RowSet {
     }
 }
 
-/// A cryptographic hash, because a collision would skip a write.
+/// Hashes a row with SHA-256. The hash must be cryptographic, because a collision would skip a
+/// write.
 #[derive(Default)]
 struct RowHasher(Sha256);
 

@@ -1,5 +1,6 @@
-//! Parses `CREATE AGGREGATE`. An aggregate is stored as a function, so that it shares their names,
-//! privileges and dependencies. The declared result of that function is the type of the state.
+//! Parses `CREATE AGGREGATE`. An aggregate is stored as a function, so it shares the namespace of
+//! functions and their handling of privileges and dependencies. The declared return type of that
+//! function is the aggregate's state type.
 
 use sqlparser::tokenizer::TokenWithSpan;
 
@@ -13,7 +14,8 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::QualifiedName;
 
-/// What runs if an aggregate is called like an ordinary function, as in `FROM`.
+/// The body of the stored function. It runs only if the aggregate is called like an ordinary
+/// function, as in `FROM`.
 const DIRECT_CALL_BODY: &str = "begin raise exception 'aggregate functions are not allowed here' \
                                 using errcode = '42803'; end";
 
@@ -33,7 +35,7 @@ pub struct AggregateSyntax {
 pub struct SupportFunction {
     /// Its name as it is written.
     pub name: QualifiedName,
-    /// The call. Its variables are the state and then the inputs.
+    /// An expression that calls the function. Its variables are the state, followed by the inputs.
     pub(crate) call: ProgramSyntax,
 }
 
@@ -49,7 +51,7 @@ fn read_support_function(
 ) -> SqlResult<SupportFunction> {
     let start = cursor.rest;
     let name = cursor.read_qualified()?;
-    // The name keeps its position, at which a rename rewrites it.
+    // Reuse the name's tokens, because renaming the function needs their source positions.
     let mut tokens = start[..start.len() - cursor.rest.len()].to_vec();
     let variables: Vec<_> = (0..argument_count).map(|at| format!("argument{at}")).collect();
     let arguments = tokenize(&format!("({})", variables.join(", ")))?;

@@ -1,7 +1,8 @@
 //! Parses `COPY ... FROM` as a write.
 //!
-//! `FROM STDIN` reads the rows that a connection has sent. The migration planner stores and sends
-//! each statement as one string, so it attaches the lines of a script as `FROM ROWS 'lines'`.
+//! `FROM STDIN` reads the rows that a connection has sent. In a script, the data follows the
+//! statement instead. The migration planner stores and sends each statement as one string, so it
+//! embeds that data with the internal syntax `FROM ROWS 'lines'`.
 
 use std::sync::Arc;
 

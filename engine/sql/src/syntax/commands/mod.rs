@@ -1,4 +1,4 @@
-//! Parsers for the statements that are not queries or writes.
+//! Parsers for `COPY`, and for the statements that are not queries or writes.
 
 pub(crate) mod aggregates;
 pub(crate) mod copy_from;

@@ -1,11 +1,12 @@
-//! Rewrites a connection's statements that copy a query's rows to or from temporary tables.
+//! Rewrites two statements that create a table from a query on a connection:
+//! `SELECT INTO TEMPORARY`, and a permanent `CREATE TABLE AS` that reads temporary tables.
 
 use crate::base::quoting::{quote_always, quote_string};
 use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::QualifiedName;
 
-/// Holds the rows of a permanent table until that exists.
+/// The temporary table that holds the query's rows until the permanent table has been created.
 const STAGING_TABLE: &str = "pg_temp.aerodb_copied_rows";
 
 /// Reads `SELECT ... INTO TEMPORARY name ...`, and returns it as `CREATE TEMPORARY TABLE AS`.
@@ -13,7 +14,7 @@ pub(super) fn read_select_into(mut cursor: TokenCursor<'_>) -> Option<String> {
     let head = cursor.take_until(&["into"]);
     cursor.eat_any(&["into temporary", "into temp", "into local temporary", "into local temp"])?;
     cursor.eat("table");
-    // Here, `temp` was the name of a permanent table.
+    // In `INTO temp FROM ...`, `temp` is the name of a permanent table and not a keyword.
     if cursor.is_at("from") {
         return None;
     }
@@ -34,8 +35,9 @@ fn quote_name(name: &QualifiedName) -> String {
     parts.map(|part| quote_always(part)).collect::<Vec<_>>().join(".")
 }
 
-/// Reads `CREATE TABLE name AS query`, and returns the name and an equivalent block. Unlike the DDL
-/// planner, the block can read temporary tables.
+/// Reads `CREATE TABLE name AS query`, and returns the name and an equivalent `DO` block, because
+/// the DDL planner cannot read temporary tables. The block runs the query into a staging table,
+/// creates the table with the same columns, and copies the rows.
 pub(crate) fn read_permanent_copy(mut cursor: TokenCursor<'_>) -> Option<(QualifiedName, String)> {
     let verb = cursor.eat_any(&["create table", "create unlogged table"])?;
     let name = cursor.read_qualified().ok()?;

@@ -1,8 +1,9 @@
 //! Keeps long lists of literals away from `sqlparser`, whose tree takes up to 2 kB for each item.
 //!
-//! Of the leading literals of `IN (...)` and `ARRAY[...]`, and the leading rows of literals of
-//! `VALUES`, it sees only the first. It also sees the last item of the list. The others are lowered
-//! directly from their tokens.
+//! This applies to the literals at the start of `IN (...)` and `ARRAY[...]`, and to the rows of
+//! literals at the start of `VALUES`. The first of them and the last item of the list stay in
+//! place. The others are *omitted*: they are removed before parsing, and later lowered directly
+//! from their tokens.
 
 use std::cell::Cell;
 
@@ -24,6 +25,7 @@ pub(in crate::syntax) struct OmittedItems<'t> {
     anchor: Location,
     /// The items, each with the comma after it.
     tokens: &'t [TokenWithSpan],
+    /// Whether lowering has found the list. If not, the tokens were some other syntax.
     is_lowered: Cell<bool>,
 }
 
@@ -40,13 +42,14 @@ fn read_literal(token: &TokenWithSpan) -> Option<ast::ValueWithSpan> {
     Some(ast::ValueWithSpan { value, span: token.span })
 }
 
-/// What follows a leading literal and its comma.
+/// If `tokens` start with a literal and a comma, returns the tokens after them.
 fn skip_literal(tokens: &[TokenWithSpan]) -> Option<&[TokenWithSpan]> {
     let [literal, comma, rest @ ..] = tokens else { return None };
     (comma.token == Token::Comma && read_literal(literal).is_some()).then_some(rest)
 }
 
-/// What follows a leading row of literals and its comma.
+/// If `tokens` start with a parenthesized row of literals and a comma, returns the tokens after
+/// them.
 fn skip_row(tokens: &[TokenWithSpan]) -> Option<&[TokenWithSpan]> {
     let (opening, mut fields) = tokens.split_first()?;
     while let Some(rest) = skip_literal(fields) {

@@ -31,6 +31,7 @@ pub(crate) fn invert_key(key: &mut [u8]) {
     key.iter_mut().for_each(|byte| *byte = !*byte);
 }
 
+/// Flips the sign bit, so that negative numbers sort first.
 fn write_integer(number: i64, key: &mut Vec<u8>) {
     key.extend_from_slice(&(number ^ i64::MIN).to_be_bytes());
 }
@@ -41,6 +42,7 @@ fn write_float(number: f64, key: &mut Vec<u8>) {
     write_integer(if bits < 0 { bits ^ i64::MAX } else { bits }, key);
 }
 
+/// Escapes each zero byte as `0, 1` and ends with `0, 0`, so that no key is a prefix of another.
 fn write_bytes(mut bytes: &[u8], key: &mut Vec<u8>) {
     while let Some(zero) = memchr::memchr(0, bytes) {
         key.extend_from_slice(&bytes[..=zero]);
@@ -102,7 +104,8 @@ pub(crate) fn write_list_key(items: &[SqlValue], order: KeyOrder, key: &mut Vec<
 }
 
 impl SqlValue {
-    /// Sorts nulls last, and separates the types, which can differ in anonymous records.
+    /// The first byte of the value's key. It sorts nulls last, and keeps types apart, because the
+    /// fields of anonymous records can differ in type.
     fn choose_key_tag(&self) -> u8 {
         match self {
             Self::Bool(_) => 1,
@@ -130,7 +133,8 @@ impl SqlValue {
         }
     }
 
-    /// Appends the key of the value. Only that of a null starts with 255, and none with 0.
+    /// Appends the sort key of the value. Only the key of a null starts with 255, and no key starts
+    /// with 0.
     pub(crate) fn write_sort_key(&self, order: KeyOrder, key: &mut Vec<u8>) {
         key.push(self.choose_key_tag());
         let default_order = order.with_text_order(TextOrder::Database);

@@ -41,13 +41,14 @@ pub(crate) fn is_ambiguous_date(text: &str) -> bool {
     read(DateOrder::Dmy) != usual || read(DateOrder::Ymd) != usual
 }
 
-/// Fails if `slot` has another value already.
+/// Stores `value` in `slot`. Returns `None` if the slot already has a different value.
 fn choose<T: Copy + PartialEq>(slot: &mut Option<T>, value: T) -> Option<()> {
     (*slot.get_or_insert(value) == value).then_some(())
 }
 
 impl DateStyle {
-    /// Applies a value of the parameter, which keeps the part that it does not name.
+    /// Applies a value of the parameter, such as `ISO, DMY`. If it names only the notation or only
+    /// the order, the other is kept. Returns `None` if it is invalid or contradicts itself.
     pub(crate) fn apply(mut self, value: &str) -> Option<Self> {
         let mut notation = None;
         let mut order = None;
@@ -115,7 +116,7 @@ impl DateStyle {
     }
 }
 
-/// The year, `rest`, and then the era if it is BC.
+/// Formats the year followed by `rest`, and appends `BC` for years before 1.
 fn format_year(year: i64, rest: &str) -> String {
     if year > 0 { format!("{year:04}{rest}") } else { format!("{:04}{rest} BC", 1 - year) }
 }

@@ -33,8 +33,9 @@ impl IntervalStyle {
     }
 }
 
-/// The value of `text` under `sql_standard`, if that differs from the other styles. There, a
-/// leading minus applies to all fields unless another one has a sign, as in `-1 2:03:04`.
+/// Parses `text` as the style `sql_standard` does, or returns `None` if the other styles give the
+/// same value. In that style, a leading minus applies to all fields unless another field has its
+/// own sign, so in `-1 2:03:04` both the day and the time are negative.
 pub(crate) fn read_standard_negation(text: &str) -> Option<TimeInterval> {
     let rest = text.trim_ascii().strip_prefix('-')?;
     if rest.contains('+') || rest.split_ascii_whitespace().any(|field| field.starts_with('-')) {

@@ -1,4 +1,5 @@
-//! The parameters of a connection that change the text forms of values.
+//! The *styles* of a connection: the parameters, such as `DateStyle` and `bytea_output`, that
+//! change how values are printed and parsed.
 
 use std::fmt::Write;
 
@@ -6,14 +7,15 @@ use super::date_style::{DateOrder, DateStyle, is_ambiguous_date};
 use super::interval_style::{IntervalStyle, read_standard_negation};
 use crate::value::{SqlType, SqlValue, StructuredType};
 
-/// The default is the form in which values are stored and printed elsewhere.
+/// The current styles. The defaults give the form in which values are stored, and in which they are
+/// printed outside connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ValueStyles {
     pub(crate) date: DateStyle,
     pub(crate) interval: IntervalStyle,
     /// Whether `bytea_output` is `escape`.
     escapes_bytes: bool,
-    /// `extra_float_digits`, unless it is positive, which means the shortest exact form.
+    /// `extra_float_digits`, or `None` if it is positive, which selects the shortest exact form.
     extra_float_digits: Option<i8>,
 }
 
@@ -28,7 +30,8 @@ impl ValueStyles {
         for (name, value) in settings {
             match name {
                 "bytea_output" => styles.escapes_bytes = value == "escape",
-                // Many drivers restate the default, and this runs for every statement.
+                // Skip parsing the default, which many drivers set, because this runs for every
+                // statement.
                 "datestyle" if value != "ISO, MDY" => {
                     styles.date = styles.date.apply(value).unwrap_or_default();
                 }
@@ -42,12 +45,13 @@ impl ValueStyles {
         styles
     }
 
-    /// Whether some literal has another value than by default.
+    /// Whether these styles parse some literals differently from the defaults.
     pub(crate) fn changes_input(self) -> bool {
         self.date.order != DateOrder::Mdy || self.interval == IntervalStyle::SqlStandard
     }
 
-    /// Replaces a finite scalar with its output. JSON has its own form of dates, and keeps numbers.
+    /// Formats a finite scalar in these styles, or returns it unchanged if they do not affect it.
+    /// If `is_json` is set, dates keep JSON's own format and floats remain numbers.
     pub(crate) fn apply(self, value: &SqlValue, is_json: bool) -> SqlValue {
         match (value, self.extra_float_digits) {
             (SqlValue::Date(days), _) if !is_json => SqlValue::text(self.date.format_date(*days)),

@@ -17,7 +17,7 @@ pub(super) fn report_missing_item() -> SqlError {
 
 /// An item of a [`super::SpooledList`].
 pub trait SpooledItem: Sized {
-    /// Its approximate memory, which must not change.
+    /// The approximate memory of the item. It must return the same value every time.
     fn measure_memory(&self) -> usize;
 
     /// Writes the item.

@@ -1,5 +1,6 @@
-//! A list whose older items can move to a temporary file. It holds what a streaming transaction
-//! postpones for each row: triggers, foreign key actions and constraint checks.
+//! A list whose older items can move to a temporary file. A transaction that writes any number of
+//! rows uses it for the work that it postpones for each row: triggers, foreign key actions and
+//! constraint checks.
 //!
 //! Items leave memory in *batches*. A batch is never overwritten, so a clone of the list stays
 //! valid whatever happens to the original, and can serve as a savepoint.
@@ -22,7 +23,7 @@ use crate::value::wire::{pack_values, unpack_values};
 pub struct SpoolTarget<'d> {
     /// Provides the files.
     pub disk: &'d dyn SpoolDisk,
-    /// The memory of the items that make a batch.
+    /// Items are written as a batch once their memory reaches this size.
     pub batch_bytes: usize,
 }
 
@@ -37,7 +38,8 @@ struct StoredBatch {
     file: Arc<BatchFile>,
     offset: u64,
     length: usize,
-    /// The index after its last item. The file has further items if the list was truncated.
+    /// The list index after its last item. If the list was truncated, the stored batch has further
+    /// items, which are ignored.
     end: usize,
     shared: Arc<[SharedObject]>,
 }
@@ -45,8 +47,9 @@ struct StoredBatch {
 #[derive(Clone)]
 struct OverflowState<T> {
     batches: Vec<StoredBatch>,
-    /// The indexes and items of the batches that were read last, the latest first. With only one,
-    /// a scan of a transition table and a subquery on it would evict each other for every row.
+    /// A cache of the two batches that were read last, with their ranges of indexes, the latest
+    /// first. With only one, a scan of a transition table and a subquery on the same table would
+    /// evict each other's batch for every row.
     loaded: [(Range<usize>, Arc<Vec<T>>); 2],
     /// How many of the recent items have been measured, and their memory.
     measured_count: usize,

@@ -1,5 +1,6 @@
-//! Passes the keys of a selective hash join to the scan that its left rows come from. The scan then
-//! skips the rows without a match, and so do all joins in between.
+//! Runtime filters for hash joins. Once a join has rejected most of its left (probe) rows, it
+//! passes the keys of its buffered right side to the scan that produces the left rows. The scan
+//! then skips rows that cannot match, which also saves the work of all joins in between.
 
 use std::ptr::from_ref;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::syntax::tree::JoinKind;
 /// The number of left rows after which a join first checks its selectivity.
 pub(super) const UNFILTERED_ROWS: u64 = 256;
 
-/// A filter, with the memory addresses of the plans that provide and use it.
+/// A key filter, with the join that built it and the scan that applies it. Both are identified by
+/// the memory addresses of their plan nodes.
 struct PassedFilter {
     join: usize,
     scan: usize,
@@ -30,13 +32,15 @@ impl PassedFilters {
         passed.map(|it| it.filter.clone()).collect()
     }
 
-    /// Must follow each run of `join`, even a failed one, because the next can have other keys.
+    /// Removes the filters of `join`. Call this after each execution of the join, even a failed
+    /// one, because the next execution can have other keys.
     pub(super) fn withdraw(&mut self, join: &JoinPlan) {
         self.0.retain(|it| it.join != from_ref(join).addr());
     }
 }
 
-/// The first scan of `plan`, if skipping one of its rows only removes the results with that row.
+/// Returns the leftmost scan of `plan`, if it is safe to filter: skipping one of its rows must
+/// remove only the result rows that contain it, and change no others.
 fn find_driving_scan(mut plan: &PlanNode) -> Option<&ScanPlan> {
     loop {
         match plan {
@@ -49,7 +53,8 @@ fn find_driving_scan(mut plan: &PlanNode) -> Option<&ScanPlan> {
 }
 
 impl JoinRun<'_> {
-    /// Whether only the left rows with one of the buffer's keys are returned.
+    /// Whether a left row is returned only if its key is in the buffer. That is true for an inner
+    /// join whose whole right side is in memory.
     fn requires_buffered_key(&self) -> bool {
         self.buffer.is_complete && self.stored.is_none() && self.join.kind == JoinKind::Inner
     }
@@ -61,7 +66,8 @@ impl JoinRun<'_> {
             && self.work.rows_returned == 0
     }
 
-    /// Passes a filter for each key column, once the join has rejected most of its left rows.
+    /// Passes a filter for each key column to the left side's scan, once the join returns at most
+    /// half as many rows as it reads. Until then, it checks again every `UNFILTERED_ROWS` rows.
     pub(super) fn pass_key_filters(&mut self, frame: &mut QueryFrame<'_>) {
         if self.filter_after.is_none_or(|rows| self.work.rows_read < rows) {
             return;

@@ -25,6 +25,7 @@ impl StoredSide {
         Self { rows, matched: vec![0; tracked_count.div_ceil(WORD_BITS)] }
     }
 
+    /// The right rows that no left row has matched. Only a `FULL JOIN` may call this.
     pub(super) fn list_unmatched(&self) -> impl Iterator<Item = SqlResult<Vec<SqlValue>>> {
         (0..self.rows.count())
             .filter(move |at| self.matched[at / WORD_BITS] & (1 << (at % WORD_BITS)) == 0)
@@ -48,7 +49,8 @@ impl JoinBuffer {
                 at = self.next_rows[at];
             }
         }
-        // A row has no key if its key has a null. No left row of such a join has an empty key.
+        // Rows with a null in their join key are in no hash chain. Store them under the empty key,
+        // which no left row looks up, because a `FULL JOIN` must still return them.
         for at in (0..has_key.len()).filter(|at| !has_key[*at]) {
             writer.push(session, &[], self.rows.get(at))?;
         }

@@ -1,6 +1,6 @@
-//! Counts keys for `DISTINCT` and set operations. Beyond its memory, it becomes a log-structured
-//! merge tree, so these operators still decide about each row as it arrives. A recursive `UNION`
-//! depends on that.
+//! Counts keys for `DISTINCT` and set operations. When the keys outgrow memory, they move to a
+//! log-structured merge tree in temporary files. Unlike a sort, this still lets the operator keep
+//! or drop each row as it arrives, which a recursive `UNION` requires.
 
 use std::hash::BuildHasher;
 
@@ -12,16 +12,17 @@ use crate::run::SqlSession;
 use crate::run::operators::row_table::KeyTable;
 use crate::value::SqlValue;
 
-/// The bits that a key sets in its word of the Bloom filter.
+/// The number of bits that each key sets in the Bloom filter. All are in the same 64-bit word.
 const FILTER_BITS_PER_KEY: u32 = 3;
 
 /// The keys that have left memory.
 #[derive(Default)]
 struct StoredCounts {
-    /// Each level is newer and smaller than the one before it. The first row of a key in the newest
-    /// level that has it holds its count.
+    /// Each level is newer and smaller than the one before it. A key can occur in several levels,
+    /// and several times in a merged one. Its current count is its first row in the newest level
+    /// that has it.
     levels: Vec<KeyedRows>,
-    /// A Bloom filter, so that a new key rarely reads a file.
+    /// A Bloom filter of the stored keys, so that looking up a new key rarely reads a file.
     filter: Vec<u64>,
     hasher: DefaultHashBuilder,
     lease: MemoryLease,
@@ -55,8 +56,10 @@ impl StoredCounts {
 /// A count for each key, which is 0 at first. Nulls are equal.
 #[derive(Default)]
 pub(in crate::run) struct KeyCounts {
+    /// The keys that are in memory. Their counts override those in `stored`.
     recent: KeyTable,
-    /// The counts of the leading `recent` keys. The others have the count 1.
+    /// The count of each key in `recent`, by its number. Keys beyond the end have the count 1, so
+    /// `add_if_new` does not need to store any.
     counts: Vec<usize>,
     stored: Option<Box<StoredCounts>>,
 }
@@ -111,6 +114,7 @@ impl KeyCounts {
         Ok(())
     }
 
+    /// Moves the keys in memory to a new level, and merges the small levels into it.
     #[cold]
     fn write_level(&mut self, session: &mut SqlSession<'_>) -> SqlResult<()> {
         let mut writer = KeyedWriter::open(session, SpillOwner::Distinct)?;
@@ -129,7 +133,8 @@ impl KeyCounts {
             writer.push(session, key, &[SqlValue::Int(counts.next().unwrap_or(1) as i64)])?;
         }
         session.meter.release(std::mem::take(&mut self.recent).bytes);
-        // Each level keeps at least twice the rows of the next, so there are few.
+        // Merge until each level has at least twice the rows of the next, so that the number of
+        // levels stays logarithmic.
         while let Some(level) = stored.levels.pop_if(|level| level.count() < 2 * writer.count()) {
             writer.append(session, &level)?;
         }

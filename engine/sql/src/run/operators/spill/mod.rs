@@ -24,7 +24,7 @@ pub(in crate::run) use self::row_store::RowStore;
 use crate::base::{OperatorWork, SortSpace, SqlResult};
 use crate::run::SqlSession;
 
-/// The work of writing or reading one row.
+/// The work units that the meter charges for writing or reading one row.
 const STEPS_PER_ROW: usize = 16;
 
 /// The operator that owns a temporary file.

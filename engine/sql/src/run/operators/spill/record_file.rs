@@ -1,7 +1,7 @@
 //! A temporary file of byte strings, which are appended and then read by their numbers.
 //!
-//! Each record follows its length. Consecutive records form a *block*, the unit of reading, and
-//! memory holds one index entry for each block.
+//! Each record is preceded by its length. Consecutive records form a *block*, which is the unit of
+//! reading. An in-memory index has one entry for each block.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -12,18 +12,20 @@ use crate::base::{SortSpace, SqlResult, sqlstate};
 
 /// Blocks are small, because a lookup by key reads a whole one.
 const BLOCK_BYTES_MIN: usize = 2 << 10;
-/// A block has at least this fraction of the file before it, so the index grows logarithmically.
+/// A block is at least as large as its file offset divided by this. Blocks therefore grow with the
+/// file, and the index grows only logarithmically.
 const BLOCK_GROWTH_DIVISOR: u64 = 1 << 16;
-/// Blocks are written together once they have this size.
+/// Finished blocks are buffered until their total size reaches this, and then written together.
 const WRITE_BYTES: usize = 64 << 10;
-/// A window function reads at several positions of its partition.
+/// Several blocks are cached, because a window function reads at several positions of its
+/// partition.
 const CACHED_BLOCKS_MAX: usize = 6;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 struct BlockEntry {
     offset: u64,
     first_number: usize,
-    /// The leading bytes of the first record.
+    /// The first eight bytes of the block's first record, for finding the block of a key.
     prefix: u64,
 }
 
@@ -40,7 +42,7 @@ pub(super) struct RecordFile {
     /// Created by the first write.
     file: Option<Arc<dyn SpoolFile>>,
     written_bytes: u64,
-    /// The blocks after `written_bytes`.
+    /// The last blocks, which are still buffered. They start at the offset `written_bytes`.
     unwritten: Vec<u8>,
     blocks: Vec<BlockEntry>,
     count: usize,
@@ -171,8 +173,8 @@ impl RecordFile {
     }
 }
 
-/// Returns the first of `numbers` that fails `is_before`, or their end. This is an exponential
-/// search, so it reads few blocks if the result is near the start.
+/// Returns the first of `numbers` for which `is_before` is false, or the end of the range if there
+/// is none. This is an exponential search, so it reads few blocks if the result is near the start.
 pub(in crate::run) fn search_numbers(
     mut numbers: Range<usize>,
     is_before: &dyn Fn(usize) -> SqlResult<bool>,

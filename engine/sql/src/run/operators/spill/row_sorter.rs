@@ -1,5 +1,5 @@
-//! Sorts rows with the [`ExternalSorter`]. A record is the row's sort key, its sequence number,
-//! which makes the sort stable, its packed values, and the length of the key.
+//! Sorts rows with the [`ExternalSorter`]. Each row becomes one record with four parts: its sort
+//! key, a sequence number that makes the sort stable, its packed values, and the length of the key.
 
 use std::cell::{Cell, OnceCell};
 
@@ -12,7 +12,7 @@ use crate::value::collation::sort_key::{KeyOrder, invert_key};
 use crate::value::wire::LocalPacker;
 
 const NUMBER_BYTES: usize = size_of::<usize>();
-/// The records that are merged between two checks for an interrupt.
+/// The number of records that are merged between two checks for a timeout or cancellation.
 const UNINTERRUPTED_RECORDS_MAX: usize = 4_096;
 
 /// Appends a key that orders rows as `ORDER BY` does with these `directions`.
@@ -72,8 +72,8 @@ impl RowSorter {
         self.count
     }
 
-    /// Adds `row`. `write_key` fills an empty buffer with its key, which must not be a proper
-    /// prefix of another.
+    /// Adds `row`. `write_key` writes the row's sort key to an empty buffer. No key may be a proper
+    /// prefix of another, or the bytes that follow it in the record would affect the order.
     pub(in crate::run) fn push(
         &mut self,
         session: &mut SqlSession<'_>,

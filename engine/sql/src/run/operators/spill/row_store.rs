@@ -26,7 +26,7 @@ impl RowFile {
 }
 
 enum StoreContent {
-    /// `bytes` is what the meter counts for the rows.
+    /// `bytes` is the memory that has been charged to the meter for the rows.
     Memory {
         rows: PackedRows,
         bytes: usize,

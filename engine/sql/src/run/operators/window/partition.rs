@@ -1,4 +1,9 @@
-//! Reads the rows of a sorted partition, and its groups of peers, from memory or from row stores.
+//! Gives window functions access to the rows of a sorted partition, whether they are in memory or
+//! in row stores that can spill to disk.
+//!
+//! A *group* is a run of peers: rows with equal sort keys. The *input* of a window call is the list
+//! of values that it needs from one row: the sort keys and frame offsets, the result of `FILTER`,
+//! and the arguments.
 
 use std::borrow::Cow;
 
@@ -9,12 +14,13 @@ use crate::run::operators::spill::RowStore;
 use crate::syntax::window_frame::FrameUnit;
 use crate::value::{SessionZone, SqlValue};
 
-/// The width of a complete input of `call`.
+/// The number of values in an input of `call`, including the arguments.
 pub(super) fn count_input_values(call: &AggregateCall) -> usize {
     call.order.len() + 1 + call.arguments.len()
 }
 
-/// For `RANGE` with an offset, the sort key of `input` in the type of its sum with the offset.
+/// Returns the *range key* of `input`: its `ORDER BY` value, converted to the type that adding the
+/// frame's offset yields. Returns `None` unless the frame is `RANGE` with an offset.
 pub(super) fn find_range_key(
     call: &AggregateCall,
     input: &[SqlValue],

@@ -1,7 +1,9 @@
 //! Runs window functions whose rows have outgrown memory. Each call sorts the rows, and reads one
 //! partition at a time into a [`RowStore`].
 //!
-//! A row consists of the inputs of the remaining calls, the carried values, and the results so far.
+//! A row has three parts: the inputs of the calls that are not computed yet (see `partition.rs`),
+//! the *carried* values, which later operators need, and the results so far. Each call removes its
+//! input from the front and appends its result.
 
 use super::FrameAggregate;
 use super::frame::WindowPartition;
@@ -12,7 +14,8 @@ use crate::run::operators::spill::{RowSorter, RowStore, SortedRows, SpillOwner, 
 use crate::run::{QueryFrame, RowList, RowSink, SqlSession};
 use crate::value::SqlValue;
 
-/// Receives a row with a call's result instead of its input. Returns whether it wants more.
+/// Receives a row from which a call has removed its input, and to which it has appended its result.
+/// Returns whether it wants more rows.
 type WindowSink<'s, 'a> = &'s mut dyn FnMut(&mut SqlSession<'a>, Vec<SqlValue>) -> SqlResult<bool>;
 
 impl<'a> SqlSession<'a> {
@@ -67,6 +70,8 @@ impl<'a> SqlSession<'a> {
         })
     }
 
+    /// Splits the `sorted` rows into partitions, computes `call` for each row, and sends the rows
+    /// to `sink`. Returns whether the sink wants more.
     fn compute_partitions(
         &mut self,
         call: &AggregateCall,

@@ -9,7 +9,7 @@ use crate::value::{RowType, SqlType, SqlValue};
 
 /// Decodes the rows of `COPY FROM`.
 pub struct CopyDecoder {
-    /// Takes the data.
+    /// Receives the raw data, and splits it into rows.
     pub reader: CopyReader,
     /// The row that was read last.
     row: CopyRow,

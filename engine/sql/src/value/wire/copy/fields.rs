@@ -64,7 +64,7 @@ impl CopyFormat {
 }
 
 /// Appends the byte that an escape stands for, and returns the rest. `text` starts after the
-/// backslash. `E''` has the same escapes.
+/// backslash. String literals of the form `E'...'` have the same escapes.
 pub fn unescape<'t>(text: &'t [u8], bytes: &mut Vec<u8>) -> &'t [u8] {
     let Some((&first, rest)) = text.split_first() else {
         bytes.push(b'\\');

@@ -21,7 +21,8 @@ const BINARY_TRAILER: u16 = u16::MAX;
 /// The line that ends the text format.
 const END_MARKER: &[u8] = b"\\.";
 
-/// An option of `COPY`, under its name in the syntax with parentheses.
+/// An option of `COPY`. Its name is the one in `WITH (name value, ...)`, even if the statement used
+/// the older syntax.
 #[derive(Clone, Debug)]
 pub struct CopyOption {
     /// Its name.

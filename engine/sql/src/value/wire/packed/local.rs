@@ -1,5 +1,6 @@
-//! Extends the packed format for the temporary files of a query. Types stay in memory instead of
-//! being written, so each row can be read alone and keeps its exact types.
+//! Extends the packed format, in which nodes exchange values, for the temporary files of a query.
+//! Types are kept in memory and written as indexes, so each row can be read on its own and keeps
+//! its exact types.
 
 use std::sync::Arc;
 
@@ -7,12 +8,14 @@ use super::{ByteReader, ValuePacker, ValueUnpacker, is_same_type, report_invalid
 use crate::base::SqlResult;
 use crate::value::{SqlType, SqlValue, StructuredValue};
 
-/// These tags count down, and those of the peer protocol count up.
+/// The additional tags. They count down from 255, so that they do not collide with those of the
+/// peer protocol, which count up.
 mod local_tag {
     pub(super) const REAL: u8 = 255;
     pub(super) const FLOAT: u8 = 254;
     pub(super) const ARRAY: u8 = 253;
-    /// The position of an enum, row or structured type, and then the parts of the value.
+    /// An enum, row or structured value. The index of its type in `LocalPacker::types` follows, and
+    /// then the parts of the value.
     pub(super) const TYPED: u8 = 252;
 }
 

@@ -1,7 +1,13 @@
-//! Applies the hidden steps of large transactions, and their commits.
+//! Applies the *hidden steps* by which a large transaction writes its rows before it commits, and
+//! applies their rollback or commit. `decide/hidden.rs` produces them.
 //!
-//! A hidden step is the first command of its run, and no other command of that run touches its
-//! collection. It can therefore read the store directly.
+//! The first step *marks* a collection: until the transaction ends, everyone else reads it at the
+//! revision before the mark. Each write step stores an undo record. The commit turns the mark into
+//! a *committed range* of revisions (see `catalog/marks.rs`).
+//!
+//! A *run* is a sequence of log entries that is applied as one atomic batch. A hidden step is the
+//! first command of its run, and no other command of that run touches its collection. The step can
+//! therefore read the store directly, without looking at the run's unwritten changes.
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_step::Action;
@@ -89,8 +95,12 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
-    /// Rollbacks and garbage collection find former index entries through the events of their
-    /// revision, whichever row those are about. So each event gets an equal share.
+    /// Applies one step of `TRUNCATE`: deletes the consecutive rows and the consecutive index
+    /// entries that `clear` names. The entries need not belong to those rows.
+    ///
+    /// Rollbacks and garbage collection find deleted index entries through the change events of
+    /// their revision, no matter which row an event is about. The entries are therefore divided
+    /// evenly among the events of the deleted rows.
     fn clear(
         &mut self,
         raw: &dyn KvSnapshot,
@@ -103,7 +113,8 @@ impl EffectWriter<'_> {
         let end = keys::collection_end(collection);
         let mut first_entry = keys::collection_prefix(collection);
         first_entry.extend_from_slice(&clear.first_entry);
-        // Without a first entry, the scan would seek past the tombstones of all earlier steps.
+        // Skip the scan if there are no entries to delete. It would start at the beginning of the
+        // collection, and step over the tombstones of all earlier steps.
         let mut entries: Box<dyn KvScan + '_> = if clear.entry_count == 0 {
             Box::new(EmptyScan)
         } else {
@@ -161,6 +172,7 @@ impl EffectWriter<'_> {
         self.record_undo(raw, collection, added_index_keys)
     }
 
+    /// Undoes the latest write step of `collection`, or removes its mark if no write step is left.
     fn revert(&mut self, raw: &dyn KvSnapshot, collection: u32) -> Result<(), Error> {
         let mut marks = self.get_marks(collection)?;
         let mark = marks.open.as_mut().ok_or_else(|| unmarked_error(collection))?;
@@ -181,7 +193,9 @@ impl EffectWriter<'_> {
         self.undo_writes(raw, collection, undo)
     }
 
-    /// Deletions come first, because a key that the step wrote may also have an earlier value.
+    /// Restores the rows, index entries and counters that one write step has changed, and deletes
+    /// its change events. The step's keys are deleted before the earlier values are restored,
+    /// because a key can be in both sets.
     fn undo_writes(
         &mut self,
         raw: &dyn KvSnapshot,
@@ -221,8 +235,9 @@ impl EffectWriter<'_> {
         self.restore_from_history(raw, INDEX, entries, undo.revision - 1)
     }
 
-    /// Deletes `former_keys` from the history of `cf`, and moves back those that were current at
-    /// `revision`. Key order lets neighbors share their lookups and insertions.
+    /// Deletes `former_keys` from the history of `cf`, and moves the versions that were current at
+    /// `revision` back to `cf`. The keys are sorted first, because neighboring keys are cheaper to
+    /// look up and insert.
     fn restore_from_history(
         &mut self,
         raw: &dyn KvSnapshot,
@@ -250,13 +265,16 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
+    /// Makes the hidden writes of `collection` visible, by turning its mark into a committed range.
+    /// The undo records are deleted.
     pub(super) fn commit_hidden(&mut self, collection: u32) -> Result<(), Error> {
         let mut marks = self.get_marks(collection)?;
         let mark = marks.open.take().ok_or_else(|| unmarked_error(collection))?;
         for ordinal in 0..mark.writes {
             self.batch.delete(META, keys::hidden_undo(collection, ordinal));
         }
-        // This also lists the collection as changed, so that subscribers look for its events.
+        // Loading the counts also lists the collection as changed, so that change feed subscribers
+        // look for its events.
         let written = self.load_counts(collection)?.history_bytes_written;
         let find_saved = |key: &[u8]| {
             mark.counters.iter().find(|counter| counter.key == key).map(|it| it.value.to_vec())
@@ -264,6 +282,8 @@ impl EffectWriter<'_> {
         let saved = collection_counts(&|key| Ok(find_saved(key)), collection)?;
         let commit = self.meta.revision;
         let (last_commit, last_bytes) = self.revealed;
+        // Add up the history bytes of the collections that this transaction commits, so that their
+        // positions in the change feed do not overlap.
         let preceding_bytes = if last_commit == commit { last_bytes } else { 0 };
         self.revealed =
             (commit, preceding_bytes + written.saturating_sub(saved.history_bytes_written));
@@ -275,8 +295,8 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
-    /// Keeps inconsistent indexes of a marked collection until its commit, because they may not be
-    /// in the catalog yet.
+    /// Records in the collection's mark that these `indexes` are inconsistent. They are flagged at
+    /// the commit, because a new index is not in the catalog before then.
     pub(super) fn remember_inconsistent_indexes(
         &mut self,
         collection: u32,
@@ -325,7 +345,7 @@ impl EffectWriter<'_> {
         }
     }
 
-    /// Stores a change that the in-memory catalog must load.
+    /// Stores `marks`, and raises their version so that the in-memory catalog reloads them.
     fn publish_marks(&mut self, collection: u32, marks: &CollectionMarks) {
         self.put_marks(collection, marks);
         self.meta.marks_version += 1;

@@ -1,7 +1,8 @@
 //! Carries a batch that is too large for one log entry as consecutive *parts*.
 //!
-//! The state stores each part until the last one applies the whole batch, so snapshots, backups and
-//! restarts can fall between parts. Any batch that takes effect deletes the stored parts.
+//! Each part is kept in the replicated state until the last one arrives and the whole batch is
+//! applied. A snapshot, backup or restart can therefore happen between two parts. Any batch that
+//! takes effect deletes the stored parts.
 
 use aerodb_proto::{Batch, BatchPart, StateMeta, StoredParts};
 use bytes::Bytes;
@@ -15,7 +16,8 @@ use crate::storage::state::keys;
 /// Divides `encoded`, the encoding of `batch`, into log entries that each carry up to
 /// `part_bytes_max` of it. See [`BatchPart::batch_id`] for `batch_id`.
 ///
-/// The parts have similar sizes, because a tiny last part would be applied on the consensus thread.
+/// The parts have similar sizes. A tiny last part would look cheap enough to apply on the consensus
+/// thread, although it applies the whole batch.
 pub fn split_batch(
     batch: &Batch,
     encoded: Bytes,
@@ -45,7 +47,8 @@ fn is_in_sequence(meta: &StateMeta, part: &BatchPart) -> bool {
         || meta.stored_parts == Some(StoredParts { batch_id: part.batch_id, count: part.position })
 }
 
-/// The batch that `part` completes, if any. Its entry must match the term and `seq`.
+/// Returns the whole batch if `part` is its last part and all others are stored. The caller must
+/// have checked that the part's log entry has the expected term and `seq`.
 pub(crate) fn join_parts(
     meta: &StateMeta,
     part: &BatchPart,
@@ -68,7 +71,8 @@ pub(crate) fn join_parts(
 }
 
 impl EffectWriter<'_> {
-    /// Stores a part that completes no batch. It is void if an earlier part is missing.
+    /// Stores a part that does not complete a batch. If an earlier part is missing, the entry is
+    /// void and changes nothing.
     pub(super) fn store_part(&mut self, part: &BatchPart) -> ApplyResult {
         if !is_in_sequence(&self.meta, part) {
             return ApplyResult::Void;

@@ -12,7 +12,8 @@ pub(crate) fn needs_escapes(text: &[u8]) -> bool {
     text.iter().fold(false, |any, byte| any | is_escaped(*byte))
 }
 
-/// The character after the backslash, unless the escaped `byte` needs the form `\u0000`.
+/// Returns the character after the backslash in a short escape such as `\n`, or `None` if `byte`
+/// needs the long form `\u00XX`.
 fn find_short_escape(byte: u8) -> Option<u8> {
     match byte {
         b'"' | b'\\' => Some(byte),

@@ -4,12 +4,14 @@ use bytes::{Bytes, BytesMut};
 
 /// The size of a shared allocation.
 const CHUNK_BYTES: usize = 8 << 10;
-/// This many strings get their own allocations first, which is cheaper for a small write.
+/// The number of strings that get their own allocations before sharing begins. That is cheaper for
+/// a small write, which would not fill a chunk.
 const UNSHARED_COUNT: usize = 8;
 /// The initial capacity for a string under construction.
 const SCRATCH_BYTES: usize = 128;
 
-/// Allocates strings that are freed at about the same time. Each keeps its whole chunk alive.
+/// Allocates byte strings from shared chunks. Use it for strings that are freed at about the same
+/// time, because each keeps its whole chunk alive.
 #[derive(Default)]
 pub(crate) struct SharedBytes {
     count: usize,

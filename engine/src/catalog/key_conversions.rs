@@ -1,8 +1,10 @@
 //! Converts indexes to their best key encoding, after an upgrade or a change of column types.
 //!
-//! A *conversion* is a [replacement](super::index_replacements) that no user waits for. Its
-//! original serves queries and enforces constraints meanwhile, so it can be discarded at any time.
-//! The leader starts the conversions of a table with one command, and swaps them in with another.
+//! A *conversion* is a background rebuild of an index with other keys. It is a kind of
+//! [replacement](super::index_replacements) that no user waits for. The original index keeps
+//! serving queries and enforcing constraints, so a conversion can be discarded at any time. The
+//! leader starts the conversions of a table with one command, and swaps them in for the originals
+//! with another.
 
 use aerodb_proto::{Collection, Index, IndexState};
 
@@ -15,7 +17,8 @@ fn is_complete(index: &Index) -> bool {
 /// The indexes that need a conversion, and have no replacement of any kind.
 pub(super) fn list_outdated(collection: &Collection) -> impl Iterator<Item = &Index> {
     collection.indexes.iter().filter(move |index| {
-        // Reads of earlier revisions cannot use a converted index, so they need full scans.
+        // Do not convert if full scans are forbidden. Reads of earlier revisions cannot use a
+        // converted index, so they would need one.
         !collection.full_scans_forbidden
             && index.replaces == 0
             && is_complete(index)
@@ -30,9 +33,9 @@ pub(crate) fn is_due(collection: &Collection) -> bool {
         || list_outdated(collection).next().is_some()
 }
 
-/// Swaps in the finished conversions, and starts the missing ones at `revision`. Returns the IDs
-/// of the replaced indexes. The leader's own queries read the state at `applied_revision`, so a
-/// conversion must be ready there.
+/// Replaces indexes with their finished conversions, and starts the missing conversions at
+/// `revision`. Returns the IDs of the replaced indexes. A conversion counts as finished only if it
+/// was ready at `applied_revision`, because the leader's own queries read that state.
 pub(crate) fn advance(
     collection: &mut Collection,
     applied_revision: u64,
@@ -63,7 +66,7 @@ pub(crate) fn advance(
             replaces: original.id,
             is_conversion: true,
             key_encoding: choose_encoding(collection, &original),
-            // The `ON DELETE` action must run only once.
+            // Only the original keeps the foreign key, so that `ON DELETE` does not run twice.
             reference: None,
             ..original
         };
@@ -90,8 +93,8 @@ pub(super) fn drop_obsolete(collection: &mut Collection) -> Vec<u32> {
     collection.indexes.extract_if(.., is_obsolete).map(|index| index.id).collect()
 }
 
-/// Whether a change of a collection's record only advances its conversions. Replicas store the
-/// result, so a change of this rule needs a feature level.
+/// Whether a change of a collection's record only starts, advances or finishes conversions.
+/// Replicas store state that depends on the result, so changing this rule needs a feature level.
 pub(crate) fn is_conversion_step(before: &Collection, after: &Collection) -> bool {
     before.indexes.iter().chain(&after.indexes).any(|index| index.is_conversion)
         && has_same_definition(before, after)

@@ -1,4 +1,6 @@
-//! Chooses the key encoding of an index from the column types of its SQL table.
+//! Chooses the key encoding of an index from the column types of its SQL table. The encoding gives
+//! each indexed field, and the row ID, a *form*: either the plain one, or a compact one for UUIDs,
+//! integers or timestamps.
 
 use aerodb_proto::{Collection, FEATURE_LEVEL_11, Index, KeyEncoding, KeyForm};
 
@@ -8,7 +10,8 @@ use crate::document::index::{KeyFunction, split_key_functions};
 
 /// The best encoding for `index`, or `None` for plain keys.
 pub(super) fn choose_encoding(collection: &Collection, index: &Index) -> Option<KeyEncoding> {
-    // Search and TTL indexes have their own readers.
+    // Search indexes, which have no fields, and TTL indexes keep plain keys, because separate code
+    // reads them.
     if collection.sql_table.is_none() || index.fields.is_empty() || index.ttl_seconds.is_some() {
         return None;
     }
@@ -46,7 +49,8 @@ fn choose_form(collection: &Collection, index: &Index, field: &str) -> Option<Ke
                 || reference.is_some_and(|it| it.integer_ids);
             Some(if holds_ids { KeyForm::IntegerId } else { KeyForm::Integer })
         }
-        // IDs spell timestamps differently.
+        // A timestamp has a different string format in a row ID, so primary and foreign keys of
+        // that type stay plain.
         _ if field == ID_FIELD || reference.is_some() => None,
         _ if index.date_time_fields.iter().any(|it| it == field) => Some(KeyForm::TimestampTz),
         "timestamp" | "timestamp without time zone" => Some(KeyForm::Timestamp),

@@ -1,8 +1,11 @@
-//! The revisions of each collection that readers must not see.
+//! Tracks the revisions of each collection that readers must not see.
 //!
 //! A restore or a large transaction *marks* a collection and then changes it over several
-//! revisions. Those are *unsettled*: they hold a part of the change. A restore's mark is stored in
-//! the collection's record. A transaction's mark has its own record, so it is no catalog change.
+//! revisions. Those revisions are *unsettled*: they hold only a part of the change, so readers use
+//! the revision before the mark instead.
+//!
+//! A restore's mark is stored in the collection's catalog record. A transaction's mark has a
+//! separate record, because a catalog change would abort concurrent transactions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +69,8 @@ impl RevisionMarks {
     /// Turns a transaction's mark into a committed range.
     pub(crate) fn commit(&mut self, collection: u32, commit_revision: u64) {
         if let Some(before) = self.open.remove(&collection) {
-            // Decide does not read the feed, so it needs no positions.
+            // `preceding_bytes` only positions events in the change feed. This method is for the
+            // leader's decide task, which does not read the feed.
             let range = CommittedRange { before, commit: commit_revision, preceding_bytes: 0 };
             self.committed.entry(collection).or_default().push(range);
         }
@@ -113,7 +117,8 @@ impl RevisionMarks {
         Arc::new(RoutedSnapshot { base: raw, routes })
     }
 
-    /// Ignores the marks of open transactions, whose writes [`Self::hide`] removes.
+    /// Returns `revision`, or the revision before the mark if it is unsettled. This ignores the
+    /// marks of open transactions, whose writes [`Self::hide`] removes.
     #[inline]
     pub(super) fn settled_revision(&self, collection: u32, revision: u64) -> u64 {
         if let Some(ranges) = self.committed.get(&collection)

@@ -1,7 +1,9 @@
 //! Maps the revisions within a large transaction to those that readers observe.
 //!
-//! Its rows, events and column changes are stored with the revisions of its hidden steps, but take
-//! effect at its commit. Other readers pass through those revisions without seeing any of them.
+//! A large transaction writes in *hidden steps*, each with its own revision (see
+//! `decide/hidden.rs`). Its rows, events and column changes are stored with those revisions, but
+//! take effect only at its commit. A *committed range* spans the revisions from before its first
+//! step to its commit, and other readers see none of its changes within that range.
 
 use super::Catalog;
 use super::marks::CommittedRange;
@@ -23,20 +25,21 @@ impl Catalog {
         self.find_committed_range(collection, revision).map_or(revision, |range| range.commit)
     }
 
-    /// Whether the revision `expected` of a precondition names the version that is stored with
-    /// `revision`. Clients send either the document's revision or that of their write's response.
+    /// Whether the revision `expected` of a precondition refers to the version that is stored with
+    /// `revision`. Clients send either the document's own revision or the one in their write's
+    /// response, which for a large transaction is that of the commit.
     pub fn names_version(&self, collection: u32, expected: u64, revision: u64) -> bool {
         expected == revision || expected == self.commit_revision(collection, revision)
     }
 
-    /// Whether one transaction both wrote a version at `from` and replaced it at `to`, so that no
-    /// other has seen it.
+    /// Whether the same transaction wrote a version at revision `from` and replaced it at `to`, so
+    /// that no other transaction has seen it.
     pub(crate) fn is_intermediate_version(&self, collection: u32, from: u64, to: u64) -> bool {
         self.find_committed_range(collection, from).is_some_and(|range| to < range.commit)
     }
 
     /// Returns `revision` or, if it is within an open or committed transaction, the revision before
-    /// its mark. The result names the same rows however that transaction ends.
+    /// its mark. The result refers to the same rows whether that transaction commits or rolls back.
     pub(crate) fn stable_revision(&self, collection: u32, revision: u64) -> u64 {
         match self.find_committed_range(collection, revision) {
             Some(range) => range.before,
@@ -44,8 +47,10 @@ impl Catalog {
         }
     }
 
-    /// The commit revisions of the ranges that nothing can read within: the `watermark` has passed
-    /// them, and none of the `pins`, which are stable revisions, can be from inside them.
+    /// Returns the commit revisions of the ranges that can be forgotten, because no read can fall
+    /// within them any more. The history `watermark` must have reached the commit, and no pinned
+    /// revision may come from inside the range. The `pins` are results of `stable_revision`, so
+    /// such a pin equals the range's `before`.
     pub(crate) fn list_expired_ranges(
         &self,
         collection: u32,

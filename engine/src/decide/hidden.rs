@@ -1,6 +1,9 @@
 //! Decides the *hidden steps* by which a large transaction moves its rows to the log before it
 //! commits. "Hidden writes" in `docs/design/replication.md` has the rules.
 //!
+//! A step is a log entry that changes one table, usually by writing a batch of rows. The first step
+//! *marks* the table: until the commit, others read it as it was before.
+//!
 //! 1. The transaction's overlay marks its largest tables (`overlay/own_marks.rs`), and turns their
 //!    rows into steps (`overlay/spill.rs`).
 //! 2. The steps wait in a queue (`locks/hidden_steps.rs`). The statement continues until it needs
@@ -27,9 +30,10 @@ use crate::storage::error::Error;
 use crate::storage::state::record::{DocumentRecord, RecordView};
 use crate::storage::state::{self, DOC, keys};
 
-/// A detached run or a transaction whose effects are larger uses steps.
+/// A detached run or a transaction uses steps if its effects exceed this size.
 pub(super) const ENTRY_BYTES_MAX: usize = 4 << 20;
-/// With fewer bytes of documents, a write is assumed to fit an entry together with its indexes.
+/// A write with fewer bytes of documents is not measured: it is assumed to fit into one log entry
+/// together with its index entries.
 pub(super) const MEASURED_BYTES_MIN: usize = 256 << 10;
 /// A step ends once it has this size. Other writes wait while one is applied.
 pub(super) const STEP_BYTES: usize = 512 << 10;
@@ -51,17 +55,20 @@ pub(super) enum StepAction {
         size: TransactionSize,
         indexes: StepIndexes,
     },
+    /// Deletes consecutive rows and index entries for `TRUNCATE`.
     Clear(HiddenClear, TransactionSize),
     RevertWrite,
     RevertMark,
 }
 
-/// The state of the index changes in a step.
+/// Whether the index changes of a step must be computed again once it has its revision and time.
 pub(super) enum StepIndexes {
+    /// They depend on neither, so they are used as they are.
     Final,
     /// They depend on the step's revision or time.
     Provisional,
-    /// Likewise, in a collection that only this catalog of the transaction defines correctly.
+    /// They depend on the step's revision or time, and the transaction has redefined the
+    /// collection, so they must be computed with this catalog of the transaction.
     Redefined(Arc<Catalog>),
 }
 
@@ -69,22 +76,23 @@ pub(super) enum StepIndexes {
 pub(super) enum TransactionSize {
     /// One log entry could hold it, so it may use the disk space of ordinary writes.
     WithinLargeWrite,
+    /// It is larger, so its steps are refused when disk space is low.
     BeyondLargeWrite,
 }
 
 /// Whether the disk can take more hidden writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskSpace {
-    /// It can.
+    /// There is enough free space.
     Sufficient,
-    /// The rest is needed for ordinary writes and for rollbacks.
+    /// The remaining space is reserved for ordinary writes and for rollbacks.
     Low,
 }
 
 /// How hidden steps follow each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StepPacing {
-    /// One is in flight, so other requests wait for at most one.
+    /// Only one step is in flight at a time, so other requests wait for at most one.
     #[default]
     Sequential,
     /// A step can be decided and replicated while the previous one is applied.
@@ -130,7 +138,9 @@ fn stamp_rows(
 }
 
 impl Decider {
-    /// Schedules the rollback of all marks, because their transactions ended with the last epoch.
+    /// Schedules the rollback of all stored marks when a leader starts to decide. Their
+    /// transactions ended with the previous *epoch*, the period in which one leader decides
+    /// commands.
     pub(super) fn revert_abandoned_marks(&self) -> Result<(), Error> {
         if crate::planted!("abandoned-mark-kept") {
             return Ok(());
@@ -208,8 +218,11 @@ impl Decider {
         Ok(())
     }
 
-    /// Refuses a step unless each row replaces the stored version. Locks should ensure that, but a
-    /// mistake would stop every node. Only the previous step may be missing from the store.
+    /// Refuses a step unless the version that each row expects to replace is the stored one. Locks
+    /// should ensure that, but a mismatch during apply would stop every node.
+    ///
+    /// The previous step may not be applied yet, so the two must not share a row. All earlier steps
+    /// are in the store.
     fn check_hidden_writes(&self, collection: u32, effects: &[Effect]) -> Result<(), DecideError> {
         let replaced = effects.iter().filter_map(|effect| match effect.kind.as_ref()? {
             Kind::PutDoc(it) => Some((&it.id[..], it.previous_revision)),
@@ -233,7 +246,8 @@ impl Decider {
         let mut uncached: Vec<&[u8]> = Vec::with_capacity(keys.len());
         let mut revisions: Vec<u64> = Vec::with_capacity(keys.len());
         for (key, (_, expected)) in keys.into_iter().zip(replaced) {
-            // Apply also takes the replaced versions from the cache.
+            // A cached version is sufficient, because apply also reads replaced versions from
+            // there.
             if expected != 0
                 && let Some(cached) = current.document_cache.get(key)
                 && RecordView::parse(&cached).map_err(Error::from)?.revision == expected
@@ -290,7 +304,8 @@ impl Decider {
                 put.indexes = changes.indexes;
                 continue;
             }
-            // Only the transaction knows which rows have entries in its new indexes.
+            // Replace only the changes of indexes that contain a revision or time. The others must
+            // stay, because only the transaction knows which rows have entries in its new indexes.
             let all = overlay.catalog().indexes(collection);
             let is_stamped =
                 |id: u32| all.iter().any(|it| it.definition.id == id && has_stamps(it));
@@ -301,7 +316,8 @@ impl Decider {
         Ok(())
     }
 
-    /// Follows the changes that an accepted command makes to the committed ranges.
+    /// Updates the leader's in-memory marks when an accepted command commits hidden writes or
+    /// forgets a committed range.
     pub(super) fn record_ranges(&mut self, effects: &[Effect], revision: u64) {
         for effect in effects {
             match &effect.kind {

@@ -1,4 +1,5 @@
-//! Hidden steps are invisible until their commit, and a revert restores the state exactly.
+//! Tests that hidden steps are invisible until their commit, and that a revert restores the state
+//! exactly. `apply/hidden.rs` defines steps, marks and runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ struct IndexedRowVersion {
     entry: Bytes,
 }
 
-/// Writes a log by hand, and applies each entry as its own run.
+/// Builds log entries directly, without a leader, and applies each one in a separate run.
 struct HiddenLogWriter {
     node: TestEngine,
     log: Vec<ApplyEntry>,
@@ -132,7 +133,8 @@ impl HiddenLogWriter {
         self.step(Action::Write(proto::HiddenWrites { effects: to_effects(kinds) }));
     }
 
-    /// All data and the collection's counters. Checks that all ways to read them agree.
+    /// Returns all stored data and the collection's counters. Also checks that forward scans,
+    /// reverse scans and point lookups agree.
     fn dump(&self, snapshot: &dyn KvSnapshot) -> Pairs {
         let mut all = Vec::new();
         for cf in [DOC, INDEX, CHANGE, HISTORY, INDEX_HISTORY] {
@@ -162,7 +164,8 @@ impl HiddenLogWriter {
         self.dump(&*self.node.engine().current().store.snapshot())
     }
 
-    /// Also reads each document through the document cache.
+    /// Checks that `view` contains exactly `expected`, also when each document is read through the
+    /// document cache.
     fn check_view(&self, view: &crate::StateView, expected: &Pairs) {
         assert_eq!(&self.dump(view.storage().0), expected);
         for id in IDS {

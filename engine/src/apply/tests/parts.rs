@@ -20,8 +20,8 @@ fn apply_parts(leader: &mut TestLeader, parts: &[Bytes], order: &[usize]) -> Vec
     leader.apply()
 }
 
-/// Checks that the entries from position `first` on leave the same state as `whole` alone, with any
-/// boundaries of runs and any restarts.
+/// Checks that the log entries from position `first` on produce the same state as the unsplit batch
+/// `whole`, also if the node restarts after any of them.
 #[track_caller]
 fn check_equivalent(leader: &TestLeader, first: usize, whole: Bytes) {
     let mut log = leader.log.clone();

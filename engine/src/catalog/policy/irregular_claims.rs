@@ -1,10 +1,11 @@
-//! The policies of callers whose claims differ from those of an AeroDB access token.
+//! Chooses the policies for a caller with *irregular* JWT claims: claims that differ from those of
+//! an AeroDB access token.
 //!
-//! The filters that SQL policies are translated into rely on these facts: a user's `sub` is a
-//! canonical UUID, the `role` claim is the caller's role, the other standard claims have their
-//! usual types, and `anon` has no claim but `role`. Neither `SET ROLE` nor a third-party issuer
-//! guarantees them. If a table's policies read a claim for which they do not hold, the original SQL
-//! conditions replace the filters.
+//! SQL policies are normally translated into document filters. The translation assumes that a
+//! user's `sub` is a canonical UUID, the `role` claim is the caller's role, the other standard
+//! claims have their usual types, and `anon` has no claim but `role`. Neither `SET ROLE` nor a
+//! third-party issuer guarantees that. If a table's policies read a claim that breaks an
+//! assumption, the original SQL conditions are evaluated instead of the filters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,14 +41,17 @@ enum ClaimRead {
 #[derive(Debug)]
 pub(super) struct ClaimReads {
     all: BTreeSet<ClaimRead>,
-    /// Whether only a filter can evaluate one of them. Released versions accepted mistyped
-    /// conditions, such as `uuid_column = auth.jwt() ->> 'sub'`.
+    /// Whether one of the conditions fails to bind as SQL, so that only its filter can evaluate it.
+    /// Released versions accepted mistyped conditions, such as
+    /// `uuid_column = auth.jwt() ->> 'sub'`.
     needs_filters: bool,
 }
 
-/// The reads that filters can get wrong for `user`, who is the caller `who`.
+/// Lists the ways of reading the claims for which a filter could give another result than SQL.
+/// `user` is the user of the caller `who`.
 fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool) -> Vec<ClaimRead> {
     let mut reads = Vec::new();
+    // Only AeroDB's own access tokens have a session, and their claims are regular.
     if !user.session_id.is_empty() {
         return reads;
     }
@@ -71,7 +75,8 @@ fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool)
     match SqlValue::parse(&user.id, &SqlType::Uuid).map(|id| id.to_string()) {
         Ok(id) if id == user.id => {}
         Err(_) if !user.id.is_empty() => {
-            // Without `postgres_rules`, filters compare a third party's other IDs as strings.
+            // The ID is not a UUID, so `auth.uid()` fails in SQL. Without `postgres_rules`, a
+            // third-party ID keeps the filters, which compare it as a string.
             let is_strict = checks_types || user.assumed.is_some();
             reads.extend(is_strict.then_some(ClaimRead::UserId));
         }
@@ -94,7 +99,8 @@ fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool)
 }
 
 impl ClaimReads {
-    /// The reads of the policies of `role` on `collection`, and on the tables that they query.
+    /// Finds how the policies of `role` on `collection` read the claims, including the policies of
+    /// the tables that they query.
     fn trace(schema: &SqlSchema, role: &OwnerRole, collection: &Collection) -> Self {
         let grants = role.stored.grants.iter().filter(|grant| grant.collection == collection.name);
         let mut pending: Vec<&String> = grants.flat_map(|it| [&it.using, &it.check]).collect();
@@ -145,8 +151,9 @@ impl Catalog {
         let role = self.compile_sql().load_role(&user.role).ok()?;
         let trace = || Arc::new(ClaimReads::trace(self.sql(), &role, collection));
         let reads = role.claim_reads.lock().entry(id).or_insert_with(trace).clone();
-        // A user without an ID would pass the filter of `auth.uid() is not null`, and so gets the
-        // error of a mistyped condition.
+        // Mistyped conditions keep their filters, except for a user without an ID, who would
+        // wrongly pass the filter for `auth.uid() is not null`. That user gets the SQL conditions,
+        // and so their type error.
         let keeps_filters = reads.needs_filters && (!user.id.is_empty() || user.is_assumed_anon());
         if keeps_filters || !irregular.iter().any(|read| reads.all.contains(read)) {
             return Some(stored.clone());
@@ -165,7 +172,8 @@ impl Catalog {
 }
 
 impl CollectionPolicies {
-    /// Replaces the `translated` policies with the SQL conditions of `role`. Native policies stay.
+    /// Replaces the `translated` policies with the SQL conditions of `role`. Native policies, which
+    /// were not defined in SQL, are kept.
     fn replace_translated(
         &self,
         translated: &[Policy],
@@ -178,14 +186,16 @@ impl CollectionPolicies {
         let has_native_grant =
             self.all.iter().any(|it| !it.definition.restrictive && !is_translated(it));
         let mut all = self.all.clone();
-        // A restrictive filter stays if it must limit a native policy, or if it closes the table.
+        // Keep a translated restrictive policy if it must limit a permissive native policy, or if
+        // it denies all access to the table.
         all.retain(|it| {
             let is_needed = has_native_grant || it.definition.using[..] == *NO_DOCUMENTS;
             !is_translated(it) || (it.definition.restrictive && is_needed)
         });
         let conditions = role.load_policies(collection);
         for (operation, _) in OPERATIONS {
-            // The translation can deny an operation for reasons that the conditions do not show.
+            // Add the conditions only if a translated policy permits the operation, because the
+            // translation can deny it for reasons that the conditions do not show.
             let is_open = self.all.iter().any(|it| {
                 !it.definition.restrictive && it.applies_to(operation, who) && is_translated(it)
             });
@@ -194,6 +204,7 @@ impl CollectionPolicies {
                 all.extend(own.cloned());
             }
         }
+        // Require that an updated row still passes the `SELECT` condition.
         if !has_native_grant
             && let Some(read) = role.find_grant(&collection.name, AccessOperation::Select)
         {

@@ -1,7 +1,9 @@
-//! Shows from the typed values of a SQL row that it satisfies the table's JSON Schema.
+//! A fast path for JSON Schema validation, which checks the typed values of a SQL row instead of
+//! its JSON.
 //!
-//! The schema that DDL derives only restates the columns' types, so a typed row satisfies it
-//! without the validator. That runs only under a stricter schema, or to describe a violation.
+//! The schema that DDL *derives* for a table only restates the column types, so a typed row nearly
+//! always satisfies it. The full validator runs only if the schema is stricter or this check is
+//! inconclusive, and it also describes any violation.
 
 use std::collections::BTreeSet;
 
@@ -69,7 +71,8 @@ impl ValueRule {
         })
     }
 
-    /// Whether the plain stored form of `value` is certain to be valid. Infinity has none.
+    /// Whether `value` is certain to be valid when it is stored as plain JSON. Infinite floats need
+    /// no check, because they cannot be stored.
     fn admits(&self, value: &SqlValue) -> bool {
         match (self, value) {
             (Self::Any, _)
@@ -116,8 +119,8 @@ impl ColumnRules {
         rules.collect::<Option<_>>().map(Self)
     }
 
-    /// Whether the document that stores `values` is certain to be valid. The integer IDs in the
-    /// fields `numbers` are validated as numbers.
+    /// Whether the document that stores `values` is certain to be valid. Integer IDs are stored as
+    /// strings, but those in the fields that `numbers` lists are validated as numbers.
     pub(super) fn admits(
         &self,
         table: &MappedTable,
@@ -145,7 +148,8 @@ impl ColumnRules {
                 _ => false,
             }
         });
-        // A rule for a field that is no column may apply to a value that the old row has left.
+        // Every rule must have matched a column. A rule for any other field could apply to a value
+        // that is kept from the old row, and which `values` does not include.
         admitted.count() == self.0.len()
     }
 }

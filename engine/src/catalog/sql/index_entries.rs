@@ -7,8 +7,9 @@ use crate::document::index::{CompiledIndex, EntryRole, TypedKey};
 use crate::document::sql_values::StoredForm;
 
 impl MappedTable {
-    /// [`CompiledIndex::encode_typed_entry`] for a row that is about to be stored. An earlier JSON
-    /// row can spell the same `values` differently, and then has another entry.
+    /// Appends the index entry of a row that is about to be stored, as
+    /// [`CompiledIndex::encode_typed_entry`] does. Do not use it for existing rows: an older JSON
+    /// row can format the same `values` differently, and then has a different entry.
     pub(crate) fn encode_index_entry(
         &self,
         index: &CompiledIndex,
@@ -32,7 +33,7 @@ impl MappedTable {
             (StoredForm::IntegerId, SqlValue::Int(number)) => TypedKey::IntegerId(*number),
             (StoredForm::Plain, SqlValue::Timestamp(micros)) => TypedKey::Timestamp(*micros),
             (StoredForm::Plain, SqlValue::TimestampTz(micros)) => TypedKey::TimestampTz(*micros),
-            // Equal decimal IDs can differ in their trailing zeros.
+            // Use the general path, because equal decimal IDs can differ in their trailing zeros.
             (StoredForm::TextId, SqlValue::Numeric(_)) => return None,
             _ => TypedKey::Stored(self.write_column(at, value).ok()?),
         })

@@ -1,4 +1,5 @@
-//! Compiles what limits login roles and their code.
+//! Converts the stored access rules of login roles (their grants, owned objects and sequence
+//! privileges) to the `LoginCatalog` that the SQL interpreter enforces.
 
 use std::sync::Arc;
 

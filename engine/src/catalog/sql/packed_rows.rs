@@ -1,5 +1,8 @@
-//! Converts between SQL rows and packed rows. The results equal those of `rows.rs`, which converts
-//! through JSON, and which handles the unusual rows and reports their errors.
+//! Converts directly between SQL values and *packed rows*, the binary storage format in which each
+//! field is a *cell* (see `storage/state/packed_row.rs`).
+//!
+//! This is a fast path. Its results equal those of `rows.rs`, which converts through JSON. Unusual
+//! rows fall back to that module, which also reports their errors.
 
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
@@ -16,9 +19,11 @@ use crate::storage::state::body::{BodyView, PackedView, RecordBody};
 use crate::storage::state::packed_row::{PackedRow, RowPacker};
 use crate::storage::state::row_cell::{CELL_DAYS, CELL_MICROS, RowCell, write_decimal};
 
-/// The fixed cost of a row covers stored values up to this size.
+/// Decoding a value of up to this size is not charged separately, because the fixed cost of a row
+/// covers it.
 const PREPAID_VALUE_BYTES_MAX: usize = 64;
-/// With more decimal places, the JSON of a small float has an exponent.
+/// The most decimal places that the fast path for decimals handles. With more, the JSON of a small
+/// float has an exponent.
 const PLAIN_SCALE_MAX: i64 = 4;
 
 impl MappedTable {
@@ -26,7 +31,8 @@ impl MappedTable {
         self.kind == TableKind::Collection && !self.table.definition.is_schemaless
     }
 
-    /// The column that is stored in the field `name`. It is probably at `expected` or soon after.
+    /// Returns the position of the column that is stored in the field `name`. The search starts at
+    /// `expected`, because fields are usually in column order.
     pub(crate) fn find_stored_column(&self, name: &[u8], expected: usize) -> Option<usize> {
         let columns = &self.columns;
         let expected = expected.min(columns.len());
@@ -62,7 +68,8 @@ impl MappedTable {
         let columns = &self.columns;
         let mut packer = RowPacker::new(id.as_bytes(), columns.len(), string_bytes);
 
-        // The old fields keep their order. It includes all columns before `first_missing`.
+        // Write the fields of the old row first, in their existing order. All columns before
+        // `first_missing` are known to be among them, so the second loop can start there.
         let mut first_missing = 0;
         for (slot, (name, cell)) in old.iter().flat_map(|old| old.fields()).enumerate() {
             let Some(at) = self.find_stored_column(name, slot) else { return Ok(None) };
@@ -87,7 +94,8 @@ impl MappedTable {
         Ok(packer.finish().filter(fits))
     }
 
-    /// Adds the column at position `at`. Returns false if it needs the validation of documents.
+    /// Adds the column at position `at`. Returns false if the row must take the general path
+    /// instead, which validates it as a document.
     fn pack_column<'t>(
         &'t self,
         packer: &mut RowPacker<'t>,
@@ -130,7 +138,8 @@ impl MappedTable {
             && self.columns[at].form == StoredForm::Plain
             && packer.try_push_json(field.as_bytes(), |out| {
                 let start = out.len();
-                // An old value that is spelled differently may be equal, and then stays.
+                // If the old JSON differs, use the general path below. It may be an equal value in
+                // another format, which must be kept.
                 write_simple_json(json, depth_max.saturating_sub(1), out).is_some()
                     && old.is_none_or(|old| old == RowCell::Json(&out[start..]))
             })
@@ -153,7 +162,8 @@ impl MappedTable {
         Ok(true)
     }
 
-    /// The cell for what [`Self::write_column`] returns, if it needs no conversion.
+    /// Returns the cell that stores `value` as [`Self::write_column`] would, or `None` if the value
+    /// must be converted first.
     fn to_native_cell<'v>(&self, at: usize, value: &'v SqlValue) -> Option<RowCell<'v>> {
         Some(match value {
             SqlValue::Null => RowCell::Null,
@@ -195,7 +205,8 @@ impl MappedTable {
                 && decoder.decode_json(json, &columns[at].column_type, &mut value)
                 && let Some(native) = self.to_native_cell(at, &value)
             {
-                // The decoder also accepts other spellings, such as `+00:00`.
+                // Use the typed cell only if it reproduces the JSON exactly. The decoder also
+                // accepts other formats, such as `+00:00`.
                 rendered.clear();
                 native.write_json(&mut rendered);
                 if rendered == json {
@@ -278,7 +289,8 @@ fn count_string_bytes(value: &SqlValue) -> usize {
     }
 }
 
-/// Decodes cells into values whose memory it reuses. A member of a JSON row is a `Json` cell.
+/// Decodes cells into existing values, whose memory it reuses. To decode a field of a JSON row,
+/// pass it as a `Json` cell.
 pub(crate) struct CellDecoder {
     pub(crate) values: ValueDecoder,
     /// The stored value that is being converted. Strings reuse its memory.

@@ -1,4 +1,5 @@
-//! Finds the documents that can match a filter through an index, including pending writes.
+//! Uses an index to find the documents that can match a filter. The result includes *pending*
+//! writes, which are decided but not yet applied, and so are missing from the index.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +24,8 @@ pub(in crate::decide) enum FilterCoverage {
     Sample,
 }
 
-/// Uses an index to find IDs that include all matches. They are exactly the matches if the index
-/// covers the filter. Returns `None` if no index yields few enough.
+/// Uses an index to find a superset of the IDs that match `filter`. The set is exact if the index
+/// covers the whole filter. Returns `None` if no index narrows the search to about `documents_max`.
 pub(super) fn candidates_by_index(
     overlay: &Overlay,
     target: &TargetCollection,

@@ -1,4 +1,5 @@
-//! Which commands and callers can leave the decide task for a detached run.
+//! Determines which commands can become a *detached run*, which executes on a worker thread instead
+//! of the leader's decide task, and which callers get its higher size limits.
 
 use aerodb_proto as proto;
 use proto::Command;

@@ -1,4 +1,5 @@
-//! What all of decide uses: decisions, errors, timestamps, and parsing and patching documents.
+//! The basics that all of `decide` uses: decisions, errors, timestamps, and the parsing and
+//! patching of documents. Rule numbers refer to "The nine rules" in `docs/design/replication.md`.
 
 pub(super) mod change;
 pub(super) mod detachable;
@@ -57,7 +58,8 @@ pub(super) fn refusal(code: &str, detail: impl Into<String>) -> Refusal {
     Refusal { code: code.into(), detail: detail.into(), ..Refusal::default() }
 }
 
-/// Stored outcomes keep only IDs and revisions. A replay reads the bodies from the state (rule 6).
+/// Returns `outcome` without document bodies, which is the form in which it is stored. The response
+/// to a retried command reads the bodies from the state (rule 6).
 pub(super) fn without_bodies(outcome: &Outcome) -> Outcome {
     let Some(proto::outcome::Result::Documents(documents)) = &outcome.result else {
         let mut record = outcome.clone();

@@ -18,7 +18,7 @@ pub(in crate::decide) fn parse_members(
     body::read_view(document.body.view(), members).map_err(|e| Error::malformed("a document", e))
 }
 
-/// Whether two versions of one row are packed, and store these members alike.
+/// Whether two versions of a row are both packed, and have identical cells for these `members`.
 pub(in crate::decide) fn has_same_cells(
     a: &DocumentRecord,
     b: &DocumentRecord,
@@ -27,6 +27,6 @@ pub(in crate::decide) fn has_same_cells(
     let (BodyView::Packed(a), BodyView::Packed(b)) = (a.body.view(), b.body.view()) else {
         return false;
     };
-    // System fields are not cells.
+    // System fields, which start with `_`, are not stored as cells, so they may differ.
     members.names().all(|name| !name.starts_with('_') && a.row.find(name) == b.row.find(name))
 }

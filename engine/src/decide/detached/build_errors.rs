@@ -10,8 +10,8 @@ use crate::decide::base::refusal;
 use crate::decide::overlay::Overlay;
 use crate::document::index::{CompiledIndex, IndexingError};
 
-/// Fails if the transaction was cancelled. Storage reads check this themselves, but loops over
-/// loaded rows make none.
+/// Fails if the transaction was cancelled. Storage reads check this themselves, so only loops over
+/// rows that are already in memory need to call it.
 pub(super) fn check_cancelled(overlay: &Overlay) -> Result<(), DecideError> {
     if overlay.detached.as_ref().is_some_and(|state| state.snapshot.is_cancelled()) {
         return Err(refusal("conflict", "the transaction was cancelled").into());

@@ -1,8 +1,11 @@
 //! Builds a transaction's new index on a table that does not fit into memory, as
 //! [hidden steps](crate::decide::hidden) in key order.
 //!
-//! The build adds the *stored* version of each row. If the transaction has a newer one in memory,
-//! that later replaces these entries as in any other index.
+//! The build indexes the *stored* version of each row. If the transaction has a newer version in
+//! memory, writing that version later replaces these entries, as in any other index.
+//!
+//! Each step carries one *run*: a sorted, prefix-compressed block of entries. The table is
+//! *marked*, so other transactions do not see the steps until the commit.
 
 use std::collections::BTreeMap;
 
@@ -79,8 +82,9 @@ fn sort_entries(
     sorter.finish(&is_cancelled).map_err(|error| to_refusal(&error).into())
 }
 
-/// Stores the entries of a marked table in `index`, and validates the rows that are only in
-/// storage. `row_by_key` has the unique keys of the rows in memory.
+/// Writes the entries of all stored rows of a marked table to `index`, and checks its constraints
+/// for the rows that the transaction has not changed in memory. `row_by_key` maps the unique keys
+/// of the rows in memory to their IDs.
 pub(super) fn store_entries(
     overlay: &mut Overlay,
     table: &Collection,
@@ -101,7 +105,8 @@ pub(super) fn store_entries(
         previous_values: Vec::new(),
         previous_id: String::new(),
     };
-    // The DDL locks this table and those that it references, so the reads need no validation.
+    // The DDL locks this table and those that it references, so the reads cannot conflict with
+    // other writes and need not be recorded.
     queue_runs(overlay, table, index, entries, |overlay, run| match &overlay.detached {
         Some(state) => state.snapshot.read_unrecorded(|| validator.validate(overlay, run)),
         None => validator.validate(overlay, run),
@@ -122,7 +127,8 @@ pub(super) fn store_loaded_entries(
     queue_runs(overlay, &table, index, entries, |_, _| Ok(()))
 }
 
-/// Writes `entries` as steps, each of which must pass `validate`.
+/// Splits `entries` into runs, checks each with `validate`, and queues it as a hidden step. Returns
+/// once all steps are applied.
 fn queue_runs(
     overlay: &mut Overlay,
     table: &Collection,
@@ -163,7 +169,7 @@ struct RunValidator<'a> {
     index: &'a CompiledIndex,
     row_by_key: &'a BTreeMap<Vec<u8>, String>,
     reference: SortedReferenceCheck,
-    /// The last entry whose row is only in storage.
+    /// The indexed values of the last entry that was checked. A duplicate would directly follow it.
     previous_values: Vec<u8>,
     previous_id: String,
 }

@@ -1,11 +1,13 @@
-//! Commits a large detached run through [hidden steps](crate::decide::hidden).
+//! Commits a large *detached run*, which is a write that a worker thread has executed on a
+//! snapshot, through [hidden steps](crate::decide::hidden).
 //!
-//! 1. The worker turns the rows of the run's large collections into steps. They follow those
-//!    that its `TRUNCATE` statements have planned.
-//! 2. The decide task validates the run, takes its locks and sequence values, and queues the steps.
-//! 3. Until they are applied, the writes that would invalidate the run are held. The run itself
-//!    waits for no lock, so it cannot deadlock.
-//! 4. One command writes the remaining rows, and reveals the steps.
+//! First, the worker turns the rows of the run's large collections into steps, after any steps that
+//! its `TRUNCATE` statements have planned. The decide task then validates the run, takes its locks
+//! and sequence values, and queues the steps.
+//!
+//! Until the steps are applied, writes that would invalidate the run are *held*, which means that
+//! they wait. The run itself waits for no lock, so it cannot deadlock. Finally, one command writes
+//! the remaining rows and makes the steps visible.
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Command, Effect, documents_of, outcome};
@@ -35,7 +37,7 @@ struct StoredHeader {
 pub(super) struct StepPlan {
     steps: Vec<PlannedStep>,
     effect_bytes: usize,
-    /// The documents of the result. Each gets its header when a step writes it.
+    /// The documents that the response returns. Each gets its header when a step writes it.
     returned: HashMap<DocKey, Option<StoredHeader>>,
 }
 
@@ -55,7 +57,7 @@ impl StepPlan {
     }
 }
 
-/// A valid run whose steps are queued. Dropping it reverts them.
+/// A validated run whose steps are queued. Dropping it reverts them.
 pub(in crate::decide) struct SteppedRun {
     run: StagedRun,
     locks: TransactionLocks,
@@ -88,7 +90,8 @@ impl SteppedRun {
         &self.run.reads
     }
 
-    /// Makes the documents of the result match the stored ones.
+    /// Replaces the provisional revisions and times in the returned documents with those that their
+    /// steps have stored.
     fn restamp_result(&mut self) -> Result<(), Error> {
         for (collection, document) in documents_of(&mut self.run.result) {
             if document.revision == self.run.stamp.revision
@@ -104,7 +107,8 @@ impl SteppedRun {
 }
 
 impl Decider {
-    /// Queues the steps of a valid run whose sequences are adopted, unless it must wait for a lock.
+    /// Queues the steps of a validated run, unless it must first wait for a lock. The caller must
+    /// already have called `adopt_sequences` for the run.
     pub(super) fn begin_steps(
         &mut self,
         command: &Command,
@@ -116,7 +120,9 @@ impl Decider {
             return blocked;
         }
         let sequences = self.overlay.locks.claim_sequences();
-        // All rows share one `xmin`. A run that has read it has assumed the next revision.
+        // All rows share one `xmin`, although their steps have different revisions. If the run has
+        // reserved none, reserve the next revision, which is the value that it assumed if it read
+        // `xmin`.
         let xmin = if let RunXmin::Reserved(xmin) = run.locks.xmin {
             xmin
         } else {
@@ -145,15 +151,16 @@ impl Decider {
         Err(CommandDeferral::Stepping { effect_bytes: plan.effect_bytes })
     }
 
-    /// Whether a write that could not be held may have changed `table` since the validation of the
-    /// run that clears it. The run's steps could then name rows that are not stored.
+    /// Whether `table` may have changed since the run that truncates it was validated, through a
+    /// write that could not be held. The run's steps could then name rows that no longer exist.
     pub(in crate::decide) fn is_clear_outdated(&self, table: u32) -> bool {
         self.stepped.as_ref().is_some_and(|stepped| stepped.run.hidden.has_marked(table))
             && self.journal.as_ref().is_none_or(|journal| journal.may_have_changed(table))
     }
 
-    /// Stages the commit of the run whose steps are applied, and releases its locks. The decision
-    /// must be accepted. Returns a hold instead if a write that could not be held has conflicted.
+    /// Stages the commit of the run whose steps are applied, and releases its locks. The caller
+    /// must accept the returned decision. If a write that could not be held has conflicted with the
+    /// run, this instead returns the writes to hold during a retry.
     pub(in crate::decide) fn stage_stepped_run(
         &mut self,
         command: &Command,
@@ -168,7 +175,8 @@ impl Decider {
             return Ok(Err(hold));
         }
         self.locks().check_run_steps()?;
-        // The reads no longer cover the documents of sequences.
+        // `begin_steps` removed sequences from the read set, so check separately that the documents
+        // that the run replaces are still current.
         if !self.overlay.has_bases_of(&stepped.run.writes)? {
             return Ok(Err(WriteHold::All));
         }

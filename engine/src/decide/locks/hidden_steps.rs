@@ -1,9 +1,10 @@
 //! The queue through which transactions pass their [hidden steps](crate::decide::hidden) to the
 //! decide task.
 //!
-//! It is part of the lock table, because a mark and its lock must change together. While a mark is
-//! stored, [`MARK_OWNER`] holds its lock too. A transaction can therefore roll back and release its
-//! own locks at once, and the reverts follow in the background.
+//! The queue is part of the lock table, because a table's mark and the lock on that mark must
+//! change together. An *owner* is the ID under which a transaction holds its locks. While a mark is
+//! stored, the artificial [`MARK_OWNER`] holds its lock too. A transaction can therefore roll back
+//! and release its own locks at once, while its steps are reverted in the background.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,9 +26,11 @@ use crate::base::packed_keys::PackedKeys;
 use crate::decide::base::error::refuse_lost_transaction;
 use crate::decide::hidden::{PlannedStep, StepAction, StepPacing};
 
-/// Stands for the stored marks in the lock table, and owns the steps of earlier leaders.
+/// The artificial owner that holds the lock of every stored mark. It also owns the steps that
+/// earlier leaders have left to revert.
 const MARK_OWNER: u64 = FIRST_COMMAND_OWNER - 1;
-/// Holds the locks of the detached run that is writing its steps. It counts as a connection.
+/// The owner of the locks and steps of the detached run that is committing through hidden steps.
+/// The lock table treats it like a connection.
 pub(super) const RUN_OWNER: u64 = MARK_OWNER - 1;
 /// How often a waiting statement checks whether it has been cancelled.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,13 +41,13 @@ thread_local! {
     static PAUSE: RefCell<Option<StepPause>> = const { RefCell::new(None) };
 }
 
-/// Makes this thread call `pause` while it waits for hidden steps, so that a simulation decides
-/// when it continues. `Break` fails the statement.
+/// Makes this thread call `pause` instead of blocking while it waits for hidden steps, so that a
+/// simulation controls when it continues. If `pause` returns `Break`, the statement fails.
 pub fn set_hidden_step_pause(pause: impl Fn() -> ControlFlow<()> + 'static) {
     PAUSE.set(Some(Box::new(pause)));
 }
 
-/// Releases the lock table until the queue may have changed.
+/// Unlocks the lock table's mutex, and waits until the queue may have changed.
 fn wait_for_progress(state: &mut MutexGuard<'_, LockState>) -> ControlFlow<()> {
     PAUSE.with_borrow(|pause| {
         if let Some(pause) = pause {
@@ -67,7 +70,8 @@ enum DecidedStep {
 #[derive(Default)]
 struct OwnerSteps {
     decided: Vec<DecidedStep>,
-    /// How many of `decided` remain in force. The others are reverted before `queued` continues.
+    /// How many of the first steps in `decided` have not been rolled back. The others are reverted
+    /// before the next step of `queued` is taken.
     kept_count: usize,
     queued: VecDeque<PlannedStep>,
     /// Why the step after the kept ones was refused. Later steps are dropped.
@@ -79,8 +83,9 @@ impl OwnerSteps {
         self.decided.len() > self.kept_count || !self.queued.is_empty()
     }
 
-    /// Whether the next step can be decided before `previous` is applied. Queued writes change
-    /// different rows, and so do clears. All other steps depend on the state before them.
+    /// Whether the next step can be decided before `previous` is applied. Two writes or two clears
+    /// can overlap, because they change different rows. All other steps depend on the state before
+    /// them.
     fn can_overlap(&self, previous: &StepInFlight) -> bool {
         self.decided.len() == self.kept_count
             && self.queued.front().is_some_and(|next| {
@@ -89,6 +94,7 @@ impl OwnerSteps {
             })
     }
 
+    /// Returns the next revert if a rollback is pending, and otherwise the next queued step.
     fn take_next(&mut self) -> Option<PlannedStep> {
         if self.decided.len() > self.kept_count {
             let (collection, action) = match self.decided.pop()? {
@@ -117,7 +123,7 @@ struct StepInFlight {
     unmarked: Option<u32>,
 }
 
-/// The hidden steps of an epoch.
+/// The hidden steps of all transactions during one epoch of the leader.
 #[derive(Default)]
 pub(super) struct HiddenQueue {
     owners: BTreeMap<u64, OwnerSteps>,
@@ -142,6 +148,8 @@ impl HiddenQueue {
         self.owners.get(&owner).and_then(|it| it.failure.clone()).map_or(Ok(()), Err)
     }
 
+    /// Picks the owner of the next step in round-robin order. Returns `None` if there is no step,
+    /// or if it must wait for those in flight.
     fn find_next_owner(&self) -> Option<u64> {
         if self.owners.is_empty() {
             return None;
@@ -203,7 +211,8 @@ impl LockState {
         entry.is_some_and(|entry| entry.list_blockers(waiter).eq([MARK_OWNER]))
     }
 
-    /// Ends the steps in flight that are applied.
+    /// Removes the steps that have been applied from `in_flight`, and releases the locks of the
+    /// marks that they removed.
     pub(super) fn complete_hidden_steps(&mut self) {
         let applied = self.applied_revision;
         while self.hidden.in_flight.first().is_some_and(|it| it.revision <= applied) {
@@ -260,7 +269,8 @@ impl LockTable {
         self.state().hidden.is_busy(RUN_OWNER)
     }
 
-    /// Queues the steps of the run that has been granted its locks, and returns those.
+    /// Queues the steps of a detached run that has been granted its locks. Returns the handle of
+    /// those locks.
     pub(in crate::decide) fn queue_run_steps(&self, steps: Vec<PlannedStep>) -> TransactionLocks {
         let queue = &mut self.state().hidden;
         queue.owners.entry(RUN_OWNER).or_default().queued.extend(steps);
@@ -330,7 +340,7 @@ impl LockTable {
 }
 
 impl CommandLocks {
-    /// Takes the steps that a detached run has queued in its private table.
+    /// Takes the steps that a detached run has queued in its private lock table.
     pub(in crate::decide) fn take_queued_steps(&self) -> Vec<PlannedStep> {
         let steps = self.table.state().hidden.owners.remove(&self.owner);
         steps.unwrap_or_default().queued.into()

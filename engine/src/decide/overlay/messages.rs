@@ -1,8 +1,10 @@
-//! Holds the HTTP requests, broadcasts and notifications of a transaction until its commit.
+//! Holds the *messages* of a transaction until its commit: its HTTP requests, broadcasts and
+//! notifications.
 //!
-//! They overflow to temporary files instead of hidden steps, because a mark on their queue would
-//! block the triggers of unrelated tables. The commit stages a few of them as ordinary documents,
-//! and streams many into steps.
+//! Until then, they overflow to temporary files. Writing them as hidden steps (see
+//! `decide/hidden.rs`) would mark, and so lock, the collection of their queue, which would block
+//! the triggers of unrelated tables. If there are few, the commit writes them as ordinary
+//! documents. If there are many, it marks the queue and streams them into steps.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -20,8 +22,9 @@ use crate::decide::hidden::MEASURED_BYTES_MIN;
 use crate::document::body;
 use crate::storage::state::record::DocumentRecord;
 
-/// A commit carries the messages of a queue itself, up to this fraction of a large write. A mark
-/// delays all other senders until the steps of every table are applied.
+/// The commit marks a queue and uses hidden steps only if its messages exceed `large_bytes_max`
+/// divided by this. The threshold is high, because the mark delays all other senders until the
+/// steps of every table are applied.
 const MARKED_QUEUE_DIVISOR: usize = 4;
 
 /// A system collection whose documents are delivered after their commit.
@@ -77,7 +80,8 @@ pub(in crate::decide) struct MessageTotals {
 #[derive(Default)]
 pub(in crate::decide) struct HeldMessages {
     lists: [SpooledList<HeldMessage>; 2],
-    /// A copy of these is a savepoint.
+    /// The totals of each queue. A savepoint stores a copy, from which `roll_back_to` truncates the
+    /// lists.
     pub(super) totals: [MessageTotals; 2],
 }
 
@@ -133,13 +137,14 @@ impl Overlay {
         self.messages.measure(queue).bytes > self.limits().large_bytes_max / MARKED_QUEUE_DIVISOR
     }
 
-    /// Whether the commit can become a large one when it stages the messages.
+    /// Whether adding the messages could make the commit large enough to need hidden steps.
     pub(in crate::decide) fn may_need_steps_for_messages(&self) -> bool {
         if self.messages.is_empty() {
             return false;
         }
         let held_bytes: usize = self.messages.totals.iter().map(|totals| totals.bytes).sum();
-        // Staging adds the system fields, which are smaller than any held message.
+        // Staging adds system fields to each message. They are smaller than any held message, so
+        // twice the held size is an upper bound.
         let bytes_max = self.staged_bytes + self.staged.len() * RECORD_BYTES + 2 * held_bytes;
         bytes_max >= self.choose_spill_bytes().min(MEASURED_BYTES_MIN)
             || MessageQueue::ALL.into_iter().any(|queue| self.has_bulk_messages(queue))
@@ -157,7 +162,7 @@ impl Overlay {
     /// Writes the messages of `queue` in steps, if the commit has marked it.
     pub(super) fn spill_messages(&mut self, queue: MessageQueue) -> Result<(), DecideError> {
         let Some(collection) = self.find_stepped_queue(queue) else { return Ok(()) };
-        // Each step replaces this revision and time.
+        // The revision and time are provisional. Each step replaces them when it is decided.
         let revision = self.spill.first_revision + 1;
         let created_ms = self.spill.provisional_ms;
         let mut step = StepBuilder::default();

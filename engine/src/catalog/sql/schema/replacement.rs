@@ -1,4 +1,5 @@
-//! Compiles a change of existing tables without visiting the other tables.
+//! Updates a compiled SQL schema incrementally after existing tables have changed, without
+//! compiling the other tables again.
 
 use std::sync::{Arc, OnceLock};
 
@@ -21,7 +22,8 @@ impl SqlSchema {
         schema.notifying_collections = OnceLock::new();
         for collection in changed {
             let input = self.table_inputs.get(&collection.id)?;
-            // A service view lists the tables that reference it.
+            // Other objects depend on the name and the foreign keys. For example, the view of a
+            // service's collection lists the tables that reference it.
             if input.name != collection.name || list_keys(input) != list_keys(collection) {
                 return None;
             }
@@ -37,13 +39,15 @@ impl SqlSchema {
         schema.problems.is_empty().then_some(schema)
     }
 
-    /// Whether no other object can notice that the table `new` replaces `old`.
+    /// Whether the table `new` can replace `old` without affecting any other compiled object, such
+    /// as a view or a function signature.
     fn is_isolated_change(&self, old: &SqlTable, new: &SqlTable) -> bool {
         let is_read_by_view = self.stored.views.iter().any(|stored| {
             let view = self.catalog.view(&stored.schema, &stored.name);
             view.is_none_or(|view| self.catalog.may_view_read(view, &stored.query, old))
         });
-        // Whether a row type resolves depends on the order in which objects are added.
+        // Columns of row types need a full compilation, because whether such a type resolves
+        // depends on the order in which objects are added.
         let mut types = new.definition.columns.iter().map(|column| &column.column_type);
         old.definition.schema == new.definition.schema
             && old.definition.name == new.definition.name

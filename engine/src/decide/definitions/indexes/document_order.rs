@@ -1,4 +1,5 @@
-//! Checks the documents of a build step in ID order.
+//! Checks one *step* (batch) of an online index build that visits documents in ID order. The parent
+//! module describes builds.
 
 use std::collections::HashSet;
 
@@ -14,7 +15,9 @@ use crate::document::index::CompiledIndex;
 use crate::planted;
 use crate::storage::state::keys;
 
-/// Adds the documents that are not `rewritten` to `effect`, and advances its progress.
+/// Checks the documents of `step` against the index's constraints, adds their entries to `effect`,
+/// and advances the build's progress. It skips the `rewritten` documents, which have changed since
+/// the step was read, because those writes have already indexed them.
 pub(super) fn check_step(
     overlay: &mut Overlay,
     index: &CompiledIndex,
@@ -49,8 +52,8 @@ pub(super) fn check_step(
     Ok(StepCheck::Complete)
 }
 
-/// Stages the unique values and references of a document that is unchanged since it was read. The
-/// inner error says why it cannot be indexed.
+/// Checks a document that is unchanged since it was read, and records its unique values and foreign
+/// key references in the overlay. The inner error says why it cannot be indexed.
 fn stage_document(
     overlay: &mut Overlay,
     collection: u32,

@@ -1,4 +1,8 @@
-//! Checks the entries of a build step in key order.
+//! Checks one *step* (batch) of an online index build that adds entries in key order. The parent
+//! module describes builds.
+//!
+//! A step carries a *run*: a sorted, prefix-compressed block of entries. A *reference* is a foreign
+//! key, and the *owner* of a unique value is the row that has it.
 
 use std::collections::HashSet;
 
@@ -15,15 +19,18 @@ use crate::storage::error::Error;
 use crate::storage::state::entry_run::{RunEntries, RunEntry};
 use crate::storage::state::{INDEX, keys};
 
-/// Checks a reference for entries in key order, with one lookup for each distinct value.
+/// Checks a foreign key for entries that arrive in key order, with one lookup for each distinct
+/// value.
 #[derive(Default)]
 pub(in crate::decide) struct SortedReferenceCheck {
+    /// The values of the last entry that passed the check.
     valid_values: Vec<u8>,
     lookups: usize,
 }
 
 impl SortedReferenceCheck {
-    /// Returns why the row of `entry` violates `index`, if that is a reference.
+    /// Returns why the row of `entry` violates the foreign key of `index`. Returns `None` if it
+    /// does not, or if the index has no foreign key.
     pub(in crate::decide) fn find_violation(
         &mut self,
         overlay: &Overlay,
@@ -31,7 +38,8 @@ impl SortedReferenceCheck {
         index: &CompiledIndex,
         entry: RunEntry<'_>,
     ) -> Result<Option<String>, DecideError> {
-        // With another role, equal keys do not imply equal values.
+        // The key encoding loses detail. Equal keys imply equal values only for the role `WHOLE`,
+        // so only then can the previous lookup be reused.
         let is_exact = entry.role == EntryRole::WHOLE;
         if index.reference().is_none() || (is_exact && self.valid_values == entry.values) {
             return Ok(None);
@@ -45,12 +53,13 @@ impl SortedReferenceCheck {
     }
 }
 
-/// Finds the owners of ascending unique values. The stored index has only the entries of concurrent
-/// writes in a step's range, so one seek usually rules out many values.
+/// Finds the owners of unique values, which must be requested in ascending order. Within a step's
+/// range, the stored index has only the entries of concurrent writes, so one seek usually rules out
+/// many values.
 struct OwnerSearch {
     /// The key of the step's last value.
     last: Vec<u8>,
-    /// No entry is stored between the previous value and this key.
+    /// The next stored key, or `last` if there is none. Values before it need no further seek.
     gap_end: Vec<u8>,
 }
 
@@ -69,7 +78,9 @@ impl OwnerSearch {
     }
 }
 
-/// Adds the entries of the rows that are not `rewritten` to `effect`, and advances its progress.
+/// Checks the entries of `range` against the index's constraints, adds them to `effect`, and
+/// advances the build's progress. It skips the `rewritten` rows, which have changed since the step
+/// was read, because those writes have already indexed them.
 pub(super) fn check_step(
     overlay: &mut Overlay,
     index: &CompiledIndex,
@@ -79,11 +90,13 @@ pub(super) fn check_step(
     limits: &Limits,
     effect: &mut IndexStep,
 ) -> Result<StepCheck, DecideError> {
+    // In key order, `step.documents` lists only the rows that could not be indexed.
     if let Some(row) = step.documents.iter().find(|row| !rewritten.contains(&row.id)) {
         return Ok(StepCheck::Violation(describe_unindexable(row)));
     }
     let progress: &mut WalkProgress = effect.progress.get_or_insert_default();
-    // The count of a new leader starts at zero again.
+    // Progress has two halves: scanning a row counts as half a document, and adding its entries as
+    // the other half. A new leader scans again from zero, so keep the maximum.
     progress.documents = progress.documents.max(range.documents);
     progress.after_entry = range.up_to.clone();
     let has_constraint = index.definition.unique || index.reference().is_some();
@@ -114,7 +127,8 @@ pub(super) fn check_step(
             return Ok(StepCheck::Violation(violation));
         }
         if index.definition.unique && index.claims(entry.values) {
-            // An equal neighbor is a staged owner. Later writes also need to find these owners.
+            // Staging each owner detects duplicates within this step, and lets later writes find
+            // the value before the step is applied.
             let key = build_key(entry.values);
             match owners.find_owner(overlay, &key)? {
                 Some(owner) if owner != entry.id => {

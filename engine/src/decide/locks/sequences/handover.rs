@@ -1,4 +1,5 @@
-//! Stores the allocator before a planned leader change.
+//! Stores the current values of the leader's in-memory sequence allocator before a planned leader
+//! change, which is called a *handover*.
 //!
 //! Clients may keep the values of failed statements and of transactions that did not commit, so the
 //! next leader must not issue them again.
@@ -19,8 +20,9 @@ use crate::decide::write::writer::OverlayWriter;
 use crate::storage::error::Error;
 
 impl Decider {
-    /// Adds the last value of every sequence to the entry under construction. Transactions cannot
-    /// draw further values until [`Self::cancel_handover`], and the caller must decide no commands.
+    /// Adds the last value of every sequence to the log entry under construction. Until
+    /// [`Self::cancel_handover`], transactions cannot draw further values, and the caller must not
+    /// decide any command.
     ///
     /// Returns a refusal, and cancels the handover, if the values cannot be stored now.
     ///
@@ -46,7 +48,7 @@ impl Decider {
                 ..
             }) => refused,
             Ok(_) => return Ok(Ok(())),
-            // A running statement can lock a sequence after it has been listed.
+            // A running statement has locked a sequence since `list_storable_sequences` ran.
             Err(_) => refusal("conflict", "a transaction is changing a sequence"),
         };
         self.cancel_handover();

@@ -1,7 +1,9 @@
-//! The sequence values of a script that runs as an interactive transaction.
+//! Tracks the sequence values that a script has *drawn*, as with `nextval`, while it runs as an
+//! interactive transaction.
 //!
-//! Its node runs it again after a conflict, and in steps after a lock timeout. The discarded
-//! attempt must leave no gap, because seed files rely on the IDs that their rows get.
+//! The client's node retries the script after a conflict or a lock timeout. The values of the
+//! discarded attempt are returned to the allocator, so that it leaves no gap, because seed files
+//! rely on the IDs that their rows get.
 
 use aerodb_sql::SqlState;
 use aerodb_sql::base::sqlstate;
@@ -11,7 +13,8 @@ use crate::decide::base::error::DecideError;
 use crate::decide::locks::admission::may_be_retried;
 use crate::decide::locks::{CommandLocks, LockTable};
 
-/// The values that the finished steps of a script have drawn, which no client has seen yet.
+/// The values that the finished steps (requests) of a script have drawn. No client has seen them
+/// yet, so they can be issued again.
 pub(in crate::decide) struct ScriptDraws {
     table: LockTable,
     drawn: Vec<DrawnValue>,
@@ -22,7 +25,7 @@ impl ScriptDraws {
         Self { table: locks.table.clone(), drawn: Vec::new() }
     }
 
-    /// Takes the values of all attempts at the step that is ending.
+    /// Takes over the values that the current step has drawn in all its attempts, when it ends.
     pub(in crate::decide) fn take_from(&mut self, locks: &mut CommandLocks) {
         self.drawn.append(&mut locks.sequences.drawn);
         self.drawn.extend(std::mem::take(&mut locks.sequences.reserved).into_values().flatten());
@@ -38,7 +41,8 @@ impl ScriptDraws {
         }
     }
 
-    /// Gives back the values after which no other transaction has drawn one.
+    /// Gives the values back to the allocator, except where another transaction has since drawn a
+    /// later one.
     pub(in crate::decide) fn return_all(self) {
         let mut locks = CommandLocks::new(self.table);
         locks.sequences.drawn = self.drawn;

@@ -1,4 +1,6 @@
-//! Computes the index entries of packed rows from their cells.
+//! Computes the index entries of packed rows directly from their cells (binary fields). This is a
+//! fast path for rows with exactly one entry in an index. Its functions return `None` if the caller
+//! must use the general path, which parses the row as a document.
 
 use aerodb_proto::IndexChange;
 use bytes::Bytes;
@@ -14,7 +16,7 @@ use crate::storage::state::record::DocumentRecord;
 /// An upper bound of what the log adds to an entry: tags, lengths and the index ID.
 const ENTRY_OVERHEAD_BYTES: usize = 20;
 
-/// Appends the only entry of `row` in its log format: the role, and then the values.
+/// Appends the only entry of `row` in its log format: the `EntryRole` byte, and then the values.
 fn append_entry(index: &CompiledIndex, row: &DocumentRecord, out: &mut Vec<u8>) -> Option<()> {
     let BodyView::Packed(body) = row.body.view() else { return None };
     let start = out.len();
@@ -24,7 +26,8 @@ fn append_entry(index: &CompiledIndex, row: &DocumentRecord, out: &mut Vec<u8>) 
     Some(())
 }
 
-/// The values of the only entry of `row`, if it is packed and `index` claims them as unique.
+/// Returns the values of the only entry of `row`, if the row is packed and the uniqueness
+/// constraint of `index` applies to them.
 pub(in crate::decide) fn read_unique_value(
     index: &CompiledIndex,
     row: &DocumentRecord,
@@ -35,7 +38,7 @@ pub(in crate::decide) fn read_unique_value(
     index.claims(&values).then_some(values)
 }
 
-/// An upper bound of the log bytes for the entry of `row`, unless that needs the general rules.
+/// An upper bound of the log bytes for the entry of `row`, or `None` if it needs the general path.
 pub(in crate::decide) fn bound_entry_bytes(
     index: &CompiledIndex,
     row: &DocumentRecord,
@@ -58,7 +61,8 @@ pub(super) struct EntryBuffers {
 }
 
 impl IndexChangeSet {
-    /// Adds the change to `index`. Returns `None` if the row or the index needs the general rules.
+    /// Adds the change to `index` for a row that goes from version `base` to `now`. Returns `None`
+    /// if the row or the index needs the general path.
     pub(super) fn add_packed(
         &mut self,
         collection: u32,

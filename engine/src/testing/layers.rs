@@ -1,5 +1,5 @@
-//! Each layer of the engine, the SQL interpreter, the DDL planner and `raft` imports only the
-//! layers below it. Tests may import any layer.
+//! Tests that each layer of the engine, the SQL interpreter, the DDL planner and `raft` imports
+//! only the layers below it. Test code may import any layer.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,8 @@ struct LayeredModule {
     prefix: &'static str,
     /// From the lowest to the highest. The submodules of one layer are separated by spaces.
     layers: &'static [&'static str],
-    /// Submodules, and the paths that they import from above. Both are separated by spaces.
+    /// The allowed imports from higher layers, as pairs of importing submodules and imported paths.
+    /// Both are lists separated by spaces.
     exceptions: &'static [(&'static str, &'static str)],
 }
 
@@ -133,7 +134,8 @@ fn list_modules(directory: &Path, prefix: &str) -> Vec<(String, String)> {
     modules
 }
 
-/// The paths in `code`, outside its comments and tests. `a::{b, c}` has `a::b` and `a::c`.
+/// Lists the Rust paths in `code`, outside its comments and tests. `a::{b, c}` yields `a::b` and
+/// `a::c`.
 fn list_paths(code: &str) -> Vec<String> {
     let is_separator = |c: char| !c.is_alphanumeric() && !"_:".contains(c);
     let lines = code.lines().take_while(|line| !line.ends_with("mod tests {"));
@@ -196,7 +198,9 @@ impl LayeredModule {
             let full_name = format!("{}{module}", self.prefix);
             for path in list_paths(&code).iter().filter_map(|it| resolve_path(it, &full_name)) {
                 let Some(import) = path.strip_prefix(self.prefix) else { continue };
-                // The root's re-exports would hide a layer. Only the `planted!` macro must use one.
+                // An import through a re-export of the root is a violation too, because it hides
+                // the layer. The `planted!` macro is exempt, because it can only be imported that
+                // way.
                 let is_lower = self.find_layer(import).is_some_and(|it| it <= layer);
                 if !is_lower && !is_within(import, "planted") && !self.is_exception(&module, import)
                 {

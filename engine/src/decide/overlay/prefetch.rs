@@ -20,7 +20,8 @@ struct PrefetchedRow {
 /// Some stored rows of one snapshot, in key order.
 #[derive(Default)]
 pub(in crate::decide) struct PrefetchedRows {
-    /// It keeps another snapshot from getting the same memory address.
+    /// The snapshot that the rows were read from, which is compared by address. The weak reference
+    /// prevents a later snapshot from being allocated at the same address.
     view: Weak<StateView>,
     rows: Vec<PrefetchedRow>,
 }
@@ -38,7 +39,9 @@ impl PrefetchedRows {
 }
 
 impl Overlay {
-    /// Replaces the prefetched rows, if the command has a snapshot. This does not count as a read.
+    /// Reads the stored rows `ids` in one batch, and replaces the prefetched rows with them. Does
+    /// nothing unless the command runs on a fixed snapshot. The rows are not recorded as reads for
+    /// conflict detection.
     pub(in crate::decide) fn prefetch_rows(
         &mut self,
         collection: u32,

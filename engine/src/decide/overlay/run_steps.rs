@@ -1,5 +1,12 @@
-//! Turns the rows of a large detached run into [hidden steps](crate::decide::hidden), on the
-//! worker. They wait in the run's private lock table, so nothing blocks.
+//! Splits the writes of a large detached run into [hidden steps](crate::decide::hidden).
+//!
+//! A *detached run* executes a command on a snapshot in a worker thread, and is validated
+//! afterwards. A *hidden step* is a batch of rows that is logged before the commit, and stays
+//! invisible until then. The first step *marks* its collection, so that other readers keep seeing
+//! the earlier state.
+//!
+//! This code runs on the worker. It queues the steps in the run's private lock table, so it never
+//! blocks.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +33,10 @@ struct WrittenSize {
 }
 
 impl Overlay {
-    /// Whether steps can store the rows that a detached run has written to `collection`.
+    /// Whether the rows that a detached run has written to `collection` can become hidden steps.
+    /// The run must not have changed the collection's definition, and it must not be a system
+    /// collection. If its index entries depend on the commit's revision or time, the decide task
+    /// must be able to recompute them for each step.
     pub(super) fn can_move_to_steps(&self, collection: u32) -> bool {
         self.catalog.by_id(collection) == self.catalog().by_id(collection)
             && self.catalog.by_id(collection).is_some_and(|it| !is_system(&it.name))
@@ -34,8 +44,11 @@ impl Overlay {
                 || self.can_reindex_steps(collection))
     }
 
-    /// The collections that need steps, so that the others fit a small entry.
+    /// Chooses the collections whose rows move to hidden steps, so that the rest fits one log
+    /// entry. The entry's limits are divided equally among the written collections, and each
+    /// collection that exceeds its share is chosen if it supports steps.
     pub(in crate::decide) fn choose_stepped_collections(&self) -> Vec<u32> {
+        // Steps need the saved index changes of every staged row.
         if self.index_changes.len() != self.staged.len() {
             return Vec::new();
         }
@@ -59,7 +72,8 @@ impl Overlay {
 
     /// Requests all locks that the run holds during its steps.
     pub(in crate::decide) fn request_locks_for_steps(&self) {
-        // A share keeps other marks away. Other commits that have one are held by the run.
+        // The shared lock prevents other transactions from marking these collections. It does not
+        // block other commits, which share it too. The run holds those back separately.
         for collection in &self.staged_collections {
             self.request_lock(LockTarget::Mark(*collection), LockMode::RowShare);
         }
@@ -72,8 +86,8 @@ impl Overlay {
         self.request_staged_locks();
     }
 
-    /// Marks `collections`, and queues their rows with the index changes of
-    /// [`Self::prepare_commit`].
+    /// Marks `collections`, and moves their staged rows into queued steps, together with the index
+    /// changes that [`Self::prepare_commit`] has computed.
     pub(in crate::decide) fn move_to_steps(&mut self, collections: &[u32]) -> Result<(), Error> {
         let before_clears = self.spill.committed_view.as_ref().map(|view| view.share_state().2);
         self.hidden.audited =
@@ -104,7 +118,7 @@ impl Overlay {
         }
         self.queue_last_steps(steps);
 
-        // An index key starts with its collection's ID.
+        // Drop the staged index keys of the moved rows. Each key starts with its collection's ID.
         let stays = |key: &[u8]| collections.iter().all(|id| !key.starts_with(&id.to_be_bytes()));
         self.staged_owners.retain(|key, _| stays(key));
         let mut referrers = self.referrers.take_staged();

@@ -1,8 +1,10 @@
 //! *Clears* a table for `TRUNCATE`: deletes its stored rows by
 //! [hidden steps](crate::decide::hidden) that name only a first key and a count.
 //!
-//! An interactive transaction waits for these steps. A detached run only plans them, and reads the
-//! table as empty. They are written once the run is validated (`detached/stepped.rs`).
+//! The table is *marked* first, so that other readers still see its rows until the commit. An
+//! interactive transaction waits until the steps are applied. A detached run, which executes one
+//! command on a snapshot, only plans them and then reads the table as empty. Its steps are written
+//! once the run is validated (`detached/stepped.rs`).
 
 use std::sync::Arc;
 
@@ -25,10 +27,12 @@ use crate::storage::state::marks::read_counters;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{self, DOC, INDEX, META, keys};
 
-/// A table is cleared if it has more than this fraction of the rows that fit into memory.
+/// A table is normally worth clearing by steps if its row count exceeds
+/// `transaction_memory_rows_max` divided by this number.
 const CLEARED_ROWS_DIVISOR: usize = 200;
 
-/// The stored version that a row in memory replaced, until its table was cleared.
+/// The *base* of a staged row, which is the stored version that it replaces. Clearing the table
+/// removes the base from the row, so it is saved here for a rollback.
 pub(super) struct ClearedBase {
     /// The position of the first step that cleared the table.
     step: usize,
@@ -36,6 +40,7 @@ pub(super) struct ClearedBase {
     base: DocumentRecord,
 }
 
+/// Returns the total number of entries in all indexes of `table`, according to their counters.
 fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
     let mut count = 0;
     for counter in read_counters(stored, table)? {
@@ -47,8 +52,9 @@ fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
     Ok(count)
 }
 
-/// Divides the rows and index entries of `table` into steps. Every step needs a row, so both are
-/// used up at the same rate. `queue` also receives the step's growth, as quotas count it.
+/// Divides the rows and index entries of `table` into steps, and passes each step to `queue` with
+/// the change in size that quotas count. Every step must contain a row, so the index entries are
+/// spread evenly over the rows.
 fn plan_steps(
     stored: &dyn KvSnapshot,
     table: u32,
@@ -98,7 +104,8 @@ fn plan_steps(
         bytes += key.len() + value.len() + add_entries(&mut step, entries_per_row)?;
     }
     if step.row_count > 0 {
-        // The counter of an inconsistent index can be too low.
+        // The last step takes all remaining entries, because the counter of an inconsistent index
+        // can be too low.
         add_entries(&mut step, u64::MAX)?;
         queue(step, growth_bytes);
     }
@@ -116,19 +123,21 @@ impl Overlay {
         !is_system(&record.name) && can_use_steps
     }
 
-    /// Whether later statements could notice a mark on `table`: they would read the revisions of
-    /// steps, or could not index them. It is then cleared only if it does not fit into memory.
+    /// Whether a mark on `table` could affect later statements of the transaction: they would read
+    /// the revisions and times of its steps, or could not add an index on those fields. Such a
+    /// table is cleared only if it does not fit into memory.
     fn is_mark_observable(&self, table: u32) -> bool {
         if self.spill.can_plan_clears {
-            // A detached run that clears tables has no definitions.
+            // A detached run that clears tables runs no DDL, so it cannot add such an index.
             self.catalog().by_id(table).is_none_or(|it| it.sql_table.is_none())
         } else {
             self.prefers_memory(table)
         }
     }
 
-    /// Whether `table` can be cleared, and is large enough to be worth a mark. Rows that DDL has
-    /// loaded into memory would stay visible.
+    /// Whether `table` should be cleared by steps: it supports them, and it is marked already or
+    /// large enough to be worth a mark. A table whose rows DDL has loaded into the overlay is
+    /// excluded, because those rows would stay visible.
     pub(in crate::decide) fn should_clear(&self, table: u32) -> Result<bool, Error> {
         let Some(run) = &self.detached else { return Ok(false) };
         if !self.can_clear(table) || self.pending_since(table, 0).next().is_some() {
@@ -147,7 +156,7 @@ impl Overlay {
             || counts.bytes > bytes_max as u64)
     }
 
-    /// Requests the locks of any deletion from a marked table.
+    /// Requests the locks that deleting rows from a marked table requires.
     pub(super) fn request_clear_locks(&self, table: u32) {
         self.request_lock(LockTarget::Table(table), LockMode::RowExclusive);
         self.request_lock(LockTarget::AllKeys(table), LockMode::RowExclusive);
@@ -164,14 +173,16 @@ impl Overlay {
         if self.locks.conflict.is_some() {
             return Err(self.locks.stop().into());
         }
-        // Apply stops if a step names rows that are not stored.
+        // Wait for the transaction's earlier steps, so that the new ones are planned from the
+        // current rows. A step that names rows that are not stored would make apply fail.
         self.read_own_steps()
     }
 
-    /// Makes a detached run read exactly the tables as empty that it has cleared.
+    /// Replaces the snapshot of a detached run with one in which the tables that it has cleared are
+    /// empty, and all others are unchanged.
     pub(super) fn read_planned_clears(&mut self) {
         let Some(state) = &mut self.detached else { return };
-        // Caches tell the views of a run apart by this revision.
+        // Give each snapshot of the run a new revision, because caches use it to tell them apart.
         let revision = self.spill.last_revision.unwrap_or(self.spill.first_revision) + 1;
         let committed = self.spill.committed_view.get_or_insert_with(|| state.view.clone());
         let cleared = self.hidden.list_marked().collect();
@@ -181,7 +192,8 @@ impl Overlay {
         self.spill.is_view_outdated = false;
     }
 
-    /// Marks `table`, and deletes its stored rows. Its rows in memory remain, as if they were new.
+    /// Marks `table`, and queues the steps that delete its stored rows. The transaction's staged
+    /// rows in that table remain, and from now on count as inserts.
     pub(in crate::decide) fn clear_stored_rows(&mut self, table: u32) -> Result<(), DecideError> {
         if !self.spill.can_plan_clears {
             self.lock_for_clear(table)?;
@@ -192,7 +204,8 @@ impl Overlay {
             return Err(refusal("internal", "only a transaction can clear a table").into());
         };
 
-        // A scan of the counters in `stored` would miss the transaction's own steps.
+        // Read the counters from the store's latest snapshot, because a scan of them in `stored`
+        // would miss the transaction's own steps.
         let entry_count = count_entries(&*self.engine.current().store.snapshot(), table)?;
 
         self.log.earlier_keys.get_mut().clear();
@@ -208,7 +221,7 @@ impl Overlay {
             let size = self.count_step_bytes(STEP_BYTES);
             self.queue_step(StepAction::Clear(clear, size), summary);
         };
-        // The table is locked or validated as a whole.
+        // The scan need not be recorded as a read, because the whole table is locked or validated.
         stored.read_unrecorded(|| plan_steps(&*stored, table, entry_count, queue))?;
         for (key, staged) in self.staged.iter_mut().filter(|(key, _)| key.0 == table) {
             if let Some(base) = staged.base.take() {
@@ -218,12 +231,13 @@ impl Overlay {
         self.read_own_steps()
     }
 
-    /// Gives the rows in memory the stored versions that return when all steps except the first
-    /// `kept_count` are reverted.
+    /// Restores the bases of staged rows when a rollback reverts the steps that cleared their
+    /// table. The first `kept_count` steps are not reverted.
     pub(super) fn restore_cleared_bases(&mut self, kept_count: usize) {
         let kept = self.hidden.cleared_bases.partition_point(|it| it.step < kept_count);
         for cleared in self.hidden.cleared_bases.drain(kept..) {
-            // A checkpoint may have restored the version from before a change of columns.
+            // Keep a base that the row has already. Rolling back to a checkpoint may have restored
+            // its version from before a column change.
             if let Some(staged) = self.staged.get_mut(&cleared.key)
                 && staged.base.is_none()
             {

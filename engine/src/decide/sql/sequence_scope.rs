@@ -1,4 +1,5 @@
-//! Limits a scoped key to the sequences of its own tables, and those that are granted to it.
+//! Checks which sequences a *scoped key* may use. That is an API key that is limited to certain
+//! collections. It may use the sequences of its own tables, and those that are granted to it.
 
 use aerodb_proto::{SqlGrantObject, SqlSequence, SqlSequenceDeclaration};
 use aerodb_sql::base::sqlstate;
@@ -16,7 +17,7 @@ fn is_granted(sequence: &SqlSequenceDeclaration, operation: RowOperation) -> boo
         })
     };
     if operation == RowOperation::Insert {
-        // A key can draw the values that anonymous callers can, as they do by default.
+        // A key may also call `nextval` wherever anonymous callers may, which is the default.
         is_held(&["public", "scoped_key", "anon"], &["usage", "update"])
     } else {
         is_held(&["public", "scoped_key"], &["update"])
@@ -24,14 +25,15 @@ fn is_granted(sequence: &SqlSequenceDeclaration, operation: RowOperation) -> boo
 }
 
 impl OverlayHost<'_, '_> {
-    /// `operation` is an insert for `nextval`, and an update for `setval`.
+    /// Fails if the caller is a scoped key that may not use the sequence `name`. `operation` is
+    /// `Insert` for `nextval`, and `Update` for `setval`.
     pub(super) fn check_sequence_scope(
         &mut self,
         name: &str,
         operation: RowOperation,
     ) -> SqlResult<()> {
         let Some(key @ Principal::Scoped(_)) = self.principal() else { return Ok(()) };
-        // Any other name is that of an ID counter, which no scoped key can change directly.
+        // A name that is not a sequence is an ID counter, which no scoped key can change directly.
         let Some(sequence) = self.schema.sequence(name) else { return Ok(()) };
         let usage = (name.to_owned(), operation);
         if self.sequences_in_scope.contains(&usage) {
@@ -47,6 +49,9 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
+    /// Whether `key` may use `sequence`. It may if it can update the table that owns the sequence,
+    /// or if a grant allows it. For `nextval`, the right to insert is enough, and so is a call in a
+    /// column default of any table that the key can write.
     fn is_in_scope(
         &self,
         key: &Principal,
@@ -75,7 +80,8 @@ impl OverlayHost<'_, '_> {
             }
             declared = declared.or(owned);
         }
-        // Below feature level 10, there are no declarations.
+        // Below feature level 10, sequences have no declarations and thus no grants. `nextval` is
+        // then allowed, and `setval` is not.
         if declared.map_or(is_draw, |it| is_granted(it, operation)) {
             return true;
         }

@@ -1,4 +1,8 @@
-//! Large detached runs, which commit through hidden steps.
+//! Tests large commands that commit through hidden steps (`decide/detached/stepped.rs`).
+//!
+//! Such a command first executes on a snapshot, as a *detached run*. Its rows are then logged in
+//! *hidden steps*, which stay invisible until a final entry commits them. With `open_shop(2, 20)`,
+//! any write of more than two documents is large.
 
 use proto::precondition::Kind as Condition;
 
@@ -20,6 +24,7 @@ fn decide_once(
     leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap().verdict
 }
 
+/// Executes `command` as a detached run and validates it, which queues its hidden steps.
 fn begin_steps(leader: &mut TestLeader, command: &Command) {
     let run = leader.run_detached(command, WriteHold::Nothing);
     leader.clock_ms += 5;
@@ -27,6 +32,7 @@ fn begin_steps(leader: &mut TestLeader, command: &Command) {
     assert!(matches!(deferred, Err(CommandDeferral::Stepping { .. })), "{deferred:?}");
 }
 
+/// Applies the queued steps of `command`, and then commits it.
 fn commit_steps(leader: &mut TestLeader, command: &Command) -> Outcome {
     apply_hidden_steps(leader, DiskSpace::Sufficient);
     leader.clock_ms += 5;
@@ -70,7 +76,7 @@ fn a_conflict_after_the_steps_reverts_them() {
     let command = delete("c", "a");
     begin_steps(&mut leader, &command);
     apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
-    // This is what an overflow of the journal does.
+    // Simulate an overflow of the journal of concurrent writes, which counts as a conflict.
     let revision = leader.decider.revision;
     leader.decider.journal.as_mut().unwrap().record_barrier(revision);
     let deferred = decide_once(&mut leader, &command, WorkGrant::Stepped);
@@ -149,7 +155,8 @@ fn an_index_has_the_revision_of_the_step() {
     assert_eq!(search.candidates.len(), 3);
 }
 
-/// `aerodb move` recognizes its documents by the revision that they share with its ledger entry.
+/// `aerodb move` relies on this: it recognizes the documents that it has written because they have
+/// the same revision as its ledger entry.
 #[test]
 fn an_ordinary_write_above_4_mib_has_one_revision() {
     let text = "x".repeat(900_000);

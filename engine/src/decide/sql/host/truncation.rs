@@ -1,11 +1,13 @@
 //! Empties tables for `TRUNCATE`, without firing triggers.
 //!
-//! Hidden steps clear a large table (`overlay/truncation.rs`). Otherwise, the deletion of each row
-//! is staged, within the caller's limits. That includes partitions, whose rows and index entries
-//! are interleaved with the others of their table.
+//! A large table is cleared by hidden steps, which log ranges instead of rows
+//! (`overlay/truncation.rs`). For any other table, the deletion of each row is staged, within the
+//! caller's limits. Partitions are always deleted row by row, because their rows and index entries
+//! are interleaved with those of the table's other partitions.
 //!
-//! A top-level `TRUNCATE` includes the tables that have foreign keys to its own, but keeps document
-//! collections. Their references follow their deletion rules once all tables are empty.
+//! A top-level `TRUNCATE` also empties the SQL tables that have foreign keys to the truncated ones.
+//! It does not empty document collections that reference them. Instead, the `on_delete` rules of
+//! those references run once all tables are empty.
 
 use std::collections::BTreeMap;
 
@@ -32,9 +34,9 @@ use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, keys};
 
-/// The number of staged rows that one SQL step can pass over.
+/// Searching the staged rows costs one unit of the work budget for every this many rows.
 const STAGED_ROWS_PER_STEP: usize = 64;
-/// The size of the rows that one session compares with the bounds of partitions.
+/// Rows are compared with the partition bounds in batches of this size, each in one SQL session.
 const PARTITION_BATCH_BYTES: usize = 256 << 10;
 
 /// The partitions of one table that are truncated.
@@ -43,10 +45,10 @@ struct TruncatedPartitions<'s> {
     positions: Vec<usize>,
 }
 
-/// A truncated table to which a collection that keeps its documents has a reference.
+/// A truncated table that is referenced by a collection that is not truncated.
 struct ReferencedTable {
     id: u32,
-    /// The rows that it had besides the stored ones.
+    /// The rows that it had in the overlay before the truncation, in addition to the stored ones.
     rows_in_memory: Vec<DocumentVersion>,
 }
 
@@ -114,7 +116,7 @@ impl OverlayHost<'_, '_> {
         result
     }
 
-    /// Those of the tables `truncated` that some other collection references.
+    /// Returns the tables in `truncated` that are referenced by a collection outside that list.
     fn list_referenced_tables(&self, truncated: &[u32]) -> Vec<ReferencedTable> {
         let overlay = &*self.writer.overlay;
         let mut referenced = Vec::new();
@@ -128,7 +130,8 @@ impl OverlayHost<'_, '_> {
         referenced
     }
 
-    /// Queues the deletion rules for the rows that `table` had, in memory or in `former`.
+    /// Queues the `on_delete` rules for each row that `table` had before it was emptied. `former`
+    /// is a snapshot from before the truncation.
     fn queue_former_rows(
         &mut self,
         table: ReferencedTable,
@@ -152,6 +155,8 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
+    /// Queues the deletion of `row` for foreign key processing, and drops it from the queue again
+    /// if no check or action remains for it.
     fn queue_if_referenced(
         &mut self,
         collection: u32,
@@ -271,7 +276,7 @@ impl OverlayHost<'_, '_> {
         }
         overlay.locks.has_scanned = true;
         if overlay.locks.is_transaction() {
-            // The snapshot lacks the rows that others are writing.
+            // Exclude other writers, because the snapshot lacks their uncommitted rows.
             overlay.request_lock(LockTarget::Table(collection), LockMode::ShareRowExclusive);
         }
         meter.spend(WRITE_STEPS + overlay.staged_count() / STAGED_ROWS_PER_STEP)?;
@@ -284,7 +289,8 @@ impl OverlayHost<'_, '_> {
 
     fn authorize_truncation(&self, table: &MappedTable) -> Result<(), HostError> {
         check_operation(table, RowOperation::Delete)?;
-        // A planned truncation has no session, in which a login would have switched to its role.
+        // A login may truncate the tables that its role owns. Check that here, because a top-level
+        // `TRUNCATE` runs without a SQL session, which would have switched to that role.
         if let Some(login) = self.writer.principal.and_then(|it| it.login_role()) {
             let role = self.writer.overlay.catalog().compile_sql().load_role(login)?;
             if role.stored.owned_collections.contains(&table.collection) {

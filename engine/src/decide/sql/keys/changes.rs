@@ -44,7 +44,7 @@ pub(in crate::decide::sql) struct DocumentChange {
     pub(in crate::decide::sql) old: Option<DocumentVersion>,
     pub(in crate::decide::sql) new: Option<DocumentVersion>,
     pub(in crate::decide::sql) origin: ChangeOrigin,
-    /// Whether a foreign key action has made it.
+    /// Whether a foreign key action, such as `ON DELETE CASCADE`, made this write.
     pub(in crate::decide::sql) is_action: bool,
     /// Whether it was made with `session_replication_role = replica`.
     pub(in crate::decide::sql) is_replica: bool,

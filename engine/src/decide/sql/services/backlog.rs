@@ -1,8 +1,11 @@
-//! Limits the jobs that wait in the SQL outbox.
+//! Limits the backlog of the SQL outbox, the queue of jobs such as HTTP requests from SQL.
 //!
-//! One backfill can commit more jobs than the limit, which must not fail the writes of others. Its
-//! later jobs therefore have *bulk IDs*, which state how much it had queued before them. Jobs run
-//! in order, so its last ID remains, and raises the limit, until its backlog is gone.
+//! One large transaction, such as a backfill, can commit more jobs than the limit. That must not
+//! make other writes fail, so its jobs raise the limit until they are delivered.
+//!
+//! For this, its later jobs get *bulk IDs*, which contain the number and size of the jobs that it
+//! had queued before them. Jobs run in ID order, so the last bulk ID, which has the transaction's
+//! totals, stays in the outbox until the others are gone.
 
 use crate::catalog::sql::OUTBOX_COLLECTION;
 use crate::decide::overlay::{MessageTotals, Overlay};
@@ -17,7 +20,7 @@ const FAILED_JOBS_MAX: u64 = 1_000;
 /// The maximum number and total size of queued jobs, including an allowance for failed ones.
 const BACKLOG_JOBS_MAX: u64 = 100_000 + FAILED_JOBS_MAX;
 const BACKLOG_BYTES_MAX: u64 = (1 << 30) + FAILED_JOBS_MAX * REQUEST_BYTES_MAX as u64;
-/// It sorts after the other IDs, which start with a digit.
+/// The prefix of bulk IDs. It sorts after ordinary job IDs, which start with a digit.
 const BULK_PREFIX: &str = "bulk-";
 /// The maximum number of transactions that raise the limit. Each costs a seek.
 const BULK_TRANSACTIONS_MAX: usize = 16;
@@ -29,6 +32,7 @@ fn parse_bulk_id(id: &[u8]) -> Option<(&str, MessageTotals)> {
     Some((transaction, MessageTotals { count: count.parse().ok()?, bytes: bytes.parse().ok()? }))
 }
 
+/// Adds up the totals in the last bulk ID of each transaction, starting at the newest one.
 fn sum_bulk_jobs(stored: &dyn KvSnapshot, outbox: u32) -> Result<MessageTotals, Error> {
     let from = keys::doc(outbox, BULK_PREFIX.as_bytes());
     let mut end = keys::collection_end(outbox);
@@ -46,18 +50,19 @@ fn sum_bulk_jobs(stored: &dyn KvSnapshot, outbox: u32) -> Result<MessageTotals, 
 }
 
 impl Overlay {
-    /// The bulk ID of the job that follows the transaction's `earlier` ones.
+    /// Returns the bulk ID for the transaction's next job. `earlier` has the totals of its previous
+    /// jobs.
     pub(super) fn format_bulk_id(&self, earlier: MessageTotals) -> String {
         let MessageTotals { count, bytes } = earlier;
         let revision = self.spill.first_revision;
         format!("{BULK_PREFIX}{revision:016}{}{count:012}-{bytes}", self.describe_origin())
     }
 
-    /// By how much large transactions currently raise the limit.
+    /// Returns the number of jobs and bytes by which large transactions currently raise the limit.
     pub(in crate::decide) fn measure_bulk_jobs(&self, outbox: u32) -> Result<MessageTotals, Error> {
         let sum = || sum_bulk_jobs(&*self.snapshot(), outbox);
         match &self.detached {
-            // Deliveries must not conflict with the sender.
+            // Do not record this read, or delivering a job would conflict with the sender.
             Some(run) => run.snapshot.read_unrecorded(sum),
             None => sum(),
         }

@@ -1,4 +1,5 @@
-//! Stages what SQL asks of other services: jobs, notifications, HTTP requests, users and secrets.
+//! Stages the writes by which SQL uses other services: jobs, notifications, HTTP requests, users
+//! and secrets.
 
 mod backlog;
 pub(super) mod cron;

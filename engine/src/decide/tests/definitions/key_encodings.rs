@@ -1,4 +1,5 @@
-//! Compact index keys of SQL tables, and the conversion of plain ones.
+//! Tests the compact index keys of SQL tables (`document/index/compact.rs`), and the background
+//! rebuild that converts an index from plain to compact keys.
 
 use aerodb_sql::SqlValue;
 
@@ -10,7 +11,8 @@ use crate::testing::{
     command, create, create_index, drop_index, index_upkeep, relate, replay, set_schema,
 };
 
-/// Column types, each with the size limit of its keys and with ascending values.
+/// Each entry has a column type, the maximum size of its index keys in bytes, and sample values in
+/// ascending order.
 const TYPES: [(&str, usize, &str); 17] = [
     ("uuid", 18, "0190c3a2-00ff-7000-8000-0000000000ff f190c3a2-00ff-7000-8000-000000000000"),
     ("smallint", 5, "-32768 -1 0 255 256"),
@@ -30,7 +32,8 @@ const TYPES: [(&str, usize, &str); 17] = [
     ("numeric(8,2)", 11, "-1.50 0.00 2.00 12.55"),
     ("double precision", 11, "-1e300 0.5 2 1e30"),
 ];
-/// Types and ascending values whose keys are not native, or need not sort as in SQL.
+/// Further types, with sample values in ascending order. Their keys have no compact form, or may
+/// sort differently than the values do in SQL.
 const OTHER_TYPES: [(&str, &str); 18] = [
     ("timestamp", "-infinity 2026-01-02T03:04:00 infinity"),
     ("char(3)", "a ab b"),
@@ -107,7 +110,7 @@ fn indexed_columns_are_found_and_sorted_as_in_sql() {
     for (sql_type, literals) in types.into_iter().chain(OTHER_TYPES) {
         let mut leader = start_with_index(sql_type);
         leader.build(10);
-        // The IDs descend, from native ones to negative ones.
+        // The IDs descend from 1, so they cover both compact IDs and negative ones, which are not.
         let rows: Vec<_> = (-9..=1_i64).rev().zip(literals.split_whitespace()).collect();
         for (id, literal) in &rows {
             let insert = format!("insert into c (id, a) values ({id}, '{literal}')");
@@ -162,7 +165,8 @@ fn insert_row(id: u32, a: u32) -> Command {
     script(&[format!("insert into c values ({id}, {a}, '{PARENT}')").as_str()])
 }
 
-/// A leader that has just reached level 11, with a plain unique index and a plain reference.
+/// A leader that has just reached feature level 11. Its table has a unique index and a reference,
+/// which both still have plain keys.
 fn upgrade_table() -> TestLeader {
     let raise = |feature_level: u32| {
         command(Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level }))
@@ -183,6 +187,8 @@ fn upgrade_table() -> TestLeader {
     leader
 }
 
+/// Returns the command that starts the conversion or, if the rebuild has finished, replaces the old
+/// indexes with the new ones.
 fn find_conversion(leader: &TestLeader) -> Command {
     index_upkeep(leader.node.view().find_due_rebuild().unwrap().expect("a conversion is due"))
 }
@@ -206,7 +212,8 @@ fn constraints_hold_throughout_a_conversion() {
     leader.new_term();
     leader.build(2);
 
-    // The row and the swap are still pending when the following commands are decided.
+    // Neither the new row nor the index swap is applied yet when the following commands are
+    // decided.
     let swap = find_conversion(&leader);
     assert!(outcome(leader.decide(&insert_row(6, 6))).changed);
     assert!(outcome(leader.decide(&swap)).changed);

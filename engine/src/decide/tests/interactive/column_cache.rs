@@ -1,4 +1,5 @@
-//! The column cache, when all rows of its table are replaced.
+//! Tests that the column cache stays correct when a `TRUNCATE` or a Raft snapshot replaces all rows
+//! of a table. `interactive.rs` describes the syntax of the scripts.
 
 use super::hidden::apply_hidden_steps;
 use super::*;
@@ -6,7 +7,7 @@ use crate::catalog::credential::Principal;
 use crate::query::view::{SqlReadContext, StateView};
 use crate::testing::START_MS;
 
-/// Changes the sum of `n` from 30 to 7, and reuses one of the two IDs.
+/// Truncates and refills `c`. This changes the sum of `n` from 30 to 7, and reuses one old ID.
 const RELOAD: &str = "a do $$ begin execute 'truncate c cascade'; end $$
                       a insert into c (id, n, code) values ('1', 3, 1), ('3', 4, 3)";
 
@@ -15,7 +16,8 @@ fn build_limits() -> Limits {
     Limits { query_memory_rows_max: 1, ..Limits::default() }
 }
 
-/// Reads from a snapshot, because the statements of [`TestClients`] bypass the cache.
+/// Returns the sum of `n`. It queries `view` directly, because the statements of [`TestClients`]
+/// bypass the cache.
 fn read_sum(view: &StateView) -> String {
     let statements = vec!["select sum(n)::int from c".to_owned()];
     let run = proto::RunSql { statements, ..Default::default() };
@@ -42,7 +44,8 @@ fn assert_cached_sum(node: &TestEngine, expected: &str) {
 
 #[test]
 fn cached_columns_follow_a_truncation_and_its_rollback() {
-    // The first deletes the rows in memory, and the second clears them by hidden steps.
+    // With the first limits, `TRUNCATE` deletes the rows in memory. With the second, it uses hidden
+    // steps.
     for limits in [build_limits(), Limits { transaction_memory_rows_max: 3, ..build_limits() }] {
         let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
         let old_view = clients.leader.node.view();

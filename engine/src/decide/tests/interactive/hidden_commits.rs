@@ -1,4 +1,10 @@
-//! What the commit of a large transaction moves to hidden steps, and what it checks.
+//! Tests which writes of a large transaction move to hidden steps, and which constraints and limits
+//! its commit checks.
+//!
+//! A *hidden step* logs rows before the commit, in a collection that the transaction has *marked*
+//! (`decide/hidden.rs`). Rows that *spill* or *leave memory* have moved to such steps. *Beyond a
+//! large write* means larger than `large_bytes_max`. `interactive.rs` describes the syntax of the
+//! scripts.
 
 use super::hidden::apply_hidden_steps;
 use super::*;
@@ -11,7 +17,8 @@ const INSERT_USERS: &str = "a insert into auth.users (id, email, encrypted_passw
     select gen_random_uuid(), 'u' || g || '@example.com', '' from generate_series(1, 200) g";
 
 impl TestClients {
-    /// Has one user, and limits under which 200 rows exceed a large write.
+    /// Creates a database with one auth user, and with limits so low that 200 rows exceed
+    /// `large_bytes_max`.
     fn with_small_large_writes() -> Self {
         let mut clients = Self::without_users();
         let id = "00000000-0000-4000-8000-000000000001";
@@ -21,7 +28,7 @@ impl TestClients {
         clients
     }
 
-    /// Has the same limits, and none of the collections of accounts.
+    /// Creates a database with the same low limits, but without the auth service's collections.
     fn without_users() -> Self {
         let limits = Limits {
             transaction_memory_rows_max: 3,
@@ -153,7 +160,7 @@ fn spilled_users_are_hidden_unique_indexed_and_audited() {
     let view = clients.leader.node.view();
     let users = view.system_collection("_users").unwrap();
     assert_eq!(view.stats(&users).unwrap().documents, 1);
-    // Later steps get another time than the transaction has assumed.
+    // Advance the clock, so that later steps get a different time than the transaction assumed.
     clients.leader.clock_ms += 1_000;
     clients.play(
         "http select count(*) from auth.users where email = 'u1@example.com' => [[0]]

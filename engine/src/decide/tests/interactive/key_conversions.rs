@@ -1,5 +1,6 @@
-//! Key conversions beside open transactions and other builds. The index of the table `c` is older
-//! than its column types, so it starts with plain keys.
+//! Tests the background rebuild that converts an index from plain to compact keys, while
+//! transactions and other builds run. The index of the table `c` was created before its columns had
+//! types, so it starts with plain keys. `interactive.rs` describes the syntax of the scripts.
 
 use super::hidden::apply_hidden_steps;
 use super::*;
@@ -16,13 +17,15 @@ fn start_with_rows() -> TestClients {
 }
 
 impl TestClients {
-    /// Starts the conversion or swaps it in.
+    /// Starts the rebuild or, if it has finished, replaces the old index with the new one.
     fn advance_conversion(&mut self) -> String {
         let change = self.leader.node.view().find_due_rebuild().unwrap().unwrap();
         assert!(change.converts_keys);
         self.submit(index_upkeep(change), WorkGrant::Whole)
     }
 
+    /// Finishes the rebuild, replaces the old index, and checks that only a complete index with
+    /// compact keys remains.
     fn complete_conversion(&mut self) {
         self.leader.build(1);
         assert_eq!(self.advance_conversion(), "ok");
@@ -32,7 +35,8 @@ impl TestClients {
         );
     }
 
-    /// Starts the conversion, applies its first run, and returns the second.
+    /// Starts the rebuild and applies its first batch of entries. Returns the command for the
+    /// second batch without submitting it.
     fn convert_partly(&mut self) -> proto::BuildIndex {
         assert_eq!(self.advance_conversion(), "ok");
         self.leader.build_step(1);
@@ -40,6 +44,8 @@ impl TestClients {
         self.leader.builder.prepare_next(&self.leader.node.view(), 1).unwrap().unwrap()
     }
 
+    /// Fetches one row from a locking cursor over `bookings`, as client `a`. `number` counts the
+    /// fetches from 0.
     fn fetch_booking(&mut self, number: u64) -> String {
         let fetch = Some(proto::SqlPortalFetch { id: 1, number, row_count: 1, open_ids: vec![1] });
         let run = proto::RunSql {
@@ -110,7 +116,7 @@ fn a_cursor_survives_a_conversion_but_not_a_new_index() {
     let mut clients = start_with_rows();
     clients.play("http insert into bookings values ('1', 1, 0), ('2', 2, 0), ('3', 3, 0)");
     assert_eq!(clients.fetch_booking(0), "ok");
-    // The cursor has to read changed rows again.
+    // Change the remaining rows, so that the cursor has to read them again when it locks them.
     clients.play("http update bookings set n = 1 where room > 1");
     clients.convert_partly();
     clients.complete_conversion();

@@ -1,4 +1,9 @@
-//! Index builds in key order, online and inside a transaction.
+//! Tests index builds that sort their entries and add them in key order, both online and inside a
+//! transaction.
+//!
+//! An online build consists of *steps*, each of which is one `BuildIndex` command. The first steps
+//! scan the table, and each later one adds a *run*, a batch of sorted entries. `interactive.rs`
+//! describes the syntax of the scripts.
 
 use aerodb_sql::testing::{FullDisk, MemoryDisk};
 use aerodb_sql::{SortSpace, SpoolDisk};
@@ -24,7 +29,8 @@ fn start_with_rows() -> TestClients {
 }
 
 impl TestClients {
-    /// Loses the sort, as a failover does. The next one overflows after a few rows.
+    /// Discards the builder's sorted entries, as a failover does. The new builder spills to `disk`
+    /// after a few rows.
     fn replace_builder(&mut self, disk: Arc<dyn SpoolDisk>) {
         self.leader.builder = IndexBuilder::with_space(SortSpace { disk, memory_bytes: 256 });
     }
@@ -95,7 +101,7 @@ fn an_index_built_during_writes_and_failovers_equals_a_fresh_one() {
                 if random.once_in(2) {
                     clients.apply();
                 }
-                // Some steps are lost.
+                // Drop one in six steps, as if its command had been lost.
                 if !random.once_in(6) {
                     clients.leader.decide(&command(Op::BuildIndex(step)));
                 }
@@ -165,7 +171,7 @@ fn a_build_ends_between_a_snapshot_and_its_mark() {
 
 #[test]
 fn uniqueness_is_decided_by_the_current_rows() {
-    // Row 4 has this value.
+    // Row 4 already has `n = 147`.
     let duplicate = "http insert into c (id, n) values ('x', 147)";
     for (before_sort, after_sort, expected) in [
         (duplicate, "", IndexState::Failed),
@@ -197,8 +203,8 @@ fn steps_without_effect_do_not_accumulate() {
     clients.finish_build(IndexState::Ready);
 }
 
-/// A leader whose table `c` has a text column `r`. Its row `x` has `value`, and the others have IDs
-/// of rows.
+/// A leader whose table `c` has a text column `r`. In the row `x`, that column has `value`. In
+/// every other row, it has the ID of an existing row, so it can serve as a reference.
 fn start_with_text_column(value: &str) -> TestLeader {
     let mut leader = TestLeader::with(Limits { reference_lookups_max: 1, ..Limits::default() });
     for (id, r) in [("a", "d"), ("b", "a"), ("d", "b"), ("e", "a"), ("x", value)] {

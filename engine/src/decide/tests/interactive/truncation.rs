@@ -1,4 +1,9 @@
-//! `TRUNCATE`, by hidden steps and in memory.
+//! Tests `TRUNCATE` in interactive transactions and in detached runs, which execute one command on
+//! a snapshot.
+//!
+//! A small table is deleted row by row in memory. A large one is cleared by *hidden steps*, which
+//! log only ranges of rows (`overlay/truncation.rs`). With `TestClients::with_early_spills`, even a
+//! SQL table with one row counts as large. `interactive.rs` describes the syntax of the scripts.
 
 use super::hidden::{apply_hidden_steps, take_over};
 use super::*;
@@ -10,7 +15,7 @@ use crate::storage::state::record::ChangeRecord;
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
 
 const TRUNCATE: &str = "a do $$ begin execute 'truncate c cascade'; end $$";
-/// More than one step can clear.
+/// This exceeds the number of rows in one hidden step, so clearing the table takes two.
 const ROW_COUNT: usize = 2_100;
 
 fn start_with_rows() -> TestClients {
@@ -29,7 +34,7 @@ fn a_truncation_logs_no_rows_and_survives_a_failover_after_any_entry() {
     let start = clients.leader.log.len();
     clients.play(TRUNCATE);
     clients.play("a commit");
-    // The mark, two steps and the commit.
+    // The log has an entry for the mark, one for each of the two steps, and one for the commit.
     assert!(clients.leader.log.len() >= start + 4);
     for entry in &clients.leader.log[start..] {
         let crate::apply::ApplyPayload::Batch(bytes) = &entry.payload else { panic!() };

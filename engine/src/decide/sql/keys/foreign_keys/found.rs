@@ -1,5 +1,5 @@
-//! Remembers the referenced rows that a statement has found and locked, so that a load looks up
-//! each distinct key once.
+//! Caches the foreign key values whose referenced rows a statement has already found and locked, so
+//! that a bulk load looks up each distinct value only once.
 
 use std::io::Write;
 
@@ -10,12 +10,12 @@ use crate::decide::sql::keys::changes::DocumentChange;
 use crate::storage::state::body::BodyView;
 use crate::storage::state::row_cell::RowCell;
 
-/// Longer values are looked up for each row.
+/// The maximum encoded size of a cached value. Longer values are looked up for each row.
 const VALUE_BYTES_MAX: usize = 56;
-/// With this many values, the set starts over.
+/// The cache is emptied when it reaches this many values.
 const VALUES_MAX: usize = 50_000;
 
-/// A packed row's value of a foreign key.
+/// A foreign key and the value that a row has in its referencing columns.
 #[derive(PartialEq, Eq, Hash)]
 struct FoundKey {
     /// The memory address of the [`ForeignKey`], which lives as long as the statement.
@@ -25,6 +25,9 @@ struct FoundKey {
 }
 
 impl FoundKey {
+    /// Reads the value of `key` from the new version of the row. Returns `None` if it cannot be
+    /// cached: the row is not packed, a column is not an integer, UUID or string, or the value is
+    /// too long.
     fn read(change: &DocumentChange, key: &ForeignKey) -> Option<Self> {
         let BodyView::Packed(packed) = change.new.as_ref()?.record.body.view() else { return None };
         let mut value = [0; VALUE_BYTES_MAX];
@@ -45,7 +48,8 @@ impl FoundKey {
     }
 }
 
-/// The values of outgoing keys that are known to exist. Discard it when one may have been removed.
+/// The foreign key values whose referenced rows are known to exist. It must be cleared whenever a
+/// referenced row may have been removed.
 #[derive(Default)]
 pub(in crate::decide::sql) struct FoundKeys(Option<hashbrown::HashSet<FoundKey>>);
 
@@ -60,9 +64,11 @@ impl FoundKeys {
         FoundKey::read(change, key).is_some_and(|value| found.contains(&value))
     }
 
-    /// Records that the value of the outgoing `task` exists.
+    /// Records that the row that `task` references exists. `task` must check the referencing side
+    /// of a foreign key.
     pub(super) fn insert(&mut self, task: &KeyTask) {
-        // Built-in functions change tables such as `vault.secrets` without a statement.
+        // Cache only references to ordinary tables. Built-in functions can change tables such as
+        // `vault.secrets` without a statement, which would leave the cache outdated.
         if let KeySide::Columns { table, .. } = &task.key.referenced
             && table.kind != TableKind::Collection
         {

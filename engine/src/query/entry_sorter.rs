@@ -1,4 +1,7 @@
 //! Computes and sorts the entries of a new index, for online builds and for transactions.
+//!
+//! A *record* is the sortable encoding of one entry, and a *run* is a compressed batch of sorted
+//! records (`storage/state/entry_run.rs`).
 
 use std::collections::BinaryHeap;
 
@@ -10,7 +13,7 @@ use crate::storage::error::Error;
 use crate::storage::state::body::BodyView;
 use crate::storage::state::entry_run::{finish_record, split_entry};
 
-/// The memory of one build's sort.
+/// The memory budget for the sort of one index build.
 pub(crate) const SORT_MEMORY_BYTES: usize = 32 << 20;
 /// A run ends once its records have this size before compression.
 const RUN_BYTES: usize = 256 << 10;
@@ -33,12 +36,13 @@ impl From<Error> for SortError {
     }
 }
 
-/// Selects the smallest records above a bound that fit in memory.
+/// Keeps the smallest records above `after` that fit in `bytes_max`. A build that cannot use
+/// temporary files sorts one such window for each scan of the table.
 struct RecordWindow {
     after: Vec<u8>,
     /// The number of records up to `after`.
     skipped_count: u64,
-    /// The smallest record that did not fit.
+    /// The smallest record that did not fit. It and all larger ones are left for a later window.
     end: Option<Vec<u8>>,
     records: BinaryHeap<Vec<u8>>,
     bytes: usize,
@@ -99,8 +103,9 @@ impl EntrySorter {
         Self { window: Some(window), ..Self::new(None) }
     }
 
-    /// Adds the entries of a row, using a `reader` for the members of `index`. The inner error says
-    /// why the index does not accept the row. Any entries that it has are added nevertheless.
+    /// Adds the entries of a row. `reader` must read the fields that `index` uses. The inner error
+    /// says why the index does not accept the row. Any entries that could be computed for such a
+    /// row are still added.
     pub(crate) fn add_row(
         &mut self,
         index: &CompiledIndex,
@@ -170,7 +175,7 @@ impl SortedEntries {
         self.taken_count as f64 / self.entry_count.max(1) as f64
     }
 
-    /// Takes the next run, of up to `entries_max` entries.
+    /// Removes and returns the next run, which has up to `entries_max` entries.
     pub(crate) fn take_run(&mut self, entries_max: usize) -> SqlResult<PrefixEncoder> {
         let mut run = PrefixEncoder::default();
         let mut count = 0;

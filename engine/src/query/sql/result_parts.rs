@@ -1,5 +1,6 @@
-//! Splits a result that can exceed one response into parts. They wait in the transaction's spool
-//! until the connection requests them.
+//! Splits a query result that may be too large for one response into parts. The parts are kept in
+//! the transaction's *spool*, a buffer that overflows to a temporary file, until the connection
+//! requests them.
 
 use std::sync::Arc;
 
@@ -8,15 +9,16 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::pack_rows;
 use aerodb_sql::{ParameterSpool, ResultSink, RowType, SqlError, SqlMeter, SqlResult, SqlValue};
 
-/// The memory of the rows in one part, unless it has only one.
+/// The maximum in-memory size of the rows in one part. A single larger row gets its own part.
 const PART_BYTES_MAX: usize = 2 << 20;
 
-/// Writes all but the last rows of a result to `spool`.
+/// Collects the rows of a result, and writes each full part to `spool`. The final rows stay in
+/// `rows`.
 pub(super) struct PartWriter<'a> {
     pub(super) spool: &'a mut ParameterSpool,
     pub(super) parts: &'a mut Vec<SqlResultPart>,
     pub(super) result_bytes_max: usize,
-    /// The rows after the last part, and their memory.
+    /// The rows that are not in a part yet. `row_bytes` is their size in memory.
     pub(super) rows: Vec<Vec<SqlValue>>,
     pub(super) row_bytes: usize,
 }

@@ -1,4 +1,6 @@
-//! Moves the segments of temporary tables between a connection and its transaction, one per step.
+//! Transfers the rows of large temporary tables between the client's node and its transaction on
+//! the leader. The rows are divided into immutable *segments* (`run/temporary_tables/segments.rs`
+//! in `engine/sql`), and each request carries one segment.
 
 use std::sync::Arc;
 
@@ -8,7 +10,7 @@ use aerodb_proto::{
 };
 use aerodb_sql::SegmentTransfer;
 
-/// The form of a segment in a request or a result.
+/// Converts a segment to its protobuf message, for a request or a result.
 pub fn encode_segment(transfer: SegmentTransfer) -> SqlTableSegment {
     SqlTableSegment {
         table: transfer.table,
@@ -25,7 +27,8 @@ pub(super) fn decode_segment(segment: &SqlTableSegment) -> SegmentTransfer {
     }
 }
 
-/// Runs `call` if it only adds a segment to `queue`, or fetches one.
+/// Handles `call` if it is a transfer, which adds a segment to `queue` or takes one from it.
+/// Returns `None` for any other call.
 pub(crate) fn transfer_segment(
     queue: &mut Vec<SegmentTransfer>,
     call: &SqlConnectionCall,

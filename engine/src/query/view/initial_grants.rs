@@ -1,5 +1,6 @@
-//! Which default privileges new SQL objects get. An application that uses a PostgreSQL connection
-//! knows nothing of the HTTP API, so its objects start closed to the API's clients.
+//! Chooses the default privileges of new SQL objects. An application that uses a PostgreSQL
+//! connection may be unaware of the HTTP API, so the objects that it creates are not accessible
+//! through that API by default.
 
 use aerodb_proto::FEATURE_LEVEL_11;
 
@@ -13,16 +14,18 @@ pub enum InitialGrants {
     All,
     /// Those that `ALTER DEFAULT PRIVILEGES` has granted.
     Declared,
-    /// None, because the login has opted out.
+    /// None of them, because `aerodb.expose_connection_objects` is off for the login.
     Private,
 }
 
 impl StateView {
-    /// The grants for the objects that a connection of `login` creates. HTTP requests have none.
+    /// Returns the default privileges for the objects that a connection of `login` creates. An HTTP
+    /// request has no login, and its objects get all default privileges.
     pub fn choose_initial_grants(&self, login: Option<&str>) -> InitialGrants {
         let Some(login) = login else { return InitialGrants::All };
         let settings = self.sql_schema().api_settings();
-        // Every login that can create objects has the role `postgres`.
+        // A setting for `postgres` applies to every login that can create objects, because all of
+        // them have that role.
         if settings.private_logins.iter().any(|name| name == login || name == "postgres") {
             InitialGrants::Private
         } else if settings.exposes_connection_objects == Some(true)

@@ -1,4 +1,9 @@
-//! How a view reads the collections that open transactions have marked.
+//! Chooses what a read snapshot (`StateView`) shows of the collections that open transactions have
+//! marked.
+//!
+//! A large transaction *marks* a collection before it stores uncommitted rows there, which are
+//! called *hidden writes* (`decide/hidden.rs`). That transaction reads its own hidden writes.
+//! Everyone else reads the collection as it was before the mark.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +14,8 @@ use crate::storage::kv::{EmptySnapshot, KvSnapshot};
 use crate::storage::routed_snapshot::RoutedSnapshot;
 use crate::storage::state::keys;
 
-/// The marked collections of a view. Its catalog cannot tell them, because it can be replaced.
+/// The marked collections of a view. They are kept here instead of being looked up in the view's
+/// catalog, because that catalog can be replaced.
 pub(super) struct MarkedCollections {
     /// The store's snapshot, including all hidden writes.
     raw: Arc<dyn KvSnapshot>,
@@ -57,7 +63,8 @@ impl StateView {
         self.with_routes(&empty, revision, collections)
     }
 
-    /// This view, except that `collections` are read from `source`, as own writes at `revision`.
+    /// This view, except that `collections` are read from `source`, which is treated as the
+    /// transaction's own hidden writes up to `revision`.
     pub(crate) fn with_routes(
         &self,
         source: &Arc<dyn KvSnapshot>,
@@ -84,7 +91,8 @@ impl StateView {
         self.marked.as_ref()?.reads.get(&collection).copied()
     }
 
-    /// Whether the document at `key` must bypass the document cache, which mirrors the store.
+    /// Whether the document at `key` is in a marked collection. It must then bypass the document
+    /// cache, which mirrors the store and therefore includes hidden writes.
     #[inline]
     pub(super) fn is_marked_document(&self, key: &[u8]) -> bool {
         self.marked.as_ref().is_some_and(|it| it.reads.contains_key(&keys::doc_collection(key)))

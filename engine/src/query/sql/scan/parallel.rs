@@ -1,5 +1,6 @@
-//! Splits a large scan by ID into parts. While the query's thread reads one part, helpers prefetch
-//! the next ones. Rows are still decoded and returned by that thread, in key order.
+//! Parallelizes a large table scan by splitting it into ID ranges, called *parts*. While the
+//! query's thread reads one part, *helper* threads read and filter the next ones (`prefetch.rs`).
+//! The query's thread still decodes and returns all rows, in key order.
 //!
 //! The query does not wait for a helper to finish: it takes what the helper has, and reads the rest
 //! of the part itself. Helpers therefore contribute only as far as they find an idle core.
@@ -19,9 +20,9 @@ use crate::catalog::sql::tables::MappedTable;
 use crate::document::index::EntryRange;
 use crate::query::view::StateView;
 
-/// The helpers of one scan. With more, they would wait for the query's thread.
+/// The maximum number of helpers for one scan. More would only wait for the query's thread.
 const HELPERS_MAX: usize = 3;
-/// The estimated size of a part.
+/// The maximum estimated size of a part.
 const PART_BYTES_MAX: u64 = PREFETCHED_BYTES_MAX as u64;
 
 /// IDs that no thread has started to read.
@@ -34,7 +35,7 @@ struct UnreadRange {
 enum ScanPart {
     /// The query's thread reads it.
     Direct(KeyWalk),
-    /// The rows are empty until the helper has stopped.
+    /// A helper reads it. The rows are filled in when the helper is stopped.
     Prefetched(PrefetchThread, PrefetchedRows),
 }
 
@@ -43,14 +44,15 @@ pub(super) struct ParallelScan {
     table: Arc<MappedTable>,
     /// The template for the decoders of helpers.
     decoder: Box<ColumnDecoder>,
-    /// In key order.
+    /// The assigned parts, in key order.
     parts: VecDeque<ScanPart>,
     /// The ranges that follow `parts`. The next one is last.
     unread: Vec<UnreadRange>,
 }
 
 impl ParallelScan {
-    /// Continues `walk`, if it reads a large table, and helpers can test all its conditions.
+    /// Takes over the rest of `walk`. Returns `None` unless it reads a large table in ascending ID
+    /// order, and helpers can test all its conditions.
     pub(super) fn try_from_walk(
         scanned: ScannedTable<'_>,
         walk: &KeyWalk,

@@ -1,7 +1,8 @@
 //! Reads a range of a table on a helper thread, and keeps the records that can match the scan.
 //!
-//! A helper reports no errors and runs no policies. It keeps a record that it cannot judge, and
-//! stops at a failed read. The query's thread then meets the same error at its place in the scan.
+//! A helper reports no errors and evaluates no policies. It keeps any record that it cannot test,
+//! and gives up if a read fails. The query's thread then gets the same error when it reaches that
+//! position in the scan.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,13 +30,13 @@ const STOP_CHECK_ROWS: usize = 64;
 pub(super) enum RowVerdict {
     /// It fails the conditions of the scan.
     Rejected { body_bytes: usize },
-    /// It meets them, but a key filter excludes it.
+    /// It meets the conditions, but the Bloom filter of a hash join excludes it.
     Excluded { body_bytes: usize },
-    /// It can match, and is at this position of [`PrefetchedRows::ids`] and of its records.
+    /// It may match. The number is its position in [`PrefetchedRows::ids`] and in `records`.
     Kept(usize),
 }
 
-/// The first rows of a range.
+/// The result of a helper, which covers the start of its range or all of it.
 #[derive(Default)]
 pub(super) struct PrefetchedRows {
     /// One for each row, so that the query counts the same work as without a helper.
@@ -52,14 +53,16 @@ pub(super) struct PrefetchJob {
     pub(super) collection: u32,
     pub(super) range: EntryRange,
     pub(super) table: Arc<MappedTable>,
-    /// Records from before this revision have other columns than `table`.
+    /// The revision of the table's last column change. Older records have different columns than
+    /// `table`, so they are kept without being tested.
     pub(super) columns_revision: u64,
-    /// Its tests replace all conditions of the scan.
+    /// Tests the rows. If it has tests, they cover all conditions of the scan.
     pub(super) decoder: ColumnDecoder,
     pub(super) key_filters: Vec<Arc<KeyFilter>>,
 }
 
 impl PrefetchJob {
+    /// Reads until the range ends, the buffer is full or `must_stop` is set.
     fn read_rows(mut self, must_stop: &AtomicBool) -> PrefetchedRows {
         let (mut from, to) = std::mem::take(&mut self.range);
         let start = keys::doc(self.collection, &from);
@@ -87,10 +90,11 @@ impl PrefetchJob {
                 rows.records.push([record]);
             }
         }
+        // A read has failed, so leave the whole range to the query's thread.
         PrefetchedRows { unread: Some((from, to)), ..PrefetchedRows::default() }
     }
 
-    /// Returns `None` unless the scan is certain to skip the row.
+    /// Returns why the scan would skip the row, or `None` if that is not certain.
     fn try_skip(&mut self, id: &[u8], record: &[u8]) -> Option<RowVerdict> {
         let Self { table, decoder, key_filters, columns_revision, .. } = self;
         let has_tests = !decoder.tests.is_empty();
@@ -117,7 +121,7 @@ impl PrefetchJob {
 pub(super) struct PrefetchThread {
     thread: Option<JoinHandle<PrefetchedRows>>,
     must_stop: Arc<AtomicBool>,
-    /// Covers the rows, so this value must be kept for as long as they are.
+    /// Reserves query memory for the prefetched rows, so this struct must live as long as they do.
     _lease: MemoryLease,
 }
 
@@ -129,7 +133,7 @@ impl PrefetchThread {
         let must_stop = Arc::new(AtomicBool::new(false));
         let signal = must_stop.clone();
         let work = move || {
-            // The permit ends with the work, so a paused scan holds none.
+            // Release the permit when the thread finishes, so that a paused scan holds none.
             let _permit = permit;
             begin_helper_thread();
             job.read_rows(&signal)

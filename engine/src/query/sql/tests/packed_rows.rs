@@ -1,4 +1,5 @@
-//! Packed rows must be indistinguishable from the JSON rows that they replace.
+//! Tests that packed rows, the binary storage format of SQL rows, are indistinguishable from the
+//! JSON rows that they replace.
 
 use aerodb_proto::{
     Collection, ColumnChange, NewDocument, SqlCompositeType, SqlDefinitions, SqlDomain, SqlEnum,
@@ -99,6 +100,7 @@ fn render(document: &NewDocument) -> bytes::Bytes {
     body::render(document, STAMP.created_ms, STAMP.updated_ms, STAMP.revision)
 }
 
+/// Packs a document with the JSON `fields`, and checks that it reads like the original.
 fn pack_fields(table: &MappedTable, fields: &'static str) -> RecordBody {
     let document = NewDocument { id: ID.to_owned(), fields: fields.into() };
     let packed = RecordBody::packed(ID, STAMP, table.pack_document(&document).unwrap());
@@ -106,6 +108,8 @@ fn pack_fields(table: &MappedTable, fields: &'static str) -> RecordBody {
     packed
 }
 
+/// Checks that `packed` and `json` give the same JSON, size, SQL row and fields, and are still
+/// equal after their system fields are hidden.
 #[track_caller]
 fn assert_reads_as(table: &MappedTable, packed: &RecordBody, json: &[u8]) {
     assert_eq!(String::from_utf8_lossy(packed), String::from_utf8_lossy(json));
@@ -124,7 +128,8 @@ fn assert_reads_as(table: &MappedTable, packed: &RecordBody, json: &[u8]) {
     assert_eq!(masked[0], masked[1]);
 }
 
-/// Writes `values` as JSON, packs that, packs them directly, and compares all three.
+/// Encodes `values` in three ways and checks that they are equivalent: as JSON, as a row packed
+/// from that JSON, and as a row packed directly. `old` is the version that an update replaces.
 #[track_caller]
 fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>) -> RecordBody {
     let limits = Limits::default();

@@ -1,8 +1,14 @@
-//! Presents the stored events of a large transaction as its net changes, at its commit's revision.
+//! Presents the stored change events of a large transaction to the change feed as one net change
+//! for each document, at the revision of the commit.
 //!
-//! Several hidden steps can write a document. The first of those events stands for all of them.
-//! Its position derives from the history bytes that the transaction had written by then. That
-//! counter is replicated and increases with every event, so binary search finds a position.
+//! Such a transaction writes its rows in *hidden steps*, each with its own revision
+//! (`decide/hidden.rs`). Its *range* is the revisions between its start in a collection and its
+//! commit. Several steps can write the same document, and the first of those events then represents
+//! all of them.
+//!
+//! The feed orders the events of one revision by *position*. Here, an event's position is computed
+//! from the bytes of history that the transaction had written up to it. That counter is replicated
+//! and increases with every event, so a binary search can find the event at a position.
 
 use super::{EventImages, FeedEvent};
 use crate::catalog::marks::CommittedRange;
@@ -13,9 +19,11 @@ use crate::storage::hidden_events::is_first_write;
 use crate::storage::state::record::ChangeRecord;
 use crate::storage::state::{CHANGE, keys};
 
-/// The lowest position in any range. It is above those of the commit's own effects.
+/// The lowest position of a net change. It is above the positions of the events that the commit
+/// writes itself.
 pub(super) const FIRST_POSITION: u32 = 1 << 24;
-/// No event is smaller, so each has its own position.
+/// The position advances by one for this many bytes of history. No event is smaller, so no two
+/// events share a position.
 const BYTES_PER_POSITION: u64 = 32;
 
 /// The net changes of one transaction in one collection.
@@ -28,7 +36,7 @@ pub(super) struct NetChanges<'v> {
 }
 
 impl<'v> NetChanges<'v> {
-    /// Returns `None` unless `revision` is within a committed range.
+    /// Finds the committed transaction whose range contains `revision`, if there is one.
     pub(super) fn find(
         view: &'v StateView,
         collection: u32,
@@ -43,6 +51,8 @@ impl<'v> NetChanges<'v> {
         Ok(Some(changes))
     }
 
+    /// The position of the range's first event. It follows the positions of the same transaction's
+    /// events in collections with lower IDs.
     fn compute_first_position(&self) -> u64 {
         u64::from(FIRST_POSITION) + self.range.preceding_bytes / BYTES_PER_POSITION
     }
@@ -59,7 +69,7 @@ impl<'v> NetChanges<'v> {
         })
     }
 
-    /// The key at which a scan finds the events from `position` on.
+    /// Returns the stored key at which to start a scan for the events at or after `position`.
     pub(super) fn seek(&self, position: u32) -> Result<Vec<u8>, QueryError> {
         let mut low = pack_key(self.range.before + 1, 0);
         let offset = u64::from(position).saturating_sub(self.compute_first_position());
@@ -78,8 +88,9 @@ impl<'v> NetChanges<'v> {
         Ok(self.encode_key(low))
     }
 
-    /// The net change of the document that `event` wrote in the step `step_revision`. Returns
-    /// `None` if an earlier event stands for it, or if it exists neither before nor after.
+    /// Returns the net change of the document that `event` wrote in the step `step_revision`.
+    /// Returns `None` if an earlier event represents that change, or if the document exists neither
+    /// before nor after the transaction.
     pub(super) fn build_change(
         &self,
         images: EventImages,

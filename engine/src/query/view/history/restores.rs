@@ -1,4 +1,5 @@
-//! Tells this cluster's revisions from those of the clusters that it was restored from.
+//! Distinguishes this cluster's revisions from those of a cluster whose backup it was restored
+//! from.
 //!
 //! A restore skips a large, random number of revisions and records the gap. Whatever the former
 //! cluster wrote after the backup has a revision in that gap. Another restore of the same backup
@@ -11,8 +12,8 @@ use crate::query::view::{QueryError, StateView};
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 
-/// A revision that is further ahead is another cluster's. If this node does lag by so much, its
-/// clients only reload needlessly.
+/// A revision that is more than this far ahead of this node is assumed to come from another
+/// cluster. If the node really lags that much, the only cost is that clients reload their data.
 const LAG_REVISIONS_MAX: u64 = 1 << 21;
 
 /// Which cluster a client's revision comes from.
@@ -32,7 +33,8 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn find_revision_origin(&self, revision: u64) -> Result<RevisionOrigin, QueryError> {
-        // Revision 0 is the empty state, which all clusters share.
+        // Epoch 0 means that the cluster was never restored. Revision 0 is the empty state, which
+        // all clusters share.
         if self.epoch() == 0 || revision == 0 {
             return Ok(RevisionOrigin::Own);
         }

@@ -1,10 +1,12 @@
-//! The memory layout of cached rows. A cell is `None` if its row lacks the field.
+//! The memory layout of the column cache. Rows are divided into *groups*, and a *chunk* holds one
+//! column of one group. A *cell* is one value, and is `None` if its row lacks the field.
 
 use hashbrown::HashMap;
 
 use crate::storage::state::row_cell::RowCell;
 
-/// Stands for a null among numbers.
+/// Represents null in `CellList::Numbers`. A list that contains this number itself uses tagged
+/// cells instead.
 pub(super) const NULL_NUMBER: i64 = i64::MIN;
 
 const TAG_ABSENT: u8 = 0;
@@ -47,9 +49,9 @@ impl RowGroup {
 /// One column of a row group.
 #[derive(Default)]
 pub(super) struct ColumnChunk {
-    /// The cell of each row, or with `codes` the distinct cells.
+    /// The cell of each row. If `codes` is set, this is the dictionary of distinct cells instead.
     pub(super) cells: CellList,
-    /// The dictionary encoding: the position of each row's cell.
+    /// If the chunk is dictionary-encoded, the position of each row's cell in `cells`.
     pub(super) codes: Option<Vec<u8>>,
 }
 
@@ -60,7 +62,8 @@ impl ColumnChunk {
         self.codes.as_ref().map(|codes| usize::from(codes[row]))
     }
 
-    /// Applies the dictionary encoding if it fits. No cell can be added afterwards.
+    /// Dictionary-encodes tagged cells that have at most 256 distinct values, and frees unused
+    /// capacity. No cell can be added afterwards.
     pub(super) fn compress(&mut self) {
         if let CellList::Tagged(cells) = &self.cells
             && let Some(encoded) = cells.encode_dictionary()
@@ -109,7 +112,8 @@ fn join_number(kind: Option<NumberKind>, number: i64) -> RowCell<'static> {
     }
 }
 
-/// A list of cells, which is an array of numbers for as long as they allow it.
+/// A list of cells. It is an array of `i64` while all cells are null or numbers of one kind, and
+/// switches to tagged cells at the first other one.
 pub(super) enum CellList {
     /// `kind` is `None` while all cells are null.
     Numbers {
@@ -163,7 +167,8 @@ impl CellList {
         }
     }
 
-    /// Copies the list, because an allocator can keep the rest of a block that shrinks in place.
+    /// Frees the unused capacity of tagged cells. It copies them, because an allocator may keep the
+    /// whole block when it is shrunk in place.
     pub(super) fn shrink_to_fit(&mut self) {
         if let Self::Tagged(cells) = self {
             *cells = TaggedCells { bytes: cells.bytes.clone(), ends: cells.ends.clone() };
@@ -175,6 +180,7 @@ impl CellList {
 #[derive(Default)]
 pub(super) struct TaggedCells {
     bytes: Vec<u8>,
+    /// The end offset of each cell in `bytes`.
     ends: Vec<u32>,
 }
 
@@ -225,7 +231,7 @@ impl TaggedCells {
         })
     }
 
-    /// Returns `None` if there are more distinct cells than codes.
+    /// Builds a dictionary-encoded chunk. Returns `None` if there are more than 256 distinct cells.
     fn encode_dictionary(&self) -> Option<ColumnChunk> {
         let mut known: HashMap<&[u8], u8> = HashMap::new();
         let mut distinct = Self::default();

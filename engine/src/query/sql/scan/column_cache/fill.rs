@@ -1,5 +1,6 @@
-//! Copies the rows of a full scan into the column cache. It takes all columns that fit, because
-//! reading the rows again for another column would cost more than copying it.
+//! Fills the column cache with the rows that a full scan reads. It caches all columns that fit,
+//! including those that the query does not use, because scanning again for another column would
+//! cost more than copying it now.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ const CELL_BYTES_MAX: usize = 512;
 const MEASURED_ROWS: usize = 64;
 
 self_cell!(
-    /// A build together with the cache that it borrows from.
+    /// The cache's reservation for the new segment, together with the cache that it borrows from.
     struct OwnedBuild {
         owner: Arc<DerivedCache>,
         #[not_covariant]
@@ -37,15 +38,17 @@ pub(in crate::query::sql::scan) struct CacheFill {
     open: RowGroup,
     locator: ColumnLocator,
     key_columns: Vec<KeyColumn>,
-    /// The average size of a group with which the whole table fits.
+    /// The size that groups can have on average if the whole table is to fit in the cache.
     group_bytes_max: usize,
-    /// The size of the groups in `cached`, and the latest measurement of `open`.
+    /// The size of the completed groups in `cached`.
     closed_bytes: usize,
+    /// The size of `open` when it was last measured.
     open_bytes: usize,
 }
 
 impl CacheFill {
-    /// Returns `None` if the table is cached already, is being cached, or cannot be now.
+    /// Starts to cache the scanned table. Returns `None` if it is cached already, if another scan
+    /// is caching it, or if it cannot be cached now.
     pub(in crate::query::sql::scan) fn begin(
         scanned: ScannedTable<'_>,
         row_count: usize,
@@ -59,7 +62,8 @@ impl CacheFill {
         .ok()?;
         let layout = CellLayout::new(scanned);
         let has_column: Vec<bool> = layout.fields.iter().map(|field| field != ID_FIELD).collect();
-        // The open group needs space too, and takes several times as much as a closed one.
+        // Reserve the space of four more groups for the open one, which is not compressed yet and
+        // therefore several times larger.
         let group_count = row_count.div_ceil(GROUP_ROWS) + 4;
         Some(Box::new(Self {
             build,
@@ -73,7 +77,8 @@ impl CacheFill {
         }))
     }
 
-    /// Adds the next row. After `None`, the fill must be dropped.
+    /// Adds the next row, and drops the largest columns if the table would not fit otherwise.
+    /// Returns `None` if the table cannot be cached. The caller must then drop the fill.
     pub(in crate::query::sql::scan) fn push_row(
         &mut self,
         table: &MappedTable,
@@ -108,7 +113,8 @@ impl CacheFill {
         self.build.with_dependent_mut(|_, build| build.grow(bytes)).then_some(())
     }
 
-    /// Caches the table. All its rows must have been added.
+    /// Builds the key indexes that fit, and stores the table in the cache. All its rows must have
+    /// been added.
     pub(in crate::query::sql::scan) fn finish(mut self) {
         self.close_group();
         let Self { mut build, mut cached, mut closed_bytes, key_columns, .. } = self;
@@ -142,7 +148,7 @@ impl CacheFill {
         sizes.max().map(|(_, at)| at)
     }
 
-    /// Returns `None` if no column is left.
+    /// Stops caching the column `at`, and frees its chunks. Returns `None` if no column is left.
     fn remove_column(&mut self, at: usize) -> Option<()> {
         self.cached.has_column[at] = false;
         self.open.columns[at] = None;
@@ -153,6 +159,7 @@ impl CacheFill {
     }
 }
 
+/// Returns the columns that get a key index: those that are the first field of a stored index.
 fn list_key_columns(scanned: ScannedTable<'_>) -> Vec<KeyColumn> {
     let mut keys: Vec<KeyColumn> = Vec::new();
     for index in scanned.source.catalog().indexes(scanned.collection.id) {

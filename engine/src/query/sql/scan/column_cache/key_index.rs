@@ -1,5 +1,5 @@
-//! Finds cached rows by an integer or UUID key, which spares a lookup its planning, its seek and
-//! the fetching of its rows.
+//! An in-memory hash index over an integer or UUID column of a cached table. A lookup that uses it
+//! needs no query planning, no index seek and no reads from the store.
 
 use aerodb_sql::{ScanCondition, ScanOperator, SqlValue, TableField};
 
@@ -7,10 +7,11 @@ use super::GROUP_ROWS;
 use super::chunk::RowGroup;
 use crate::storage::state::row_cell::RowCell;
 
-/// 2^64 divided by the golden ratio. It needs no seed, because a lookup avoids large buckets.
+/// The multiplier for Fibonacci hashing: 2^64 divided by the golden ratio. The hash needs no random
+/// seed against collisions, because a lookup does not use this index if its buckets are too large.
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The column and the values of `condition`, if it is an equality or a list.
+/// Returns the column and the values of `condition`, if it is an equality or an `IN` list.
 pub(super) fn find_keys<'c>(condition: &'c ScanCondition<'_>) -> Option<(usize, &'c [SqlValue])> {
     let ScanCondition::Test(test) = condition else { return None };
     let (TableField::Column(column), []) = (test.field, test.functions) else { return None };
@@ -31,7 +32,8 @@ fn find_bucket(key: i64, bucket_count: usize) -> usize {
     ((u128::from(hash) * bucket_count as u128) >> u64::BITS) as usize
 }
 
-/// Visits each key of `column` with its row number. Returns `None` at a cell of another kind.
+/// Calls `visit` with each non-null key of `column` and its row number. Returns `None` if the
+/// column is not cached, or has a cell that is neither an integer nor a UUID.
 fn visit_keys(groups: &[RowGroup], column: usize, mut visit: impl FnMut(i64, u32)) -> Option<()> {
     for (position, group) in groups.iter().enumerate() {
         let chunk = group.columns[column].as_ref()?;
@@ -51,7 +53,8 @@ fn visit_keys(groups: &[RowGroup], column: usize, mut visit: impl FnMut(i64, u32
     Some(())
 }
 
-/// The first column of a stored index.
+/// A column that is the first field of the stored index `index_id`. Lookups in the cache count as
+/// uses of that index.
 #[derive(Clone, Copy)]
 pub(super) struct KeyColumn {
     pub(super) column: usize,
@@ -67,7 +70,8 @@ pub(super) struct KeyIndex {
 }
 
 impl KeyIndex {
-    /// The maximum size of an index, which has a bucket for every two rows.
+    /// The maximum size in bytes of an index over `group_count` groups. It has one `u32` for each
+    /// row, and one bucket for every two rows.
     pub(super) fn measure(group_count: usize) -> usize {
         group_count * GROUP_ROWS / 2 * 3 * size_of::<u32>()
     }
@@ -77,7 +81,8 @@ impl KeyIndex {
         let bucket_count = groups.len() * GROUP_ROWS / 2;
         let mut starts = vec![0_u32; bucket_count + 1];
         visit_keys(groups, key.column, |value, _| starts[find_bucket(value, bucket_count)] += 1)?;
-        // In this counting sort, each entry moves from the end of its bucket to the start.
+        // This is a counting sort. Each element of `starts` is first set to the end of its bucket.
+        // Inserting a row decrements it, so it ends up at the start.
         let mut total = 0_u32;
         for start in &mut starts {
             total += *start;
@@ -92,8 +97,9 @@ impl KeyIndex {
         Some(Self { key, starts, rows })
     }
 
-    /// A superset of the rows with one of `values`, in descending order. Returns `None` if it would
-    /// exceed `rows_max`, or if a value has another type.
+    /// Returns the numbers of the rows that may have one of `values`, in descending order. Hash
+    /// collisions can add other rows. Returns `None` if there are more than `rows_max`, or if a
+    /// value is neither an integer nor a UUID.
     pub(super) fn list_rows(&self, values: &[SqlValue], rows_max: usize) -> Option<Vec<u32>> {
         let mut found: Vec<u32> = Vec::new();
         for value in values {

@@ -1,9 +1,11 @@
-//! Keeps the cells of a large table by column, as a segment of the derived cache.
+//! An in-memory columnar copy of a large table, which speeds up scans. It is stored as one
+//! immutable *segment* of the derived cache (`query/derived_cache`).
 //!
 //! A full scan copies the rows that it reads (`fill`) into row groups (`chunk`). Later scans test
 //! one column of a group at a time (`selection`), and decode the rows that pass (`reader`). The
-//! segment's tail names the rows that have been written since, which are read from the snapshot.
-//! The lookups of joins and subqueries find their rows through `key_index`.
+//! cache also lists the IDs that have been written since the copy was made, and scans read those
+//! rows from their snapshot instead. The lookups of joins and subqueries find their rows through
+//! `key_index`.
 
 mod chunk;
 mod fill;
@@ -19,7 +21,7 @@ use self::key_index::KeyIndex;
 pub(super) use self::reader::{CachedRow, CachedScan};
 use super::planning::ScannedTable;
 
-/// The rows of each group but the last.
+/// The number of rows in each group except the last.
 const GROUP_ROWS: usize = 4_096;
 
 /// The rows of a table at one revision, in the order of their IDs.
@@ -31,7 +33,8 @@ struct CachedTable {
     key_indexes: Vec<KeyIndex>,
 }
 
-/// The definitions that determine the cells of a stored row. Cells do not depend on column types.
+/// The definitions that determine which cells a stored row has. The cached copy is usable only
+/// while they are unchanged. Column types are not included, because cells do not depend on them.
 struct CellLayout {
     fields: Vec<String>,
     changes: Vec<ColumnChange>,

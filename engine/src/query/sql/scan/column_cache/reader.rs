@@ -1,4 +1,8 @@
-//! Scans a cached table in the order of its IDs, and merges in the rows that have changed.
+//! Reads a cached table in ID order. Rows that have been written since it was cached are read from
+//! the snapshot and merged in.
+//!
+//! A *lookup* is a scan with an equality or `IN` condition, which visits only the rows that a key
+//! index finds.
 
 use std::sync::Arc;
 
@@ -17,14 +21,16 @@ use crate::query::sql::scan::key_walk::parse_id;
 use crate::query::sql::scan::page::PageReader;
 use crate::query::sql::scan::planning::ScannedTable;
 
-/// A lookup that finds more rows for each key is left to the planner if it has a limit, or further
-/// conditions, which another index may serve.
+/// If a lookup has a limit or further conditions, it uses the cache only if it finds at most this
+/// many rows for each key. Otherwise, the planner may find a better index.
 const ROWS_PER_KEY_MAX: usize = 128;
 /// The maximum number of rows that any lookup finds.
 const LOOKUP_ROWS_MAX: usize = 65_536;
-/// A lookup fetches every written row, so the cache may lack only this many writes for each key.
+/// A lookup uses the cache only if the table has had at most this many writes for each key since it
+/// was cached, because it must read all those rows from the store.
 const WRITES_PER_KEY_MAX: usize = 2;
-/// With fewer selected rows in a group, keeping its decoded dictionary entries does not pay.
+/// The decoded dictionary entries of a group are kept for reuse only if at least this many of its
+/// rows are selected.
 const DICTIONARY_ROWS_MIN: usize = 32;
 
 /// A scan of the column cache.
@@ -34,7 +40,8 @@ pub(in crate::query::sql::scan) struct CachedScan {
     changes: Vec<EntryChange>,
     conditions: Vec<ColumnCondition>,
     decoder: CellDecoder,
-    /// In a lookup, the numbers of the rows in later groups that it tests. The next one is last.
+    /// For a lookup, the row numbers that the key index has found in the remaining groups. The next
+    /// one is last. `None` for a full scan.
     candidates: Option<Vec<u32>>,
     /// The position of the group after the current one.
     next_group: usize,
@@ -46,7 +53,8 @@ pub(in crate::query::sql::scan) struct CachedScan {
 }
 
 impl CachedScan {
-    /// Returns `None` unless `columns` are cached, and have had at most `writes_max` writes since.
+    /// Starts a scan of the cached table. Returns `None` unless all `columns` are cached, and the
+    /// table has had at most `writes_max` writes since then.
     pub(in crate::query::sql::scan) fn open(
         scanned: ScannedTable<'_>,
         columns: &[usize],
@@ -62,6 +70,7 @@ impl CachedScan {
             return None;
         }
         changes.reverse();
+        // Test numeric ranges first, because they are the cheapest.
         conditions.sort_by_key(|condition| !is_number_range(condition));
         Some(Box::new(Self {
             cached,
@@ -75,7 +84,9 @@ impl CachedScan {
         }))
     }
 
-    /// Like [`Self::open`], if a condition of `request` has keys that few cached rows have.
+    /// Like [`Self::open`], but visits only the rows that a key index finds for one of the
+    /// conditions of `request`. Returns `None` if no key index applies, or if it finds too many
+    /// rows.
     pub(in crate::query::sql::scan) fn look_up(
         scanned: ScannedTable<'_>,
         columns: &[usize],
@@ -152,6 +163,8 @@ impl CachedScan {
         Some(())
     }
 
+    /// Removes the rows from `selected` that fail the conditions or a join's key filter, and counts
+    /// the work.
     fn narrow_selection(
         &mut self,
         table: &MappedTable,
@@ -171,7 +184,8 @@ impl CachedScan {
             self.dictionaries.resize_with(group.columns.len(), Vec::new);
         }
         page.excluded += match_count - self.selected.len();
-        // Joins price a lookup by the rows that it reads, and rejecting one here is almost free.
+        // A lookup counts only its matches as read. Joins estimate its cost from that count, and
+        // rejecting a row here is almost free.
         page.count_cached_rows(if self.candidates.is_some() { match_count } else { tested_count })
     }
 }
@@ -184,7 +198,8 @@ pub(in crate::query::sql::scan) struct CachedRow<'a> {
 }
 
 impl CachedRow<'_> {
-    /// Decodes the column `at` into `target`. Returns `None` if that needs the stored row.
+    /// Decodes the column `at` into `target`. Returns `None` if the caller must read the stored row
+    /// instead.
     #[inline]
     pub(in crate::query::sql::scan) fn decode_column(
         &mut self,

@@ -1,5 +1,6 @@
-//! Narrows the rows of a cached group, one condition at a time. A row that cannot be judged stays
-//! selected, because the interpreter checks every row again.
+//! Filters the rows of a cached group, one condition at a time. If a condition cannot be evaluated
+//! for a row here, the row stays selected. That is safe because the SQL interpreter checks every
+//! row again.
 
 use aerodb_sql::{KeyFilter, ScanOperator, SqlValue};
 
@@ -17,7 +18,8 @@ struct NumberRange {
 }
 
 impl NumberRange {
-    /// A range with all numbers that pass `test`, if it compares with one.
+    /// Returns the range of numbers that pass `test`, if it compares the column with one integer,
+    /// date or timestamp.
     fn from_test(test: &ColumnTest) -> Option<Self> {
         let (kind, operand) = match &test.operands[..] {
             [SqlValue::Int(number)] => (NumberKind::Int, *number),
@@ -39,6 +41,7 @@ impl NumberRange {
 
     #[inline]
     fn contains(&self, number: i64) -> bool {
+        // One comparison tests both bounds, because a number below `first` wraps around.
         number.wrapping_sub(self.first).cast_unsigned() <= self.span
     }
 }
@@ -61,7 +64,7 @@ fn retain_rows(rows: &mut Vec<usize>, mut keeps: impl FnMut(usize) -> bool) {
     rows.truncate(kept);
 }
 
-/// Removes rows from lists of a group's row numbers.
+/// Filters lists of row numbers by the values that those rows have in `group`.
 pub(super) struct GroupSelector<'a> {
     pub(super) table: &'a MappedTable,
     pub(super) group: &'a RowGroup,
@@ -110,7 +113,8 @@ impl GroupSelector<'_> {
         }
     }
 
-    /// Tests the decoded values of the column `at`, and each entry of a dictionary only once.
+    /// Keeps the rows whose value in the column `at` passes `accepts` or cannot be decoded here. In
+    /// a dictionary-encoded chunk, each distinct value is tested only once.
     fn retain_values(
         &mut self,
         at: usize,

@@ -1,4 +1,8 @@
-//! Tests of the feed, the versions and the retention of a transaction with hidden writes.
+//! Tests the change feed, document versions and history retention for a large transaction.
+//!
+//! Such a transaction first *marks* a collection, then writes to it in *hidden steps* that each
+//! have their own revision, and finally commits (`decide/hidden.rs`). These tests build its log
+//! entries directly.
 
 use aerodb_proto as proto;
 use prost::Message;
@@ -61,8 +65,8 @@ fn write(leader: &mut TestLeader, id: &str, previous_revision: u64, body: Option
     apply_step(leader, Action::Write(proto::HiddenWrites { effects }))
 }
 
-/// Leaves a transaction open whose net changes update `a`, insert `new` and delete `b`. Also
-/// returns the revision before its mark.
+/// Starts a transaction and leaves it open. Its net changes update `a`, insert `new` and delete
+/// `b`. Returns the leader and the last revision before the mark.
 fn begin_transaction() -> (TestLeader, u64) {
     let mut leader = TestLeader::new();
     leader.submit(&put("c", "a", "{}"));

@@ -1,4 +1,9 @@
-//! Chooses the order of each online build, and keeps its sort between steps.
+//! Prepares the steps of online index builds. A *step* is one `BuildIndex` command, which adds a
+//! batch of entries.
+//!
+//! A build adds its entries either in the order of document IDs (`document_order.rs`) or sorted by
+//! index key (`key_order.rs`). This module chooses the order, and keeps the state of the sorts
+//! between steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +18,8 @@ use crate::document::query_error::QueryError;
 use crate::query::entry_sorter::SORT_MEMORY_BYTES;
 use crate::query::view::StateView;
 
-/// The number of sorts that are kept. One build runs at a time, but a newer one can interrupt it.
+/// The maximum number of sorts that are kept. Only one build runs at a time, but a newer one can
+/// interrupt it, and it should then not have to sort again.
 const SORTS_MAX: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,13 +39,16 @@ impl BuildId {
 /// Where a step of a build starts.
 pub struct BuildPosition {
     build: BuildId,
-    /// The last document ID, or the last record of a build in key order. At most one is set.
+    /// In a build in document order, the last ID that earlier steps have covered.
     after_id: String,
+    /// In a build in key order, the last entry that they have covered. At most one of these two
+    /// fields is non-empty.
     after_entry: Bytes,
 }
 
 impl BuildPosition {
-    /// The position after `step`, unless that is the last one or will probably fail the build.
+    /// Returns the position after `step`. Returns `None` if it is the last step, or if it reports a
+    /// document that cannot be indexed and will therefore probably fail the build.
     pub fn following(step: &BuildIndex) -> Option<Self> {
         let is_valid = step.documents.iter().all(|document| document.unfit.is_empty());
         (is_valid && !step.last).then(|| Self {
@@ -49,7 +58,8 @@ impl BuildPosition {
         })
     }
 
-    /// A build keeps the order in which it has added its first entries.
+    /// Whether the build adds its entries in key order. A build that has added entries keeps its
+    /// order. A new one uses key order for a SQL table with columns, from feature level 11.
     fn is_in_key_order(&self, view: &StateView) -> bool {
         if !self.after_entry.is_empty() {
             return true;
@@ -62,7 +72,7 @@ impl BuildPosition {
 }
 
 /// Prepares the steps of online index builds on the leader. Each call needs a view that is at least
-/// as new as the previous one. The default sorts in memory.
+/// as new as the previous one. The default builder never uses temporary files.
 #[derive(Default)]
 pub struct IndexBuilder {
     space: Option<SortSpace>,
@@ -88,8 +98,8 @@ impl IndexBuilder {
         self.sorts.retain(|build, _| build.find_index(view).is_some());
     }
 
-    /// The step after the applied progress of a running build, with about the work of `limit`
-    /// documents. Returns `None` if no build can proceed.
+    /// Prepares the step that follows the applied progress of a running build. Its work is about
+    /// that of indexing `limit` documents. Returns `None` if no build can proceed.
     ///
     /// # Errors
     /// When the storage fails.
@@ -109,8 +119,8 @@ impl IndexBuilder {
         self.prepare_at(view, position, limit)
     }
 
-    /// The step at `position`, which can be ahead of the applied progress. Returns `None` if the
-    /// build has ended, or must resume with [`Self::prepare_next`].
+    /// Prepares the step at `position`, which can be ahead of the applied progress. Returns `None`
+    /// if the build has ended, or must resume with [`Self::prepare_next`].
     ///
     /// # Errors
     /// When the storage fails.
@@ -125,6 +135,8 @@ impl IndexBuilder {
         let Some(index) = build.find_index(view) else { return Ok(None) };
         let is_next = view.catalog.building().is_some_and(|(_, next)| Arc::ptr_eq(next, index));
         let is_marked = view.catalog.marks().find_open(build.collection).is_some();
+        // Every build pauses while a large transaction has marked its table. A conversion to
+        // compact keys also yields to other builds and to schema checks.
         if is_marked || (index.definition.is_conversion && !is_next) {
             return Ok(None);
         }

@@ -13,7 +13,8 @@ use crate::storage::state::record::ChangeRecord;
 use crate::storage::state::{self, CHANGE, keys};
 
 const FILTER_BYTES: usize = 1 << 20;
-/// With more new events than this, every row is read again instead.
+/// If one catch-up finds more events than this, it sets all bits of the filter, so that every row
+/// is read again.
 const EVENTS_MAX: usize = 1_000_000;
 
 pub(super) struct ChangedRows {
@@ -25,8 +26,9 @@ pub(super) struct ChangedRows {
     filter: Vec<u8>,
 }
 
-/// The revision up to which `view` has all events of `table`. Those of an open transaction appear
-/// at its commit, with earlier revisions.
+/// Returns the revision up to which `view` has all change events of `table`. If a large transaction
+/// has marked the table, that is the last revision before the mark. The transaction's events become
+/// visible only at its commit, but have earlier revisions than the commit.
 fn find_visible_revision(view: &StateView, table: u32) -> u64 {
     view.catalog.marks().find_open(table).unwrap_or(view.revision())
 }
@@ -59,7 +61,8 @@ impl ChangedRows {
         Ok(())
     }
 
-    /// Returns false if events have been compacted or are too many.
+    /// Adds the IDs of the new events to the filter. Returns false if some events have already
+    /// expired, or if there are too many.
     fn add_events(&mut self, view: &StateView) -> Result<bool, Error> {
         if self.revision < state::watermark(&*view.snapshot, self.table)? {
             return Ok(false);
@@ -76,8 +79,9 @@ impl ChangedRows {
         Ok(false)
     }
 
-    /// Whether a row that was older than `revision` when it was scanned has been written or deleted
-    /// since. `view` must be that of the last [`Self::catch_up`].
+    /// Whether the row `id` has been written or deleted since the build scanned it. The scanned
+    /// version must have been older than `revision`. `view` must be that of the last
+    /// [`Self::catch_up`].
     pub(super) fn contains(
         &self,
         view: &StateView,

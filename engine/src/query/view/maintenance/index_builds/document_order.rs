@@ -1,6 +1,8 @@
-//! Prepares the steps of a build in ID order, each with the entries for the IDs in `(after,
-//! up_to]`. This serves collections. An index of a SQL table uses it only if its build started
-//! below feature level 11.
+//! Prepares the steps of an index build that visits documents in ID order. Each step is one
+//! `BuildIndex` command, with the entries for the IDs in `(after, up_to]`.
+//!
+//! Document collections use this order. A SQL table uses it only if the build started below feature
+//! level 11, and otherwise uses `key_order.rs`.
 
 use aerodb_proto::{BuildIndex, IndexableDocument};
 use bytes::Bytes;
@@ -32,7 +34,8 @@ impl StateView {
         let mut reader = BodyReader::new(index.members.clone());
         let mut entry = Vec::new();
         while let Some(document) = found.next()? {
-            // A step cannot end at the empty ID, which also stands for the start.
+            // A step cannot end at the empty ID, because the next step would take that for the
+            // start of the collection.
             if (visited >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
                 step.last = false;
                 break;

@@ -1,10 +1,15 @@
-//! Prepares the steps of a build in key order: scans the table, sorts its entries, and cuts them
-//! into runs. The steps during the scan have no entries, and only report progress.
+//! Prepares the steps of an index build in key order. It scans the table, sorts the entries, and
+//! divides them into batches called *runs* (`storage/state/entry_run.rs`). A *step* is one
+//! `BuildIndex` command. The steps during the scan only report progress, and each later one adds a
+//! run.
 //!
-//! The build adds exactly the rows that are older than the index. That set only shrinks, so each
-//! part of the scan can use a newer snapshot, and a new leader can sort again and resume after the
-//! last entry. Likewise, without space for temporary files, the build scans the table repeatedly,
-//! and each *pass* adds the next entries that fit in memory.
+//! The build adds only the rows that were last written before the index was created, because later
+//! writes add their own entries. That set of rows can only shrink. Each part of the scan can
+//! therefore use a newer snapshot, and a new leader can sort again and resume after the last
+//! applied entry.
+//!
+//! Without space for temporary files, the build scans the table repeatedly. Each such *pass* adds
+//! the next entries that fit in memory.
 
 use std::collections::VecDeque;
 
@@ -21,14 +26,15 @@ use crate::storage::error::Error;
 use crate::storage::state::entry_run::RunEntries;
 use crate::storage::state::keys;
 
-/// The rows that a step scans, and the entries that it adds, for each document that a step in
-/// document order could have.
+/// A step scans up to this many times `limit` rows, where `limit` is the number of documents in a
+/// step of a build in document order.
 const SCANNED_ROWS_FACTOR: usize = 32;
+/// A step adds up to this many times `limit` entries.
 const ENTRIES_FACTOR: usize = 4;
-/// A step stops scanning after rows of this size.
+/// A step stops scanning once it has read this many bytes of rows.
 const SCANNED_BYTES_MAX: usize = 32 << 20;
-/// A step is prepared at most this many runs ahead of the applied progress. It is further ahead
-/// only if an earlier step had no effect.
+/// How many runs a prepared step may be ahead of the applied progress. A larger gap means that an
+/// earlier step had no effect, so the build must resume from the applied progress.
 const RUNS_AHEAD_MAX: usize = 8;
 
 fn report_file_error(error: SqlError) -> Error {
@@ -43,9 +49,11 @@ struct TableScan {
     row_count: u64,
 }
 
+/// Why the scan has stopped for this step.
 enum ScanStop {
     StepFull,
-    /// The scan stays at this row until it has changed or has failed the build.
+    /// The index does not accept this row. The scan stays at it until the row changes, or until the
+    /// step that reports it makes the build fail.
     Unindexable(IndexableDocument),
     TableEnd,
 }
@@ -92,16 +100,18 @@ impl TableScan {
     }
 }
 
-/// The result of the sort.
+/// The sorted entries, from which runs are taken.
 struct RunQueue {
     entries: SortedEntries,
-    /// The runs that are taken but not applied, from which a refused step is prepared again.
+    /// The runs that have been taken from `entries` but are not applied yet. They are kept so that
+    /// a refused step can be prepared again.
     unapplied: VecDeque<PrefixEncoder>,
     row_count: u64,
 }
 
 impl RunQueue {
-    /// Takes runs until one has a record above `after`, and drops those up to `applied`.
+    /// Drops the runs that end at or before `applied`, and takes new ones from `entries` until one
+    /// has a record above `after`.
     fn advance(&mut self, applied: &[u8], after: &[u8], entries_max: usize) -> Result<(), Error> {
         loop {
             self.unapplied.retain(|run| run.last_record() > applied);
@@ -143,8 +153,9 @@ impl SortedBuild {
         Self { changed: ChangedRows::new(view, table), phase, memory_bytes }
     }
 
-    /// Completes `step`, which has only its index and its start. Returns `None` if that start is
-    /// behind the applied progress or too far ahead of it.
+    /// Fills in `step`, in which the caller has set only the index and the start position. Returns
+    /// `None` if that position is behind the applied progress or too far ahead of it. If a
+    /// temporary file fails, the build falls back to passes.
     pub(super) fn prepare_step(
         &mut self,
         view: &StateView,
@@ -163,7 +174,8 @@ impl SortedBuild {
         }
     }
 
-    /// A pass starts at the applied progress, because any later step can still be refused.
+    /// Starts a new scan that keeps only the first entries after `applied` that fit in memory. It
+    /// starts at the applied progress, because any step beyond that can still be refused.
     fn start_pass(&mut self, applied: &[u8]) {
         self.phase = BuildPhase::start_scan(EntrySorter::with_window(applied, self.memory_bytes));
     }
@@ -183,6 +195,8 @@ impl SortedBuild {
             let rows_max = limit.saturating_mul(SCANNED_ROWS_FACTOR);
             let stop = scan.resume(view, step.collection_id, index, rows_max)?;
             let row_count = scan.row_count;
+            // Progress is reported in rows. Scanning a row counts as one half, and adding its
+            // entries as the other.
             range.documents = row_count / 2;
             match stop {
                 ScanStop::StepFull => {}
@@ -196,7 +210,8 @@ impl SortedBuild {
             }
         }
         if let BuildPhase::Adding(queue) = &mut self.phase {
-            // Decide may have to read two rows for each entry of a reference.
+            // The index of a reference gets smaller runs, because decide may have to read two rows
+            // to check each of its entries.
             let factor = if index.reference().is_some() { 1 } else { ENTRIES_FACTOR };
             let applied = view.walk_progress(step.collection_id, step.index_id)?.after_entry;
             queue.advance(&applied, &range.after, limit.saturating_mul(factor))?;
@@ -206,6 +221,7 @@ impl SortedBuild {
                 return Ok(None);
             }
             if let Some(run) = queue.find_run(&range.after) {
+                // Use the encoded run as it is, unless some of its entries may have to be left out.
                 if self.changed.is_empty() && starts_after(run, &range.after)? {
                     range.entry_count = run.record_count() as u32;
                     range.run = run.block().to_vec().into();
@@ -216,12 +232,15 @@ impl SortedBuild {
                 }
                 range.up_to = run.last_record().to_vec().into();
             } else if queue.entries.has_more() {
+                // This pass is used up. The next one can start once all its steps are applied.
                 if applied < range.after {
                     return Ok(None);
                 }
                 self.start_pass(&applied);
                 return Ok(Some(BuildIndex { sorted: Some(range), ..step }));
             }
+            // The finished scan is the first half of the progress, and the added entries are the
+            // second.
             let share = 0.5 + queue.entries.measure_progress() / 2.0;
             range.documents = (queue.row_count as f64 * share) as u64;
             step.last = !queue.entries.has_more() && queue.find_run(&range.up_to).is_none();
@@ -230,12 +249,14 @@ impl SortedBuild {
     }
 }
 
+/// Whether the first record of `run` is above `record`.
 fn starts_after(run: &PrefixEncoder, record: &[u8]) -> Result<bool, Error> {
     let mut entries = RunEntries::new(run.block());
     Ok(entries.read_next()?.is_some_and(|first| first.record > record))
 }
 
-/// Gives `range` the rest of `run`, without the entries of changed rows.
+/// Stores the entries of `run` that follow `range.after` in `range`. It leaves out those of rows
+/// that have changed since the scan, because those writes have updated the index themselves.
 fn fill_range(
     range: &mut SortedRange,
     run: &PrefixEncoder,

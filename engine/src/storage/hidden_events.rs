@@ -1,5 +1,9 @@
-//! Finds the net changes among the events of hidden steps, which can write a document many times.
-//! `before` is the revision that precedes the transaction's mark.
+//! Finds the net changes of a large transaction among its change events. The transaction writes in
+//! *hidden steps*, each with its own revision, and can write one document many times
+//! (`decide/hidden.rs`).
+//!
+//! In this module, `before` is the last revision before the transaction *marked* the collection,
+//! which it does ahead of its first write there.
 
 use super::error::Error;
 use super::kv::KvSnapshot;
@@ -17,7 +21,8 @@ pub(crate) fn is_first_write(
     if event.previous != 0 {
         return Ok(event.previous <= before);
     }
-    // An insert can follow a deletion by the same transaction.
+    // The event is an insert. It is not the first write if the same transaction has deleted the
+    // document earlier, so check when the previous version ended.
     let from = keys::history(collection, &event.id, step_revision - 1);
     let to = keys::history_end(collection, &event.id);
     let mut scan = snapshot.scan(HISTORY, &from, &to, false);
@@ -25,8 +30,9 @@ pub(crate) fn is_first_write(
     Ok(HistoryRecord::decode_to(deleted)? <= before)
 }
 
-/// Visits each document that the steps of an open mark have written: its ID, whether it existed
-/// before them, and whether it exists now. `snapshot` must not hide the steps.
+/// Calls `visit` once for each document that an open transaction's steps have written. The
+/// arguments are its ID, whether it existed before the steps, and whether it exists now. `snapshot`
+/// must include the hidden writes.
 pub(crate) fn visit_written_documents(
     snapshot: &dyn KvSnapshot,
     collection: u32,

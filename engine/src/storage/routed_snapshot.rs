@@ -6,7 +6,8 @@ use std::sync::Arc;
 use crate::storage::kv::{Cf, KeyRange, KeyValue, KvScan, KvSnapshot, Result, UnflushedData};
 use crate::storage::state::{META, keys};
 
-/// Routes each read by the collection in its key. In `meta`, only lookups of counters are routed.
+/// Sends each read to the snapshot for the collection in its key. In the `meta` column family, only
+/// point reads of a collection's counters are routed, and everything else comes from `base`.
 pub(crate) struct RoutedSnapshot {
     pub(crate) base: Arc<dyn KvSnapshot>,
     /// The collections that are not read from `base`, by ID.

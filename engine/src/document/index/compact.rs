@@ -1,4 +1,8 @@
-//! Shortens the plain encoding of `encode.rs` for the values that a field's [`KeyForm`] expects.
+//! The compact encoding of index keys, which shortens the plain encoding of `encode.rs`.
+//!
+//! Each indexed field has a [`KeyForm`], which names the kind of value that it expects, such as a
+//! UUID. A value of that kind is *native*, and is stored as its *ordinal*, a number that sorts as
+//! the value does (`storage/state/ordinals.rs`). There are three layouts:
 //!
 //! ```text
 //! tag ordinal 01         a value that the form stores natively
@@ -15,7 +19,10 @@ use super::encode::{self, NUMBER, STRING, STRING_END};
 use crate::document::json::Value;
 use crate::storage::state::ordinals;
 
+/// Follows an ordinal that is the whole value.
 const EXACT: u8 = 0x01;
+/// Follows the ordinal of the greatest native value below the actual one. The plain encoding of the
+/// actual value comes next.
 const ABOVE: u8 = 0x02;
 /// The bits of a tag that hold the form.
 pub(super) const FORM_MASK: u8 = 0x0f;
@@ -38,7 +45,8 @@ pub(super) fn append_native(form: KeyForm, ordinal: i128, out: &mut Vec<u8>) {
     out.push(EXACT);
 }
 
-/// Compacts `out[start..]`, which is one ascending plain value or the beginning of one.
+/// Replaces the plain encoding in `out[start..]` with the compact one. It must be one value in
+/// ascending order, or a prefix of one.
 pub(super) fn rewrite(form: KeyForm, out: &mut Vec<u8>, start: usize) {
     let plain = &out[start..];
     if !applies_to(form, plain) {
@@ -68,6 +76,7 @@ pub(super) fn rewrite(form: KeyForm, out: &mut Vec<u8>, start: usize) {
     }
 }
 
+/// Returns the ordinal of a plainly encoded value, or `None` if the value is not native.
 fn parse_plain(form: KeyForm, plain: &[u8]) -> Option<i128> {
     if form != KeyForm::Integer {
         return ordinals::parse(form, plain[1..].strip_suffix(STRING_END)?);
@@ -77,7 +86,7 @@ fn parse_plain(form: KeyForm, plain: &[u8]) -> Option<i128> {
     if let Value::Int(int) = value { Some(i128::from(int)) } else { None }
 }
 
-/// A compact value, without the plain value that may follow.
+/// The tag, ordinal and marker byte at the start of a compact value.
 pub(super) struct CompactHeader {
     form: KeyForm,
     ordinal: i128,
@@ -87,7 +96,8 @@ pub(super) struct CompactHeader {
 }
 
 impl CompactHeader {
-    /// Reads the start of `bytes`, each XORed with `flip`.
+    /// Reads the header at the start of `bytes`. Each byte is XORed with `flip`, which is 0xff for
+    /// a descending field and otherwise 0.
     pub(super) fn read(bytes: &[u8], flip: u8) -> Option<Self> {
         let tag = bytes.first()? ^ flip;
         let form = KeyForm::try_from(i32::from(tag & FORM_MASK)).ok()?;
@@ -98,7 +108,7 @@ impl CompactHeader {
     }
 }
 
-/// [`encode::decode`] for a compact value.
+/// Like [`encode::decode`], for a compact value. Returns the number of bytes that it has read.
 pub(super) fn decode(
     bytes: &[u8],
     flip: u8,

@@ -1,4 +1,4 @@
-//! Names the fields of an index as SQL declares them, for the details of errors.
+//! Renders the fields of an index as SQL declares them, for the detail of error messages.
 
 use aerodb_proto::SqlColumn;
 

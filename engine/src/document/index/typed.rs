@@ -1,4 +1,8 @@
-//! Computes a row's index entry from typed values. The result equals the entry of the row's JSON.
+//! Computes a row's index entry directly from typed values, without building its JSON. This is a
+//! fast path: the result equals the entry that the row's JSON would give.
+//!
+//! An entry's *role* says whether the original values can be decoded from its key
+//! (`storage/state/entry_role.rs`). `compact.rs` defines *native* values and *ordinals*.
 
 use aerodb_proto::KeyForm;
 
@@ -12,9 +16,10 @@ use crate::storage::state::body::PackedView;
 use crate::storage::state::ordinals;
 use crate::storage::state::row_cell::RowCell;
 
-/// An upper bound on the bytes that a compact value saves.
+/// An upper bound on how much shorter the compact encoding of one value is than the plain one.
 const SAVED_BYTES_MAX: usize = 32;
-/// Size limits apply to the plain encoding, which fits if the compact one has at most this size.
+/// The maximum size of an entry on this path. The size limit of entries applies to their plain
+/// encoding, which is certain to fit if the compact one has at most this size.
 const TYPED_ENTRY_BYTES_MAX: usize = INDEX_ENTRY_BYTES_MAX - INDEX_FIELDS_MAX * SAVED_BYTES_MAX;
 
 /// The value of an indexed column. Timestamps are in microseconds since 1970.
@@ -29,6 +34,7 @@ pub(crate) enum TypedKey<'v> {
     Stored(Value),
 }
 
+/// Reads `field` from a packed row. Returns `None` if it is absent, an array or an object.
 fn read_key<'r>(body: &PackedView<'r>, field: &str) -> Option<TypedKey<'r>> {
     let cell = match body.row.find(field) {
         Some(cell) => cell,
@@ -59,8 +65,9 @@ impl CompiledIndex {
         self.encode_typed_entry(|field| read_key(body, field), out)
     }
 
-    /// Appends the values of a row's only entry, and returns its role. `read` returns the value of
-    /// a top-level field. `None` leaves `out` unchanged, and means that the row or the index needs
+    /// Appends the key values of a row's single index entry to `out`, and returns the entry's role.
+    /// `read` returns the value of a top-level field. If the row or the index is too complex for
+    /// this fast path, it returns `None` and leaves `out` unchanged. The caller must then use
     /// [`Self::entries`].
     pub(crate) fn encode_typed_entry<'v>(
         &self,
@@ -101,7 +108,8 @@ impl IndexedField {
         if let Some(ordinal) = self.find_ordinal(&key) {
             compact::append_native(self.form, ordinal, out);
             self.invert(&mut out[start..]);
-            // A stored timestamp equals its normalized form only if it has three fractional digits.
+            // The key decodes to the normalized string, which equals the stored one only if that
+            // has exactly three fractional digits. Otherwise, mark the entry as inexact.
             let is_respelled = matches!(key, TypedKey::TimestampTz(micros)
                 if micros % 1_000 != 0 || micros % 10_000 == 0);
             return Some(if is_respelled { role.inexact() } else { role });

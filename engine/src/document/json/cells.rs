@@ -3,8 +3,9 @@
 use super::{Value, stored};
 use crate::storage::state::row_cell::{FormattedCell, RowCell};
 
-/// Converts `cell` into `target`, whose memory a string reuses. Like [`super::parse_row`], it keeps
-/// verbatim forms. Returns `None` if the cell is invalid.
+/// Converts `cell` and stores the result in `target`, reusing its buffer for a string. Like
+/// [`super::parse_row`], it keeps the exact spelling of values that are stored verbatim. Returns
+/// `None` if the cell is invalid.
 pub(crate) fn convert_cell(cell: RowCell<'_>, target: &mut Value) -> Option<()> {
     match cell {
         RowCell::Null => *target = Value::Null,

@@ -1,7 +1,9 @@
-//! Presents the keys of a marked collection as they were before its mark.
+//! Reads a collection as it was before a large transaction marked it. The *mark* records the last
+//! revision before the transaction's uncommitted *hidden writes* (`decide/hidden.rs`).
 //!
-//! Hidden writes are stored like all others. So a pair that was written after the mark is skipped,
-//! and a pair that moved to history after the mark appears in its earlier place.
+//! Hidden writes are stored like all others, so they must be undone while reading. A key-value
+//! *pair* that was written after the mark is skipped. A pair that such a write has moved to history
+//! is returned under its original key.
 
 mod scan;
 
@@ -18,7 +20,8 @@ use crate::storage::state::record::{HistoryRecord, IndexEntry, RecordView};
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 use scan::BeforeMarkScan;
 
-/// Serves only the keys and counters of its collection, as a route of a
+/// A snapshot of one collection before its mark. It is valid only for that collection's keys and
+/// counters, so it is used as a route of a
 /// [`RoutedSnapshot`](super::routed_snapshot::RoutedSnapshot).
 pub(crate) struct BeforeMarkSnapshot {
     raw: Arc<dyn KvSnapshot>,
@@ -27,6 +30,7 @@ pub(crate) struct BeforeMarkSnapshot {
     before: u64,
     /// The mark's record, loaded on first use. `None` if `raw` predates the mark.
     mark: OnceLock<Option<OpenMark>>,
+    /// False for a memory-only snapshot, which refuses scans.
     may_block: bool,
 }
 
@@ -43,6 +47,7 @@ impl BeforeMarkSnapshot {
         Ok(self.mark.get_or_init(|| stored.filter(|mark| mark.before == self.before)).as_ref())
     }
 
+    /// Returns the value that a counter had before the mark, from the copy in the mark's record.
     fn read_counter(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let Some(mark) = self.load_mark()? else { return self.raw.get(META, key) };
         let saved = mark.counters.iter().find(|counter| counter.key == key);
@@ -138,7 +143,7 @@ impl KvSnapshot for BeforeMarkSnapshot {
     }
 }
 
-/// The revision that put a pair into `cf`, which is not `meta`.
+/// Returns the revision at which a pair was written to `cf`, which must not be `meta`.
 fn read_write_revision(cf: Cf, key: &[u8], value: &[u8]) -> Result<u64> {
     match cf {
         DOC => Ok(RecordView::parse(value)?.revision),

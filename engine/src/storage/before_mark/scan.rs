@@ -1,10 +1,13 @@
-//! Merges the pairs that hidden writes have not touched with those that they moved to history.
+//! Scans a marked collection as it was before the mark. It merges the key-value pairs that hidden
+//! writes have not touched with those that they have moved to history. The parent module defines
+//! these terms.
 
 use super::{BeforeMarkSnapshot, FormerPair, read_write_revision};
 use crate::storage::kv::{Cf, EmptyScan, KeyRange, KeyValue, KvScan, Result};
 use crate::storage::state::{DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
 
-/// Both inputs advance in step, also over invisible pairs, so that a short scan does not search
+/// Merges a scan of the current pairs with a scan of their history. Invisible pairs take part in
+/// the merge too, and are dropped only when they come next. Otherwise, a short scan could search
 /// the whole history for its next visible pair.
 pub(super) struct BeforeMarkScan<'a> {
     cf: Cf,
@@ -46,8 +49,9 @@ impl<'a> BeforeMarkScan<'a> {
         to: &[u8],
         reverse: bool,
     ) -> Self {
-        // A history key continues with NUL and a revision. If `to` is a key followed by NUL, it
-        // must be extended beyond those revisions.
+        // Compute the end of the history scan. A history key is the original key, a zero byte and a
+        // revision. If `to` is a key followed by a zero byte, the range includes that key, so the
+        // end must be extended to cover its revisions.
         let extend = |revision_end: u64| {
             if to.last() != Some(&0) {
                 return to.to_vec();

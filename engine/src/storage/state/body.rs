@@ -1,6 +1,6 @@
-//! The content of a document version, which is JSON or a packed row. Every byte slice that these
-//! types return is JSON, and every size is that of the JSON, so readers and limits do not depend on
-//! the stored format.
+//! The *body* of a document version, which is stored as JSON or as a packed row (`packed_row.rs`).
+//! Every byte slice that these types return is JSON, and every size is that of the JSON, so readers
+//! and limits do not depend on the stored format.
 
 use std::borrow::Cow;
 use std::ops::Deref;
@@ -57,7 +57,7 @@ pub enum RecordBody {
 /// A packed row with the ID from its key and the system fields from its record.
 #[derive(Clone, Debug)]
 pub struct PackedBody {
-    /// A UUID needs no allocation.
+    /// The inline capacity fits a UUID, which therefore needs no allocation.
     id: SmallVec<[u8; 36]>,
     pub(super) stamp: RowStamp,
     pub(super) row: PackedRow,
@@ -96,7 +96,7 @@ impl RecordBody {
         }
     }
 
-    /// The size of the JSON. It renders nothing.
+    /// The size of the JSON. This does not render a packed row.
     #[inline]
     pub fn len(&self) -> usize {
         match self {
@@ -105,7 +105,7 @@ impl RecordBody {
         }
     }
 
-    /// Whether the body has no bytes. It renders nothing.
+    /// Whether the body has no bytes. This does not render a packed row.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -177,7 +177,7 @@ pub enum BodyView<'a> {
 }
 
 impl<'a> BodyView<'a> {
-    /// The size of the JSON. It renders nothing.
+    /// The size of the JSON. This does not render a packed row.
     #[inline]
     pub(crate) fn len(&self) -> usize {
         match self {

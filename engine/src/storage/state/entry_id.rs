@@ -1,5 +1,8 @@
-//! The document ID at the end of an index key. In every [`KeyForm`], encoded IDs sort as the IDs
-//! do, and never start with 0xff.
+//! Encodes the document ID at the end of an index key. In every [`KeyForm`], encoded IDs sort as
+//! the IDs do, and never start with 0xff.
+//!
+//! An ID of the kind that the form expects, such as a UUID, is *native*, and is stored as a number,
+//! its *ordinal* (`ordinals.rs`). There are three layouts:
 //!
 //! ```text
 //! tag ordinal      an ID that the form stores natively
@@ -14,7 +17,8 @@ use aerodb_proto::KeyForm;
 use super::ordinals::{self, OrdinalText};
 use crate::storage::error::Error;
 
-/// A tag is this plus the number of the form. UTF-8 has no such bytes.
+/// A tag is this value plus the number of the form. These bytes never occur in UTF-8, so a tag
+/// cannot be mistaken for the start of a plain ID.
 const TAG_MIN: u8 = 0xf8;
 
 /// Appends the encoding of `id`.

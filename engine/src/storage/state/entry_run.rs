@@ -1,8 +1,8 @@
 //! The format in which an index build sorts and logs its entries.
 //!
-//! A *record* is an entry's values, its document ID, a zero byte, its role, and the length of the
-//! ID in two bytes. Records sort as their index keys do. A *run* is a prefix-compressed block of
-//! records in ascending order.
+//! A *record* consists of an entry's values, its document ID, a zero byte, its role
+//! (`entry_role.rs`), and the length of the ID in two bytes. Records sort as their index keys do. A
+//! *run* is a prefix-compressed block of records in ascending order.
 
 use aerodb_proto::IndexStep;
 use aerodb_sql::PrefixDecoder;
@@ -11,6 +11,7 @@ use super::entry_role::EntryRole;
 use super::keys;
 use crate::storage::error::Error;
 
+/// The size of what follows the ID: the zero byte, the role and the ID's length.
 const TRAILER_BYTES: usize = 4;
 
 /// A decoded record.
@@ -36,7 +37,7 @@ impl<'a> RunEntry<'a> {
     }
 }
 
-/// Completes a `record` that has the values of an entry.
+/// Appends the ID and the trailer to `record`, which must already contain the entry's values.
 pub(crate) fn finish_record(id: &[u8], role: EntryRole, record: &mut Vec<u8>) -> Result<(), Error> {
     let id_length = u16::try_from(id.len()).map_err(|e| Error::malformed("a document ID", e))?;
     let [high, low] = id_length.to_be_bytes();

@@ -1,4 +1,8 @@
-//! The stored records of large transactions: marks, and the counters that they save.
+//! Reads the stored marks of large transactions.
+//!
+//! A transaction *marks* a collection before it writes uncommitted rows to it in *hidden steps*
+//! (`decide/hidden.rs`). The mark saves the collection's revision and counters from before those
+//! writes. `raw` is a snapshot that includes the hidden writes.
 
 use aerodb_proto::{CollectionMarks, SavedCounter};
 use prost::Message;
@@ -17,12 +21,13 @@ pub(crate) fn read_marks(raw: &dyn KvSnapshot, collection: u32) -> kv::Result<Co
     decode_marks(&raw.get(META, &keys::marks(collection))?.unwrap_or_default())
 }
 
-/// The number of hidden write steps of `collection` that are in force.
+/// The number of hidden steps that have written to `collection` under its open mark, and have not
+/// been reverted.
 pub(crate) fn count_hidden_writes(raw: &dyn KvSnapshot, collection: u32) -> Result<usize, Error> {
     Ok(read_marks(raw, collection)?.open.map_or(0, |mark| mark.writes as usize))
 }
 
-/// The records of the counters of a collection and its indexes.
+/// Reads the keys and values of all counters of a collection and its indexes.
 pub(crate) fn read_counters(
     raw: &dyn KvSnapshot,
     collection: u32,

@@ -1,5 +1,6 @@
-//! Numbers the values that a [`KeyForm`] stores natively, so that the *ordinals* sort as the values
-//! do. Stored index keys depend on everything here, so it must never change.
+//! Maps values to *ordinals*, which are integers that sort as the values do and make index keys
+//! shorter. Each [`KeyForm`] does this for one kind of value, which is called *native* to it.
+//! Stored index keys depend on everything here, so it must never change.
 //!
 //! | Form | Values | Ordinal |
 //! |---|---|---|
@@ -103,7 +104,8 @@ fn to_uuid(ordinal: i128) -> [u8; UUID_BYTES] {
     (ordinal ^ i128::MIN).to_be_bytes()
 }
 
-/// The string of an ordinal. It is empty for the forms that number no strings.
+/// Returns the string that `ordinal` stands for. It is empty for `Plain` and `Integer`, which have
+/// no native strings.
 pub(crate) fn render(form: KeyForm, ordinal: i128) -> OrdinalText {
     let mut text = OrdinalText { bytes: *UUID_PATTERN, length: 0 };
     match form {
@@ -137,9 +139,10 @@ pub(crate) fn render(form: KeyForm, ordinal: i128) -> OrdinalText {
     text
 }
 
-/// The inverse of [`render`]. Any other spelling is `None`.
+/// The inverse of [`render`]. Returns `None` unless `text` is exactly what it would produce.
 pub(crate) fn parse(form: KeyForm, text: &[u8]) -> Option<i128> {
-    // Numbers and times are read leniently, because the result is rendered and compared.
+    // Numbers and timestamps can be parsed leniently, because the result is rendered again and
+    // compared with `text`.
     let ordinal = match form {
         KeyForm::Plain | KeyForm::Integer => return None,
         KeyForm::Uuid => return parse_uuid(text).map(from_uuid),
@@ -152,7 +155,8 @@ pub(crate) fn parse(form: KeyForm, text: &[u8]) -> Option<i128> {
     (is_valid(form, ordinal) && *render(form, ordinal) == *text).then_some(ordinal)
 }
 
-/// Every index entry of a row with a UUID key gets here, so the checks have no early exit.
+/// Parses a lowercase, hyphenated UUID. It runs for every index entry of a row with a UUID key, so
+/// the loop avoids branches and has no early exit.
 fn parse_uuid(text: &[u8]) -> Option<[u8; UUID_BYTES]> {
     let text: &[u8; UUID_PATTERN.len()] = text.try_into().ok()?;
     let mut is_canonical = true;
@@ -160,7 +164,8 @@ fn parse_uuid(text: &[u8]) -> Option<[u8; UUID_BYTES]> {
         let is_digit = matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         is_canonical &= if pattern == b'-' { byte == b'-' } else { is_digit };
     }
-    // `a` is 0x61, and `0` is 0x30.
+    // The low four bits are the value of a decimal digit (from 0x30). Letters (from 0x61) have bit
+    // 6 set, which adds 9.
     let read_digit = |at: usize| (text[at] & 0xf) + 9 * (text[at] >> 6);
     let mut uuid = [0; UUID_BYTES];
     for (byte, at) in uuid.iter_mut().zip(UUID_OFFSETS) {
@@ -179,7 +184,8 @@ fn parse_micros(text: &[u8]) -> Option<i128> {
     Some(time.duration_since(EPOCH).as_micros())
 }
 
-/// The greatest ordinal for which `is_below` holds. It must then hold for all smaller ones.
+/// Finds the greatest ordinal for which `is_below` is true, by binary search. `is_below` must also
+/// be true for all smaller ordinals.
 pub(crate) fn find_floor(form: KeyForm, mut is_below: impl FnMut(i128) -> bool) -> Option<i128> {
     let (mut low, mut high) = find_range(form)?.into_inner();
     if !is_below(low) {
@@ -210,7 +216,8 @@ pub(crate) fn append(form: KeyForm, ordinal: i128, out: &mut Vec<u8>) {
     out.extend_from_slice(significant);
 }
 
-/// Reads the ordinal at the start of `bytes`, each XORed with `flip`, and returns its length too.
+/// Reads the ordinal at the start of `bytes`, and returns it with its encoded length. Each byte is
+/// XORed with `flip`, which is 0xff for a descending field and otherwise 0.
 pub(crate) fn read(form: KeyForm, bytes: &[u8], flip: u8) -> Option<(i128, usize)> {
     if form == KeyForm::Uuid {
         let uuid = bytes.first_chunk::<UUID_BYTES>()?.map(|byte| byte ^ flip);

@@ -1,6 +1,8 @@
-//! The fields of a SQL row in a binary form, in which a value is found by its offset. It is a
-//! lossless encoding of their JSON, and reading it needs no catalog. "Packed rows" in
-//! `docs/design/sql.md` has the format.
+//! *Packed rows*, the binary format of SQL rows, in which a value is found by its offset. The
+//! format is a lossless encoding of the row's JSON, and reading it needs no catalog.
+//!
+//! A row consists of a header, the values, the field names, and a *directory* with the type tag and
+//! end offset of each value. "Packed rows" in `docs/design/sql.md` has the details.
 
 use std::ops::Range;
 
@@ -44,7 +46,7 @@ static VALUE_BYTES: [Range<usize>; TAG_JSON as usize + 1] = [
     0..usize::MAX, // JSON
 ];
 
-/// A well-formed packed row. Only this directory can access its bytes.
+/// A well-formed packed row. Only the `state` module can access its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PackedRow(pub(super) Bytes);
 
@@ -82,8 +84,9 @@ impl<'a> RowView<'a> {
         }
     }
 
-    /// Scans call this for every row. Values and names share one loop, so that the CPU checks a
-    /// value while it waits for the length of the next name.
+    /// Checks the tag, size and name of each field. Scans call this for every row, so values and
+    /// names share one loop: the CPU can check a value while it waits for the length of the next
+    /// name.
     fn has_valid_fields<const ENTRY_BYTES: usize>(self) -> bool {
         let (content, directory) = self.0.split_at(self.0.len() - self.directory_bytes());
         let (entries, _) = directory.as_chunks::<ENTRY_BYTES>();
@@ -125,7 +128,7 @@ impl<'a> RowView<'a> {
         self.field_count() * (1 + self.offset_bytes())
     }
 
-    /// The tag and the end offset of a value.
+    /// Returns the directory entry of `slot`: the tag and the end offset of its value.
     #[inline]
     fn read_entry(self, slot: usize) -> &'a [u8] {
         let entry_bytes = 1 + self.offset_bytes();
@@ -138,7 +141,7 @@ impl<'a> RowView<'a> {
         if slot == 0 { HEADER_BYTES } else { read_end(self.read_entry(slot - 1)) }
     }
 
-    /// The encoded names. Rows for which they are equal have each field in the same slot.
+    /// The encoded field names. Two rows with equal name blocks have each field in the same slot.
     #[inline]
     pub fn name_block(self) -> &'a [u8] {
         &self.0[self.find_start(self.field_count())..self.0.len() - self.directory_bytes()]
@@ -185,6 +188,7 @@ impl<'a> RowView<'a> {
     }
 }
 
+/// Reads the end offset from a directory entry.
 #[inline]
 fn read_end(entry: &[u8]) -> usize {
     match *entry {
@@ -240,7 +244,8 @@ impl<'n> RowPacker<'n> {
         }
     }
 
-    /// Adds a field whose JSON `write` appends to its argument.
+    /// Adds a field with a JSON value. `write` must append that JSON to the buffer that it is
+    /// given.
     pub(crate) fn push_json(&mut self, name: &'n [u8], write: impl FnOnce(&mut Vec<u8>)) {
         self.try_push_json(name, |out| {
             write(out);
@@ -248,7 +253,7 @@ impl<'n> RowPacker<'n> {
         });
     }
 
-    /// Like [`Self::push_json`], but adds nothing and returns false if `write` does.
+    /// Like [`Self::push_json`], but if `write` returns false, this adds nothing and returns false.
     pub(crate) fn try_push_json(
         &mut self,
         name: &'n [u8],
@@ -276,8 +281,8 @@ impl<'n> RowPacker<'n> {
         self.json_bytes += r#","":"#.len() + name.len();
     }
 
-    /// Returns `None` if a name needs escapes, or if a size exceeds the format. Such a row is
-    /// stored as JSON.
+    /// Completes the row. Returns `None` if a name needs JSON escapes, or if a size exceeds the
+    /// format's limits. Such a row is stored as JSON instead.
     pub(crate) fn finish(self) -> Option<PackedRow> {
         let Self { mut bytes, fields, json_bytes } = self;
         let offset_bytes: usize = match u32::try_from(bytes.len()).ok()? {
@@ -302,7 +307,8 @@ impl<'n> RowPacker<'n> {
             bytes.push(field.tag);
             bytes.extend_from_slice(&field.end.to_le_bytes()[..offset_bytes]);
         }
-        // Memory limits count the size of the JSON.
+        // Free the spare capacity beyond the size of the JSON, which is all that memory limits
+        // count.
         bytes.shrink_to(json_bytes);
         Some(PackedRow(bytes.into()))
     }

@@ -17,7 +17,7 @@ pub trait ReturnedBody: From<Bytes> + Clone + Send + Sync + 'static {
     /// Borrows the body.
     fn as_view(&self) -> BodyView<'_>;
 
-    /// The size of the JSON. It renders nothing.
+    /// The size of the JSON. This does not render a packed row.
     fn measure_json(&self) -> usize;
 }
 

@@ -17,7 +17,8 @@ const WHOLE_SECOND_BYTES: usize = "2026-01-02T03:04:05".len();
 const FRACTION_DIGITS: usize = 6;
 const QUOTES_BYTES: usize = 2;
 
-/// The value of a field. Equal cells have equal JSON, but any value can also be a `Json` cell.
+/// The value of a field. Equal cells have equal JSON. The reverse is not true, because any value
+/// can also be stored as a `Json` cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowCell<'a> {
     /// JSON's `null`.

@@ -2,14 +2,14 @@
 
 use aerodb_engine::kv::rocks::{SMALL_MEMTABLE_BYTES, WRITE_BUDGET_MEMTABLES};
 
-/// Documents get half of a cache up to this size, and an eighth of the rest.
+/// The document cache gets half of the budget up to this size, and an eighth of any budget beyond.
 const SMALL_CACHE_BYTES: usize = 512 << 20;
 /// Larger memtables would rarely fill up, because each Raft snapshot flushes them.
 const MEMTABLE_BYTES_MAX: usize = 128 << 20;
 
 /// The parts of a node's cache.
 pub(super) struct CacheSizes {
-    /// Cached documents, without the tables that find them.
+    /// The cached documents, excluding the overhead of the cache's lookup tables.
     pub(super) document_bytes: usize,
     /// Text and vector search structures, and cached columns.
     pub(super) search_bytes: usize,
@@ -20,8 +20,8 @@ pub(super) struct CacheSizes {
 }
 
 impl CacheSizes {
-    /// Memtables grow at the expense of the block cache, so that the memory that a node needs
-    /// beside `cache_bytes_max` stays constant.
+    /// Divides the budget. Whatever memtables get beyond their minimum size is taken from the block
+    /// cache, so that the memory that a node needs in addition to `cache_bytes_max` stays constant.
     pub(super) fn divide(cache_bytes_max: u64) -> Self {
         let total = cache_bytes_max as usize;
         let small = total.min(SMALL_CACHE_BYTES);

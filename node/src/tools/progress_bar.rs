@@ -10,7 +10,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Builds a bar that is drawn on standard error. Callers check `shows_progress` first.
 pub(super) fn build_bar(length: Option<u64>, template: &str) -> ProgressBar {
-    // A template that does not parse leaves the plain bar.
+    // Fall back to the default style if the template is invalid.
     let style =
         ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::with_draw_target(length, ProgressDrawTarget::stderr_with_hz(10)).with_style(style)

@@ -1,4 +1,5 @@
-//! Keeps a deployment from disabling row-level security on an exposed table unnoticed.
+//! Prevents a deployment from silently disabling row-level security on a table that API clients can
+//! access.
 
 use crate::shared::exit::UserError;
 
@@ -11,7 +12,8 @@ pub(crate) enum RowSecurityGuard {
 }
 
 impl RowSecurityGuard {
-    /// `losses` has a sentence for each such table.
+    /// Fails if the guard is `Refuse` and any table would lose its row-level security. `losses` has
+    /// one sentence for each such table.
     pub(crate) fn check(self, losses: impl Iterator<Item = String>) -> Result<(), UserError> {
         let losses: Vec<_> = losses.collect();
         if self == Self::Allow || losses.is_empty() {

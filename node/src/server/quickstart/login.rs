@@ -14,7 +14,8 @@ pub(super) const USER: &str = "quickstart";
 pub(super) const PASSWORD_FILE: &str = "postgres-password";
 const API_KEYS: &str = "/admin/api-keys";
 
-/// Creates the login, unless both it and its password file exist.
+/// Creates the login and writes its password to `file`, unless both exist. A login whose password
+/// file is missing is deleted and created again.
 pub(super) async fn ensure_login(client: &ClusterClient, file: &Path) -> anyhow::Result<()> {
     let keys: Value = client.send(&ApiRequest::get(API_KEYS)).await?.json()?;
     let mut keys = keys["items"].as_array().into_iter().flatten();

@@ -1,7 +1,8 @@
 //! Chooses the node for a request, and detects a node that goes silent.
 //!
-//! A frozen or powered-off machine closes no socket, and no timeout can tell it from a long query.
-//! Health checks can. They carry no credential, and a client with one URL sends none.
+//! A frozen or powered-off machine does not close its sockets, and a request timeout cannot
+//! distinguish it from a long query. The client therefore sends health checks while it waits. They
+//! carry no credentials, and are not sent if the client has only one URL.
 
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,7 @@ enum NodeHealth {
     NotReady,
     /// The connection failed. A node that is shutting down still finishes its requests.
     Closed,
+    /// The check timed out.
     Silent,
 }
 
@@ -52,7 +54,8 @@ impl NodeSelector {
     }
 
     /// Returns the first ready node, starting at the preferred one, or else the first that
-    /// responds. This precedes the request, because most writes cannot be sent twice.
+    /// responds. The check happens before the request is sent, because most writes cannot safely be
+    /// retried on another node.
     pub(super) async fn choose(&self) -> usize {
         let PreferredNode { index, responded_at } = *self.preferred.lock();
         if self.urls.len() == 1 || responded_at.is_some_and(|at| at.elapsed() < RESPONSE_AGE_MAX) {
@@ -74,7 +77,7 @@ impl NodeSelector {
         *self.preferred.lock() = PreferredNode { index, responded_at: Some(Instant::now()) };
     }
 
-    /// Starts the next choice at `index`.
+    /// Makes the next call of `choose` start with a health check of the node `index`.
     pub(super) fn start_at(&self, index: usize) {
         let index = index % self.urls.len();
         *self.preferred.lock() = PreferredNode { index, responded_at: None };
@@ -97,7 +100,8 @@ impl NodeSelector {
         }
     }
 
-    /// Returns the node that can replace the silent one.
+    /// Waits until the node `index` is silent and another node responds, and returns that other
+    /// node.
     async fn wait_for_silence(&self, index: usize) -> usize {
         loop {
             tokio::time::sleep(WATCH_INTERVAL).await;

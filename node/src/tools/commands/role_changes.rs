@@ -33,7 +33,7 @@ struct RoleChange {
     done_field: &'static str,
     /// Completes the sentence "node 3 was ...".
     result: &'static str,
-    /// What an accepted change waits for.
+    /// Describes what an accepted change is still waiting for. It is shown after a timeout.
     condition: &'static str,
 }
 
@@ -127,7 +127,8 @@ impl RoleChange {
     }
 }
 
-/// The nodes' errors, without the client's general advice.
+/// Describes `error`. If no node was available, it lists only each node's error, and omits the
+/// general advice that the client would add.
 fn describe_cause(error: &Error) -> String {
     let Error::Unavailable { tried, .. } = error else { return error.to_string() };
     tried.iter().map(|(url, why)| format!("{url}: {why}")).collect::<Vec<_>>().join("; ")

@@ -1,5 +1,6 @@
-//! Recognizes a cluster that already serves another project. Clusters store no project ID, so this
-//! compares what earlier deployments have left.
+//! Detects that a cluster already serves another project. Clusters store no project ID, so this
+//! compares the local project with what earlier deployments have left: migrations, the site URL,
+//! functions and tables, in that order. The first one that can be compared decides.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -36,7 +37,7 @@ impl ProjectTraits<'_> {
         }
 
         let settings = read_optional(client, AUTH_SETTINGS).await?;
-        // A new cluster has a local one.
+        // Ignore a local site URL, because that is the default of a new cluster.
         let site_url = settings["site_url"].as_str().filter(|url| !has_local_url(url));
         if let Some((current, own)) = site_url.zip(self.site_url) {
             let differs = current.trim_end_matches('/') != own.trim_end_matches('/');
@@ -49,8 +50,9 @@ impl ProjectTraits<'_> {
             return Ok(deployed.is_disjoint(&own).then(|| format!("the function {name}")));
         }
 
-        // An earlier deployment would have left its migrations or its site URL. If the project has
-        // neither, the tables may be its own, created by an ORM.
+        // If the project has migrations or a site URL, an earlier deployment of it would have left
+        // them, so existing tables belong to another project. If it has neither, the tables may be
+        // its own, created by an ORM.
         let is_first = !versions.is_empty() || self.site_url.is_some_and(|url| !has_local_url(url));
         let definitions = read_optional(client, DEFINITIONS).await?;
         let is_in_use = (is_first && list_items(&definitions["tables"]).count() > 0)
@@ -69,7 +71,8 @@ async fn list_functions(client: &ClusterClient) -> Result<BTreeSet<String>, Erro
     Ok(names.map(str::to_owned).collect())
 }
 
-/// A directory that cannot be read has no files, and so matches no cluster.
+/// Lists the names in `directory` without their extensions. A directory that cannot be read counts
+/// as empty, so it matches nothing in the cluster.
 fn list_file_stems(directory: &Path) -> BTreeSet<String> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| Some(entry.path().file_stem()?.to_str()?.to_owned())).collect()

@@ -1,4 +1,4 @@
-//! The buckets' part of `aerodb db diff`: compares those of a cluster with those that the project's
+//! Compares storage buckets for `aerodb db diff`: those of a cluster with those that the project's
 //! migrations and configuration create.
 
 use aerodb_engine::sql::quote_string;
@@ -25,7 +25,8 @@ pub(super) async fn compare_buckets(
     session: &MigrationSession<'_>,
     project: &MigrationProject,
 ) -> anyhow::Result<BucketDiff> {
-    // Deploying such a project replaces the buckets with those of its `buckets/` directory.
+    // A native project needs no SQL for buckets, because deploying it replaces them with those of
+    // its `buckets/` directory.
     if project.is_native() {
         return Ok(BucketDiff::default());
     }
@@ -33,7 +34,8 @@ pub(super) async fn compare_buckets(
         return Ok(BucketDiff::skip("the token cannot list them"));
     };
     let mut migrated: Vec<Value> = Vec::new();
-    // Starting a node is slow. The search is textual so that it also covers dynamic SQL.
+    // Replay the migrations only if they mention buckets, because that starts a node, which is
+    // slow. A plain string search also finds dynamic SQL.
     if project.files.iter().any(|file| file.sql.to_lowercase().contains("buckets")) {
         let replay = ReplayedProject::replay(&project.files, project.rules, session.output);
         let Some(replayed) = until_stopped(Box::pin(replay)).await? else {
@@ -67,7 +69,9 @@ impl BucketDiff {
         Self { script: String::new(), warnings: vec![warning] }
     }
 
-    /// A setting that the configuration controls gets a warning, because it overrides a migration.
+    /// Adds an upsert if the `live` bucket is new, or differs from the one that the migrations
+    /// create. A differing setting that the project's configuration controls gets a warning
+    /// instead, because the configuration would override the migration.
     fn add_changes(
         &mut self,
         migrated: Option<&Value>,

@@ -1,4 +1,6 @@
-//! Streams a large file to a node, which applies it as one transaction.
+//! Streams a large SQL file to a node, which applies it as one transaction. The request body is
+//! NDJSON with one line for each *part* of the file. A final line has the file's *record* for the
+//! migration history.
 
 use std::convert::Infallible;
 use std::io;
@@ -20,7 +22,7 @@ pub(super) enum UploadOutcome {
     /// It has committed, with these warnings.
     Applied(Vec<String>),
     Failed(PartFailure),
-    /// Nothing has changed, because the file cannot be atomic for this reason.
+    /// Nothing has changed, because the file cannot be applied atomically. The string says why.
     NeedsParts(String),
 }
 
@@ -43,8 +45,9 @@ impl UploadLines {
     }
 }
 
-/// If the file cannot be read, the body sets `failure` and ends without the record. The node then
-/// refuses it, whereas a broken request would be retried.
+/// Builds the streamed request body. If the file cannot be read, the body stores the error in
+/// `failure` and ends normally, but without the record. The node then refuses the upload. Aborting
+/// the request instead would cause a retry.
 fn build_body(
     file: &MigrationFile,
     script: &StreamedScript,
@@ -61,7 +64,8 @@ fn build_body(
     Body::wrap_stream(futures::stream::iter(chunks.fuse()))
 }
 
-/// Whether the request was too large, as it can be for a proxy that accepts single parts.
+/// Whether the request was refused for its size. A proxy may refuse the whole file, but still
+/// accept its parts one at a time.
 fn is_too_large(error: &Error) -> bool {
     error.problem().is_some_and(|it| it.status == 413 && it.code() != "quota_exceeded")
 }
@@ -101,7 +105,7 @@ impl MigrationSession<'_> {
         }
     }
 
-    /// Applies and records all of `file`, or nothing.
+    /// Applies all of `file` and records it in the migration history, as one transaction.
     pub(super) async fn upload(
         &self,
         file: &MigrationFile,

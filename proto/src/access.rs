@@ -9,8 +9,8 @@ impl SqlGrantEntry {
 }
 
 impl SqlAccess {
-    /// Sorts `grants`, so that equal sets have equal records. Of two entries for the same
-    /// privilege, the later one counts.
+    /// Creates the record. It sorts `grants`, so that equal sets are stored identically. Of two
+    /// entries for the same object, role and privilege, the later one is kept.
     pub fn new(mut grants: Vec<SqlGrantEntry>, roles: Vec<SqlRoleDeclaration>) -> Self {
         grants.reverse();
         grants.sort_by(|a, b| a.key().cmp(&b.key()));
@@ -27,7 +27,8 @@ impl SqlAccess {
         self.list(object).filter(|grant| grant.state() != SqlGrantState::Revoked)
     }
 
-    /// The implied privileges on this kind of object that were revoked.
+    /// The privileges on this kind of object that a role would have by default, but that were
+    /// revoked.
     pub fn list_revoked(&self, object: SqlGrantObject) -> impl Iterator<Item = &SqlGrantEntry> {
         self.list(object).filter(|grant| grant.state() == SqlGrantState::Revoked)
     }

@@ -1,8 +1,9 @@
-//! Converts between [`SqlAccess`] and the *released form* of roles and grants, which feature level
-//! 10 spreads over many fields of the declarations. No other code reads or writes those fields.
+//! Converts between the two stored forms of roles and grants. The *current form* is one
+//! [`SqlAccess`] field. The *released form* is the older one of feature level 10, which spreads
+//! them over many fields of the declarations. No other code reads or writes those fields.
 //!
-//! A declaration has one form or the other, together with its sequences. Readers accept both, so
-//! access never depends on how far the conversion of a catalog has come.
+//! A declaration and its sequences always use the same form. Readers accept both forms, so
+//! permissions never depend on how far the conversion of a catalog has progressed.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +36,9 @@ impl AccessForm {
         if access.is_some() { Self::Current } else { Self::Released }
     }
 
-    /// Sets the `field` of the current form. Returns what the released fields must hold.
+    /// Stores `access` in `field` for the current form, or clears `field` for the released form.
+    /// Returns what the caller must write to the released fields, which is empty for the current
+    /// form.
     fn store(self, access: SqlAccess, field: &mut Option<SqlAccess>) -> SqlAccess {
         match self {
             Self::Released => {
@@ -50,7 +53,7 @@ impl AccessForm {
     }
 }
 
-/// Collects the entries of released fields.
+/// Collects the grants that are read from the fields of the released form.
 #[derive(Default)]
 struct GrantCollector(Vec<SqlGrantEntry>);
 
@@ -117,7 +120,7 @@ fn list_defaults<'a>(grants: impl Iterator<Item = &'a SqlGrantEntry>) -> Vec<Sql
     defaults.collect()
 }
 
-/// The grants of a sequence without `has_own_grants`.
+/// The default grants, which apply in the released form if a sequence's `has_own_grants` is false.
 fn list_open_sequence_grants() -> [SqlGrant; 2] {
     CLIENT_ROLES.map(|role| SqlGrant {
         role: role.to_owned(),

@@ -1,4 +1,5 @@
-//! Log entries above 4 MiB. Below feature level 11, a large write is one such entry.
+//! Handles log entries above 4 MiB. Below feature level 11, a large write is a single entry of that
+//! size. From that level on, it is split into smaller ones.
 //!
 //! Delete this module and its calls when a node can no longer run below level 11. The log of a
 //! cluster that has just reached that level can still hold such entries.
@@ -18,8 +19,8 @@ use crate::network::PeerRpcClient;
 /// stays pipelined.
 pub(crate) const STREAMED_APPEND_BYTES_MAX: usize = 4 << 20;
 
-/// Pauses deciding while a large write is replicated and applied. Commands would otherwise iterate
-/// over its pending documents.
+/// Pauses the leader's evaluation of commands (*deciding*) while a large write is replicated and
+/// applied. Each command would otherwise iterate over that write's pending documents.
 #[derive(Default)]
 pub(crate) struct LargeCommit {
     /// The entry for which deciding is paused.
@@ -44,13 +45,13 @@ impl LargeCommit {
     }
 }
 
-/// Sends a large entry outside the replication stream. Encoding copies it several times for each
-/// follower, which on the consensus thread can delay heartbeats beyond the election timeout. To
-/// keep the order, it is sent once all earlier requests are acknowledged, and later ones wait for
-/// its response.
+/// Sends a large entry in its own call, outside the replication stream. Encoding copies the entry
+/// several times for each follower, and doing that on the consensus thread can delay heartbeats
+/// beyond the election timeout. To keep entries in order, the call starts only when all earlier
+/// requests are acknowledged, and later requests wait for its response.
 #[derive(Default)]
 pub(crate) struct LargeAppend {
-    /// It starts when it is first polled.
+    /// The prepared call, which does not start until it is first polled.
     call: Option<BoxFuture<'static, Result<proto::AppendResponse, Status>>>,
 }
 

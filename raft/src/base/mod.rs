@@ -1,5 +1,5 @@
-//! What every layer uses: errors, openraft's types, the node's identity, metrics, time and the
-//! runtime.
+//! The foundations that every layer uses: errors, openraft's types, the node's identity, metrics,
+//! time and the runtime.
 
 pub(crate) mod applied_position;
 pub(crate) mod convert;

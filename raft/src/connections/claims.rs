@@ -1,8 +1,9 @@
 //! Tracks the clients of this node that rely on advisory locks.
 //!
-//! A connection *claims* its locks before it tells its client of them. Such a lock can guard work
-//! outside the database, so the client must learn of a loss before anybody else gets the lock. The
-//! claim lasts until then, and delays this node's response to a [revocation](super::revocation).
+//! A connection *claims* its locks before it tells its client that they are granted. An advisory
+//! lock can guard work outside the database, so if it is lost, the client must be told before
+//! anybody else gets it. The claim lasts until the client has been told or the locks are released.
+//! While it exists, this node does not confirm a new leader's [revocation](super::revocation).
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,8 @@ use super::error::TransactionError;
 pub(super) struct LockClaims(watch::Sender<BTreeMap<u64, usize>>);
 
 impl LockClaims {
+    /// Registers a claim on locks that were granted in `term`. It lasts until the result is
+    /// dropped. `lost` is cancelled when those locks are lost.
     pub(super) fn register(
         &self,
         term: u64,
@@ -27,8 +30,9 @@ impl LockClaims {
         LockClaim { claims: self.clone(), term, scope, is_committing: false, lost }
     }
 
+    /// Waits until this node has no claim from a term before `term`.
     pub(super) async fn wait_until_none_before(&self, term: u64) {
-        // It cannot fail, because this is the sender.
+        // The wait cannot fail, because `self` keeps the channel's sender alive.
         drop(self.0.subscribe().wait_for(|counts| counts.range(..term).next().is_none()).await);
     }
 }

@@ -1,4 +1,5 @@
-//! Runs the requests of the leader's own clients on their tasks, without encoding them.
+//! Runs the requests of connections whose client is connected to the leader itself. Such a request
+//! runs directly on the client's task, without being encoded or sent.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,8 +13,9 @@ use super::hosted::LeaderReply;
 use super::server::{AdmittedRequest, admit};
 use crate::node::RaftNode;
 
-/// An ordered request. If it is dropped, it finishes on another task, because a worker thread may
-/// have the transaction, and could take a lock after the connection's locks were released.
+/// A request in progress. If this future is dropped, the request finishes on another task. It
+/// cannot be abandoned, because a worker thread may still be running the transaction, and could
+/// take a lock after the connection's locks were released.
 pub(super) struct LocalRequest<'a> {
     runtime: &'a Handle,
     /// Absent once it has finished or panicked.
@@ -44,7 +46,8 @@ impl Future for LocalRequest<'_> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<LeaderReply> {
         let mut running = self.running.take().expect("a finished request is not polled");
-        // The client's runtime may have too few worker threads, or stacks too small for SQL.
+        // Enter the node's runtime, so that it runs any work that the request spawns. The client's
+        // runtime may have too few worker threads, or stacks that are too small for SQL.
         let runtime = self.runtime;
         let _entered = runtime.enter();
         let polled = running.as_mut().poll(context);

@@ -1,4 +1,4 @@
-//! The budget and the metrics of the temporary files in which queries continue.
+//! Limits and measures the temporary files to which queries spill when they exceed their memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,9 +1,11 @@
 //! Ends the advisory locks of earlier leaders before a new leader grants any.
 //!
-//! Locks are not replicated, so the new leader asks every node to disconnect their holders. If a
-//! node does not respond, the leader waits until its leases must have expired. The previous leader,
-//! if it is running, names the nodes that had leases, so a promotion does not wait for a node that
-//! has been down for a while.
+//! Locks are not replicated, so the new leader asks every node to disconnect the clients that hold
+//! them. A connection's locks last only while its node renews a *lease* with the leader. If a node
+//! does not respond, the new leader therefore waits until those leases must have expired.
+//!
+//! If the previous leader is running, it reports which nodes had leases. A leadership transfer then
+//! need not wait for a node that has been down for a while.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -23,7 +25,8 @@ use crate::node::RaftNode;
 
 const REVOCATION_TOPIC: &str = "lock-revocations";
 
-/// Starts the tasks for both sides, which run until the node stops.
+/// Starts the task that responds to revocations, and the task that sends them whenever this node
+/// becomes the leader. Both run until the node stops.
 pub(super) fn start(node: &Arc<RaftNode>) {
     let stop = &node.upkeep.stop;
     tokio::spawn(stop.clone().run_until_cancelled_owned(serve_revocations(node.clone())));
@@ -38,9 +41,11 @@ async fn serve_revocations(node: Arc<RaftNode>) {
     }
 }
 
+/// Responds to a new leader once no client of this node relies on a lock from an earlier term.
 async fn confirm_revocation(node: &RaftNode, message: Message) -> Option<()> {
     let term = LockRevocation::decode(message.body.clone()).ok()?.term;
-    // From then on, the earlier leases of this node are lost, and cannot be claimed.
+    // Wait until this node knows the new term. Its earlier leases are lost from then on, so no
+    // connection can claim their locks any more.
     node.consensus.leadership.clone().wait_for(|now| now.term >= term).await.ok()?;
     let host = node.consensus.proposer.host();
     host.claims.wait_until_none_before(term).await;
@@ -60,6 +65,9 @@ async fn revoke_in_each_epoch(node: Arc<RaftNode>) {
     }
 }
 
+/// Waits until the locks of earlier leaders are released, and then allows new ones. At first, even
+/// try-locks wait. After `REVOCATION_WAIT_MAX`, every advisory lock counts as held instead, so
+/// try-locks fail.
 async fn revoke_earlier_locks(node: &RaftNode, registry: &ConnectionRegistry) {
     let mut revoked = pin!(timeout(LEASE_EXPIRY, collect_confirmations(node, registry.term)));
     if timeout(REVOCATION_WAIT_MAX, &mut revoked).await.is_err()
@@ -87,7 +95,8 @@ async fn collect_confirmations(node: &RaftNode, term: u64) {
             return;
         }
     }
-    // A node with a lease has been removed from the cluster, and cannot be asked.
+    // A node with a lease has been removed from the cluster and cannot be asked, so wait for the
+    // caller's timeout.
     std::future::pending().await
 }
 

@@ -1,5 +1,8 @@
-//! Temporary files for `COPY` and for sorts. They have no name, so a crash frees their space. An
-//! error does not fence the node, because they hold no replicated state.
+//! Temporary files for `COPY` and for sorts. They are unlinked as soon as they are created, so a
+//! crash frees their space. Unlike other I/O errors, an error here does not stop the node, because
+//! they hold no replicated state.
+//!
+//! The *reserved space* is the free disk space below which the node refuses writes.
 
 use std::fs::File;
 use std::io;
@@ -15,9 +18,10 @@ use crate::base::runtime::process_stats::{ResourceMonitor, required_free_bytes};
 /// A file is flushed whenever it has grown by this much. The kernel would otherwise write gigabytes
 /// back at once, and the fsyncs of the Raft log would wait behind them.
 const FLUSH_INTERVAL_BYTES: u64 = 4 << 20;
-/// An export leaves this fraction of the reserved space, so that the node can still write its log.
+/// An export leaves the reserved space divided by this number free, so that the node can still
+/// write its log.
 const EXPORT_RESERVE_DIVISOR: u64 = 8;
-/// A query leaves this multiple of the reserved space, below which the node refuses writes.
+/// A query leaves the reserved space times this number free, so that it fails before writes do.
 const QUERY_RESERVE_FACTOR: u64 = 2;
 
 /// A directory whose temporary files can use all disk space that the node does not reserve.

@@ -61,7 +61,8 @@ impl Handle {
         let unknown = MembershipError::Failed(Error::OutcomeUnknown);
         let mut may_take_effect = false;
         let error = loop {
-            // A request that waited for the quorum could take effect after its client has left.
+            // Fail at once without a quorum. A request that waited for one could take effect after
+            // its client has given up.
             if self.node.confirm_quorum_loss().await {
                 break Error::QuorumLost.into();
             }

@@ -17,7 +17,7 @@ impl RaftNode {
             if !self.network.peers.is_member(id) {
                 return Err(MembershipError::UnknownNode(id));
             }
-            // Only founders, which are voters, can lack a record.
+            // Only the cluster's initial members can lack a record, and they are voters already.
             let Some(record) = records.remove(&id) else { return Ok(()) };
             match record.wanted {
                 DesiredRole::Voter => return Ok(()),

@@ -19,14 +19,16 @@ use tonic::{Code, Status, Streaming};
 use crate::network::peers::Peers;
 use crate::network::{Lane, PeerRpcClient};
 
-/// How long a peer without streams gets unary calls. It may have been upgraded after that.
+/// How long unary calls are used for a peer that does not support streams. A stream is then tried
+/// again, because the peer may have been upgraded.
 const UNARY_TIME: Duration = Duration::from_secs(10);
 
 /// A method of the peer service.
 type PeerMethod<Request, Response> =
     fn(PeerRpcClient, Request) -> BoxFuture<'static, Result<tonic::Response<Response>, Status>>;
 
-/// A member at one address. After a move, the process at its former address no longer counts.
+/// A member and its peer address. The address is part of the key, so that a stream to a member's
+/// former address is never used after it has moved.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct PeerLocation {
     id: u64,
@@ -42,7 +44,7 @@ struct IdleStream<Request, Response> {
 /// How the next call reaches a peer.
 enum CallTransport<Request, Response> {
     Stream(Box<IdleStream<Request, Response>>),
-    /// The peer runs 0.3.0 or earlier.
+    /// Use unary calls until this time, because the peer runs 0.3.0 or earlier.
     UnaryUntil(Instant),
 }
 
@@ -55,7 +57,7 @@ pub(super) struct CallStreams<Request, Response> {
 }
 
 impl CallStreams<SecondRequest, SecondResponse> {
-    /// For a leader that asks voters to confirm it.
+    /// Creates the streams on which a leader asks voters to confirm (*second*) its leadership.
     pub(super) fn for_voter_checks(peers: Peers) -> Self {
         Self {
             peers,
@@ -95,7 +97,8 @@ impl<Request: Clone, Response> CallStreams<Request, Response> {
                     self.transports.lock().insert(peer, CallTransport::Stream(stream));
                     return Some(response);
                 }
-                // The stream may have broken long ago, while it was idle.
+                // Retry on a new stream, because this one may have broken long ago, while it was
+                // idle.
             }
             Some(CallTransport::UnaryUntil(until)) if Instant::now() < until => {
                 return self.call_unary(peer, request, until).await;

@@ -1,8 +1,9 @@
-//! Keeps a copy of a single node, taken before its cluster grew, from leading alone.
+//! Prevents a node from becoming a second leader when it starts from an old copy of its data
+//! directory, taken while it was the cluster's only voter.
 //!
-//! Such a directory lists itself as the only voter, so Raft would elect it at once. The node first
-//! asks the addresses that it knows. If they show that voters were added later, it starts as a
-//! member that has lost the end of its log.
+//! Such a directory lists its node as the only voter, so Raft would elect it at once. The node
+//! therefore first asks the peer addresses that it knows. If they show that voters were added
+//! later, it starts as a member that has lost the end of its log.
 
 use std::time::Duration;
 
@@ -56,8 +57,9 @@ impl StartingNode {
         configs.any(|voters| voters.ids != [self.options.node_id])
     }
 
-    /// The log ID of a membership that is newer than `own` and has other voters. Waits while such a
-    /// membership is likely but no member responds.
+    /// Asks the known peers for a membership that is newer than `own` and has other voters, and
+    /// returns its log ID. It keeps asking while no member responds and a suspected voter is
+    /// silent.
     async fn find_missed_change(
         &self,
         own: &proto::StoredMembership,
@@ -73,7 +75,7 @@ impl StartingNode {
             for (addr, status) in contacts.iter().zip(join_all(probes).await) {
                 match status {
                     Some(status) if *status.cluster_id != *self.identity.cluster_id() => {}
-                    // Another name of this node.
+                    // The address leads back to this node.
                     Some(status) if status.node_id == self.options.node_id => {}
                     Some(proto::StatusResponse { membership: Some(theirs), .. }) => {
                         learned.record(Some(&theirs));
@@ -104,8 +106,9 @@ impl StartingNode {
         }
     }
 
-    /// The addresses in `join` that this directory cannot account for. After a membership change or
-    /// a restore, they may belong to nodes that are gone for good.
+    /// Returns the addresses in `join` that are not members according to `own`, and may therefore
+    /// be voters that were added later. Returns none after a membership change or a restore,
+    /// because those addresses may then belong to nodes that are gone for good.
     fn list_suspected_voters(&self, own: &proto::StoredMembership) -> Vec<String> {
         if own.log_id.is_some_and(|id| id.index > 0) {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! What Raft keeps on disk: the log, snapshots and the state machine.
+//! Raft's persistent storage: the log, snapshots and the state machine.
 
 pub(crate) mod log;
 pub(crate) mod loss_marker;

@@ -1,5 +1,8 @@
-//! Repeats a step or the preparation of a commit until no lock blocks it. A short attempt runs
-//! *inline*, on the current task, because waking a worker thread would take longer.
+//! Runs a request of an interactive transaction on the leader. The request is either a *step*, such
+//! as a statement, or the preparation of the commit.
+//!
+//! If an *attempt* is blocked by a lock, the request waits for that lock and runs again. A short
+//! attempt runs *inline*, on the current task, because waking a worker thread would take longer.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,7 +30,7 @@ use crate::node::RaftNode;
 pub(super) trait TransactionWork: Clone + Send + Sync + 'static {
     type Output: Send + 'static;
 
-    /// Limits the worker threads for this kind of work.
+    /// Returns the semaphore that limits the worker threads for this kind of work.
     fn choose_threads(host: &ConnectionHost) -> &Semaphore;
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool;
@@ -83,14 +86,16 @@ impl TransactionWork for CommitPreparation {
 }
 
 impl HostedConnection {
-    /// Repeats `work` until no lock blocks it. It runs at least once even if it is cancelled,
-    /// because the node assumes that a step has made its savepoints.
+    /// Repeats `work` until no lock blocks it. It runs at least once even if it is already
+    /// cancelled, because the client's node assumes that a step it has sent has created its
+    /// savepoints.
     pub(super) async fn run_to_end<W: TransactionWork>(
         &mut self,
         work: &W,
         interrupt: &RequestInterrupt,
     ) -> RequestResult<W::Output> {
-        // Only a time limit ends a transaction without the knowledge of its node.
+        // Without a deadline, the transaction has ended, although the client's node still uses it.
+        // Only a time limit can have caused that.
         let deadline = self.deadline.ok_or(ConnectionFailure::TimeLimit)?;
         loop {
             let transaction = self.transaction.as_deref_mut().ok_or(ConnectionFailure::Lost)?;
@@ -115,7 +120,8 @@ impl HostedConnection {
             if waited.is_err()
                 && let Some(transaction) = &mut self.transaction
             {
-                // The page of a failure holds the serial values that the step has used up.
+                // Return the serial values that the step has drawn for temporary tables along with
+                // the failure, because they stay used up.
                 let serial_values = transaction.list_drawn_serials();
                 let changes = SqlConnectionState { serial_values, ..Default::default() };
                 self.unsent = changes.encode_to_vec().into();
@@ -136,7 +142,8 @@ impl HostedConnection {
         };
         let command = Command { op: Some(Op::ReserveRevision(true)), ..Command::default() };
         let submitter = &self.context.node.consensus.submitter;
-        // Few transactions get here, so keep this future out of every request.
+        // Box this future, so that it does not enlarge that of every request. Few transactions get
+        // here.
         let reserving = Box::pin(submitter.submit_internal(command, deadline));
         let reserved = tokio::select! {
             biased;
@@ -161,6 +168,8 @@ impl HostedConnection {
         let threads = W::choose_threads(&host);
         let thread = self.context.ended.run_until_cancelled(threads.acquire()).await;
         let thread = thread.ok_or(ConnectionFailure::Lost)?;
+        // Completes at an interrupt. It also releases the thread's permit after
+        // `THREAD_SLOT_TIME_MAX`, so that long statements cannot block all others.
         let interrupted = async {
             let early = timeout(THREAD_SLOT_TIME_MAX, interrupt.wait(deadline)).await;
             drop(thread);
@@ -192,6 +201,8 @@ impl HostedConnection {
     }
 }
 
+/// Waits until the lock is free. Fails if the request is interrupted, or at the transaction's
+/// deadline or its `lock_timeout`.
 async fn wait_for_lock(
     node: &RaftNode,
     wait: LockWait,
@@ -203,11 +214,13 @@ async fn wait_for_lock(
     let timeout = interrupt.lock_timeout.and_then(|time| began.checked_add(time));
     let timed_out = async {
         sleep_until_deadline(timeout).await;
-        // Otherwise the retry of a large transaction would time out behind its own rollback.
+        // Extend the timeout while only the rollback of a large transaction holds the lock. A retry
+        // of that transaction would otherwise time out behind its own rollback.
         while wait.is_behind_rollback() {
             sleep(interrupt.lock_timeout.unwrap_or_default().max(RETRY_DELAY)).await;
         }
-        // The timeout does not cover a wait for a commit to be applied.
+        // Time out only if another connection still holds the lock, and not while its commit is
+        // being applied.
         wait.is_queued()
     };
     metrics.lock_waiters.inc();

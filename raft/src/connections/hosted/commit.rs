@@ -1,8 +1,11 @@
-//! Prepares commits, and registers them under their tickets.
+//! Prepares the commits of interactive transactions on the leader. A prepared commit is stored
+//! under a *ticket*, a number that the commit command then names (see `connections/mod.rs`).
 //!
-//! The leader *offers* the ticket of a small transaction in advance. A follower then only forwards
-//! the commit command: the first attempt to arrive prepares the transaction, and its outcome ends
-//! it. Other attempts wait for that preparation, so they are decided like any resent command.
+//! To save a round trip, the leader *offers* the ticket of a small transaction in advance. A
+//! follower then skips the request to prepare, and only forwards the commit command. The first
+//! attempt of that command to arrive prepares the transaction, and its outcome ends the
+//! transaction. Resent attempts wait for the preparation, and are then decided like any resent
+//! command.
 
 use std::sync::Arc;
 
@@ -29,6 +32,8 @@ pub(crate) fn submit_forwarded(node: &RaftNode, task: PendingCommand) {
     }
 }
 
+/// Prepares the transaction of an offered ticket and submits its commit command. Once the outcome
+/// is known, it ends the transaction and responds to the follower.
 async fn commit_offered(
     proposer: Proposer,
     connection: Arc<Mutex<HostedConnection>>,
@@ -54,8 +59,8 @@ async fn commit_offered(
 }
 
 impl HostedConnection {
-    /// Returns the ticket of the open transaction, if that has written and is small. The client
-    /// could not cancel the longer preparation of any other.
+    /// Offers a ticket for the open transaction, if it has writes and is small. A larger one gets
+    /// no offer, because its preparation takes longer and the client could not cancel it.
     pub(super) fn offer_ticket(&mut self) -> Option<u64> {
         if !self.has_writes() || !self.transaction.as_ref()?.is_small() {
             return None;
@@ -79,15 +84,17 @@ impl HostedConnection {
         node.consensus.proposer.host().allocate_ticket(registry.term)
     }
 
-    /// Prepares the transaction of `ticket`, if it is still open. Returns its outcome if nothing
-    /// remains to decide. The proposer refuses the ticket of a transaction that is lost.
+    /// Prepares the transaction of `ticket`, if it is still open. Returns its outcome if it was
+    /// refused or has nothing to write. After `None`, the caller submits the command, and the
+    /// proposer refuses it if the transaction is lost.
     async fn prepare_offered(&mut self, ticket: u64) -> Option<Outcome> {
         if self.offered_ticket != Some(ticket) || self.transaction.is_none() {
             return None;
         }
         let interrupt = RequestInterrupt { cancel: self.context.ended.clone(), lock_timeout: None };
         let preparation = CommitPreparation::default();
-        // A command does not carry the vote of its sender.
+        // Unlike a connection's request, a command does not say in which term its sender supports
+        // this leader, so the sender cannot count toward confirming leadership.
         let supported_term = 0;
         let prepared = self.prepare_commit(&preparation, supported_term, &interrupt).await;
         self.idle_since = Instant::now();
@@ -114,7 +121,8 @@ impl HostedConnection {
             }
             Err(refusal) => CommandResult::Refusal(refusal),
         };
-        // Without a log entry, nothing else shows that the results and locks were valid.
+        // If there is nothing to log, confirm leadership instead. Otherwise, a deposed leader could
+        // report success although its results and locks were no longer valid.
         if self.ticket.is_none() && !planted!("empty-commit-without-round") {
             self.context.confirm_leadership(supported_term).await?;
         }

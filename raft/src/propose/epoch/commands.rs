@@ -1,4 +1,6 @@
-//! Decides one command: recognizes its resends, chooses its grant, and acts on the verdict.
+//! Decides one command on the leader: recognizes resent attempts, chooses its *grant* (the budget
+//! of work that it may use), and acts on the engine's verdict. The parent module defines the other
+//! terms, such as *session* and *detached run*. Session 0 marks internal commands.
 
 use aerodb_engine::Error;
 use aerodb_engine::decide::{
@@ -14,8 +16,8 @@ use crate::propose::caller_queue::{CommandCost, HeldCommand};
 use crate::propose::{AttemptId, PendingCommand, ProposeResult, find_commit_ticket, refusals};
 
 impl Epoch<'_> {
-    /// Decides or holds one command. Returns it if the entry under construction must be submitted
-    /// first.
+    /// Decides one command, or queues it for later. Returns the command if the entry under
+    /// construction must be submitted first.
     pub(super) fn decide(&mut self, task: PendingCommand) -> Result<Option<PendingCommand>, Error> {
         let attempt_id = task.attempt_id;
         if task.term != self.decider.term() {
@@ -58,7 +60,9 @@ impl Epoch<'_> {
         self.decide_with_grant(task, grant)
     }
 
-    /// Commits a connection's prepared transaction. A large one starts an entry.
+    /// Commits the prepared transaction that is stored under `ticket`. It waits if it would
+    /// conflict with a detached run. A large commit must be first in its log entry, so it is
+    /// returned if the entry under construction is not empty.
     fn decide_commit(
         &mut self,
         task: PendingCommand,
@@ -94,7 +98,8 @@ impl Epoch<'_> {
             self.decider.find_caller_account(&task.command, self.context.clock.now_ms())?;
         let Some(task) = self.lock_waiters.admit(task, caller) else { return Ok(()) };
         if task.attempt_id.session == 0 {
-            // Background tasks retry this, whereas they may take a refusal as final.
+            // Tell an internal command that it was not accepted, instead of refusing it. Background
+            // tasks retry in that case, whereas they may take a refusal as final.
             task.reply.send(ProposeResult::NotTaken { overloaded: false });
             return Ok(());
         }

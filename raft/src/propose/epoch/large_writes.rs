@@ -1,4 +1,5 @@
-//! Charges and logs large writes once their commits are applied.
+//! Tracks large writes until their commits are applied. It then logs each one, and charges its
+//! duration to the budget of time during which other writers may be blocked.
 
 use std::time::Duration;
 
@@ -10,9 +11,11 @@ use crate::propose::worker::{RunHistory, RunSteps};
 
 /// A large write whose commit is decided and not applied yet.
 pub(super) struct LargeWrite {
+    /// The sequence number of the entry that commits it.
     seq: u64,
     began: Instant,
     bytes: usize,
+    /// Set if its rows were logged in hidden steps before that entry.
     steps: Option<RunSteps>,
     /// The number of detached runs that it needed.
     runs: u32,
@@ -30,7 +33,8 @@ pub(super) fn is_large(grant: &WorkGrant) -> bool {
 }
 
 impl Epoch<'_> {
-    /// Tracks the large write in the entry under construction. A connection's has no `runs`.
+    /// Starts to track the large write in the entry under construction. `runs` describes its
+    /// detached runs, and is `None` for the commit of an interactive transaction.
     pub(super) fn track_large_write(&mut self, began: Instant, runs: Option<&RunHistory>) {
         let bytes = self.decider.building_bytes();
         self.large_writes.push_back(LargeWrite {
@@ -45,7 +49,7 @@ impl Epoch<'_> {
         self.large_commit.begin(&self.decider);
     }
 
-    /// Completes the large writes that are applied.
+    /// Charges and logs the large writes whose entries have been applied, and stops tracking them.
     pub(super) fn complete_large_writes(&mut self) {
         while self.large_writes.front().is_some_and(|it| it.seq <= self.applied_seq) {
             let Some(write) = self.large_writes.pop_front() else { break };

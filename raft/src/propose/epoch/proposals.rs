@@ -1,4 +1,5 @@
-//! Passes batches to Raft, each as one log entry or in parts.
+//! Proposes batches of decided commands to Raft. A batch is normally one log entry. From feature
+//! level 11, a batch above the size limit is split into several entries, called *parts*.
 
 use aerodb_engine::apply::split_batch;
 use aerodb_proto::{Batch, FEATURE_LEVEL_11};
@@ -35,6 +36,8 @@ impl Epoch<'_> {
         if last.len() > bytes_max {
             let meta = self.context.engine.meta();
             if meta.level_in_force() >= FEATURE_LEVEL_11 {
+                // The applied index distinguishes these parts from any that an earlier leader has
+                // abandoned.
                 let batch_id = meta.applied.map_or(0, |id| id.index);
                 leading_parts = split_batch(batch, last, batch_id, bytes_max / 2);
                 last = leading_parts.pop().unwrap_or_default();
@@ -46,7 +49,8 @@ impl Epoch<'_> {
         EncodedBatch { leading_parts, last }
     }
 
-    /// Passes the entries of `batch` to Raft, bound to this term.
+    /// Passes the entries of `batch` to Raft, which accepts them only in the epoch's term. Returns
+    /// the receiver for the result of the last entry.
     pub(super) async fn propose(&mut self, batch: &EncodedBatch) -> CommitReceiver {
         let raft = &self.context.raft;
         let term = self.decider.term();

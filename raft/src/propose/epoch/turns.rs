@@ -1,4 +1,8 @@
-//! Gives the commands in the caller queue their turns, and starts and concludes detached runs.
+//! Serves the caller queue, which holds expensive commands and those of throttled callers.
+//!
+//! A *turn* advances one queued command: it prepares or starts its *detached run* on a worker
+//! thread, or decides the command. After a conflict, the run is repeated under a *hold*, which
+//! blocks conflicting writes. `caller_queue.rs` describes the scheduling.
 
 use aerodb_engine::Error;
 use aerodb_engine::decide::{CommandDeferral, CommandVerdict, DetachedRun, WorkGrant, WriteHold};
@@ -18,7 +22,7 @@ impl Epoch<'_> {
         Ok(())
     }
 
-    /// Takes the next step for one held command. False if none is due.
+    /// Gives one queued command its turn. Returns false if none is due.
     pub(super) async fn take_turn(&mut self) -> Result<bool, Error> {
         let turn = self.callers.take_turn(self.applied_seq, self.decider.decided_seq())?;
         let is_taken = turn.is_some();
@@ -70,7 +74,8 @@ impl Epoch<'_> {
         held.task.taken = began;
         let verdict = self.evaluate(&held.task, grant)?;
         if last_run.is_some() {
-            // Steps hold fewer writes than their run may have, so all are decided again.
+            // The journal stays open during hidden steps. The blocked writes are decided again even
+            // then, because the steps may block fewer of them than the run did.
             if !matches!(verdict, Err(CommandDeferral::Stepping { .. })) {
                 self.decider.end_journal();
             }
@@ -92,7 +97,9 @@ impl Epoch<'_> {
             }
             Err(CommandDeferral::Reserved { xmin, hold }) => {
                 held.runs.xmin = Some(xmin);
-                // A hold must still widen, so that the last run cannot conflict.
+                // The command must run again with its reserved `xmin`. If it has no conflict and no
+                // hold, it is simply queued again. Otherwise, this counts as a retry, which widens
+                // the hold so that the last run cannot conflict.
                 if hold == WriteHold::Nothing && !held.runs.is_holding() {
                     self.callers.defer(held);
                 } else {

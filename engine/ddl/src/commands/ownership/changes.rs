@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_sql::{CodeFacts, FullName, MATERIALIZED_SCHEMA, SqlCatalog, SqlResult};
 
-use super::{deny, require_ownership};
+use super::{deny, report_not_owner};
 use crate::derivation::list_different_keys;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::grants::{GrantObject, Privilege};
@@ -177,7 +177,7 @@ impl LoginChange<'_> {
         } else {
             current.is_none() || self.is_held(current.as_deref())
         };
-        if is_owned { Ok(()) } else { Err(require_ownership(&describe_object(object))) }
+        if is_owned { Ok(()) } else { Err(report_not_owner(&describe_object(object))) }
     }
 
     fn require_owned_relation(&self, key: &FullName) -> SqlResult<()> {
@@ -282,7 +282,7 @@ impl LoginChange<'_> {
     /// Checks the functions that the statement has dropped, changed or created.
     fn authorize_functions(&self) -> SqlResult<()> {
         let deny_function =
-            |key: &FullName| require_ownership(&format!("function {}", describe_key(key)));
+            |key: &FullName| report_not_owner(&format!("function {}", describe_key(key)));
         let mut replaced = BTreeSet::new();
         for function in list_own_functions(self.before, self.after) {
             let key = RoutineHead::read(&function.source)?.key;
@@ -349,7 +349,7 @@ impl LoginChange<'_> {
                 _ if object
                     .find_function(self.catalog)
                     .is_some_and(|it| self.is_held(it.owner())) => {}
-                _ => return Err(require_ownership(&describe_object(object))),
+                _ => return Err(report_not_owner(&describe_object(object))),
             }
         }
         // The privileges on the database are an annotation of the schema `public`. The role must
@@ -361,7 +361,7 @@ impl LoginChange<'_> {
                 AnnotationKind::DatabasePrivileges,
             )
         });
-        if former == current { Ok(()) } else { Err(require_ownership("database postgres")) }
+        if former == current { Ok(()) } else { Err(report_not_owner("database postgres")) }
     }
 
     /// Checks the parts of the model that belong to no single object, such as roles, settings and

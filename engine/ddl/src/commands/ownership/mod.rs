@@ -101,7 +101,7 @@ impl DefinitionAuthor {
         {
             return Ok(());
         }
-        Err(require_ownership(&format!("relation {}", describe_key(key))))
+        Err(report_not_owner(&format!("relation {}", describe_key(key))))
     }
 }
 
@@ -111,7 +111,7 @@ pub(super) fn deny(reason: &str) -> SqlError {
 }
 
 /// Builds the error `must be owner of <object>`.
-fn require_ownership(object: &str) -> SqlError {
+fn report_not_owner(object: &str) -> SqlError {
     SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of {object}"))
 }
 

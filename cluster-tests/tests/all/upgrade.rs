@@ -36,7 +36,7 @@ const SQL_DEFINITION: &str =
     "create function count_times() returns bigint language sql as 'select count(*) from times'";
 
 /// The kinds of request failure that clients may see during a rolling upgrade.
-const FAILURES: [&str; 8] = [
+const ALLOWED_ERROR_CODES: [&str; 8] = [
     "connect",
     "broken",
     "starting",
@@ -57,26 +57,26 @@ struct RollingUpgradeTest {
 }
 
 impl RollingUpgradeTest {
-    /// Stops a node gracefully, restarts it with the binary `program`, and waits for more writes.
-    async fn replace(&mut self, id: NodeId, program: &Path) {
+    /// Stops a node gracefully, restarts it with the binary at `path`, and waits for more writes.
+    async fn replace(&mut self, id: NodeId, path: &Path) {
         let node = self.cluster.node(id);
         let ended = node.terminate(SOON).await.unwrap();
         assert!(ended.success(), "node {id} ended with {ended}");
-        node.set_binary(program);
+        node.set_binary(path);
         self.replaced_at.insert(id, Instant::now());
         node.start().unwrap();
         self.cluster.wait_ready(SOON).await.unwrap();
-        self.go_on().await;
+        self.wait_for_writes().await;
     }
 
     /// Makes node `id` the leader, and waits for more writes.
     async fn lead(&self, id: NodeId) {
         self.cluster.promote(id, SOON).await.unwrap();
-        self.go_on().await;
+        self.wait_for_writes().await;
     }
 
     /// Waits until every node reports the highest feature level that the current build supports.
-    async fn is_finished(&self) {
+    async fn wait_for_current_level(&self) {
         let finished = || async {
             for id in self.cluster.ids() {
                 let status = self.cluster.status(id).await?;
@@ -92,7 +92,7 @@ impl RollingUpgradeTest {
     }
 
     /// Waits until the background load has made progress, and checks that no node has crashed.
-    async fn go_on(&self) {
+    async fn wait_for_writes(&self) {
         self.load.wait_progress(WRITES, SOON).await.unwrap();
         if let Some(users) = &self.users {
             users.wait_for_round().await.unwrap();
@@ -190,7 +190,8 @@ async fn an_upgraded_cluster_exposes_the_tables_of_connections_and_warns() -> an
     let anonymous = cluster.client(1).with_token(None);
     assert_eq!(anonymous.get("/rest/v1/earlier").await?.body[0]["n"], 1);
     assert_eq!(anonymous.get("/rest/v1/later").await?.body["code"], "42501");
-    ensure!(has_warning().await.is_err());
+    let report = cluster.client(1).get("/admin/advisors").await?.ok()?.body;
+    ensure!(!report["readiness"].to_string().contains("connection_objects"), "{report}");
     Ok(())
 }
 
@@ -519,13 +520,13 @@ async fn write_times(cluster: &Cluster) {
 
 /// Waits until the timestamps sort chronologically. After the upgrade, the leader rebuilds an older
 /// index in that order automatically.
-async fn wait_for_order_of_moments(cluster: &Cluster) {
+async fn wait_for_chronological_order(cluster: &Cluster) {
     let is_in_order = || async {
         let page = cluster.client(1).get("/api/times?order=at").await?.ok()?.body;
         ensure!(page["items"][0]["id"] == "early", "{page}");
         Ok(())
     };
-    cluster.wait_until(SOON, "times in the order of their moments", is_in_order).await.unwrap();
+    cluster.wait_until(SOON, "timestamps in chronological order", is_in_order).await.unwrap();
 }
 
 const POSTGRES_RULES_FEATURE_LEVEL: u64 = 9;
@@ -580,7 +581,7 @@ async fn check_sql_owns_its_policy(cluster: &Cluster) {
 
 async fn upgrade_from(release: &ReleasedBinary) {
     let released = &release.path;
-    let today = binary().unwrap();
+    let current = binary().unwrap();
     let cluster = Cluster::start_binary(released, 3, Options::unproxied()).await.unwrap();
     restore_backup_of(released, &cluster).await;
     write_times(&cluster).await;
@@ -596,18 +597,18 @@ async fn upgrade_from(release: &ReleasedBinary) {
     let load =
         BackgroundLoad::start(&cluster, Work { clients: 6, ..Work::default() }).await.unwrap();
     let mut upgrade = RollingUpgradeTest { cluster, load, users, replaced_at: BTreeMap::new() };
-    upgrade.go_on().await;
+    upgrade.wait_for_writes().await;
 
-    upgrade.replace(1, &today).await;
+    upgrade.replace(1, &current).await;
     // The two older nodes must be able to apply everything that the upgraded leader logs.
     upgrade.lead(1).await;
     check_sql_is_refused(&upgrade.cluster).await;
-    upgrade.replace(2, &today).await;
+    upgrade.replace(2, &current).await;
     // A majority now runs the current build, but a downgrade must still be possible.
     upgrade.replace(2, released).await;
-    upgrade.replace(2, &today).await;
-    upgrade.replace(3, &today).await;
-    upgrade.is_finished().await;
+    upgrade.replace(2, &current).await;
+    upgrade.replace(3, &current).await;
+    upgrade.wait_for_current_level().await;
     upgrade.lead(3).await;
     if has_sql {
         if release.feature_level <= FEATURE_LEVEL_OF_0_2_0 {
@@ -615,7 +616,7 @@ async fn upgrade_from(release: &ReleasedBinary) {
         }
         check_sql_owns_its_policy(&upgrade.cluster).await;
     }
-    wait_for_order_of_moments(&upgrade.cluster).await;
+    wait_for_chronological_order(&upgrade.cluster).await;
     upgrade.cluster.define_sql(SQL_DEFINITION).await.unwrap();
     let count = upgrade.cluster.client(2).call_rpc("count_times", &json!({})).await.unwrap();
     assert_eq!(count.body, 2, "{count}");
@@ -633,7 +634,7 @@ async fn upgrade_from(release: &ReleasedBinary) {
     let report = load.stop().await;
     let verified = report.verify(&cluster, SOON).await;
     eprintln!("verified: {verified:?}");
-    report.assert_only_failures(&FAILURES);
+    report.assert_only_failures(&ALLOWED_ERROR_CODES);
     assert!(
         report.unresolved.is_empty(),
         "every write had its answer in the end: {:?}",

@@ -11,7 +11,7 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::super::messages::receive_event;
 use super::readers::{VisibleChanges, check_readers};
-use super::{OK, SpillFixture, TOTALS, expect};
+use super::{OK, SOON, SpillFixture, TOTALS, expect};
 
 #[tokio::test]
 async fn a_truncation_is_hidden_until_it_commits() -> Result<()> {
@@ -100,13 +100,16 @@ async fn an_online_truncation_waits_for_a_writer_without_deleting_rows() -> Resu
 
     expect(&writer, "begin; insert into notes values (2)", OK).await?;
     let advance = json!({ "action": "advance", "version": "1" });
-    let mut status = client.post(PATH, &advance).await?.ok()?.body;
+    let status = client.post(PATH, &advance).await?.ok()?.body;
     ensure!(status["current"]["phase"] == "running", "{status}");
     expect(&writer, "select count(*) from notes", "2").await?;
     expect(&writer, "commit", OK).await?;
-    while status["current"]["phase"] == "running" {
-        status = client.post(PATH, &advance).await?.ok()?.body;
-    }
+    let has_finished = || async {
+        let status = client.post(PATH, &advance).await?.ok()?.body;
+        ensure!(status["current"]["phase"] != "running", "{status}");
+        Ok(())
+    };
+    fixture.cluster.wait_until(SOON, "the end of the migration", has_finished).await?;
     expect(&writer, "select count(*) from notes", "0").await
 }
 

@@ -449,10 +449,10 @@ impl ScriptRunner<'_> {
         let needs_transaction = sqlstate::NO_ACTIVE_SQL_TRANSACTION;
         let outcome = match run_sql(self.state, self.caller, request).await {
             Err(problem) if can_use_transaction && has_sqlstate(&problem, needs_transaction) => {
-                return self.run_steps(transaction, sets, response).await;
+                return self.commit_atomically(transaction, sets, response).await;
             }
             Err(problem) if self.needs_expanded_calls(&problem) => {
-                return self.run_steps(transaction, sets, response).await;
+                return self.commit_atomically(transaction, sets, response).await;
             }
             result => result?,
         };
@@ -479,7 +479,7 @@ impl ScriptRunner<'_> {
         sets: &mut [proto::SqlResultSet],
         response: &mut SqlScriptResults,
     ) -> Result<(), ScriptFailure> {
-        let ran = self.run_steps(transaction, sets, response).await;
+        let ran = self.commit_atomically(transaction, sets, response).await;
         ran.map_err(|it| ScriptFailure::of_data(errors::refer_to_migration(it), transaction))
     }
 
@@ -500,13 +500,14 @@ impl ScriptRunner<'_> {
         sets: &mut [proto::SqlResultSet],
         response: &mut SqlScriptResults,
     ) -> Result<(), ScriptFailure> {
-        let Err(mut problem) = self.run_steps(transaction, sets, response).await else {
+        let Err(mut problem) = self.commit_atomically(transaction, sets, response).await else {
             return Ok(());
         };
-        let is_prevented = problem.code() == Code::RateLimited
+        // A lock timeout has the code `RateLimited`.
+        let prefers_online = problem.code() == Code::RateLimited
             || problem.member(NEEDS_ONLINE).is_some()
             || below_level_11::should_retry_block_online(self.state, &problem);
-        if is_prevented && self.can_run_online(transaction) {
+        if prefers_online && self.can_run_online(transaction) {
             return self.apply_definitions(transaction, response).await;
         }
         if migrations::exceeds_limit(&problem) {
@@ -516,7 +517,7 @@ impl ScriptRunner<'_> {
     }
 
     /// Commits `transaction` atomically, and plans it again if the catalog changes meanwhile.
-    async fn run_steps(
+    async fn commit_atomically(
         &self,
         transaction: &ScriptTransaction,
         sets: &mut [proto::SqlResultSet],
@@ -604,6 +605,8 @@ impl ScriptRunner<'_> {
         committed.map_err(|problem| block.attribute(problem))
     }
 
+    /// Commits the definitions of `transaction` online: the catalog changes first, and this then
+    /// waits while existing rows are indexed and validated in the background.
     async fn apply_definitions(
         &self,
         transaction: &ScriptTransaction,

@@ -94,6 +94,7 @@ const SORT_STEPS_PER_BYTE_MAX: u64 = 2;
 /// Free stack below which a new segment is allocated. It covers the recursion over values and
 /// syntax trees that does not pass through [`with_stack`].
 const STACK_RESERVE_BYTES: usize = 512 << 10;
+/// The size of each stack segment that `with_stack` allocates.
 const STACK_SEGMENT_BYTES: usize = 4 << 20;
 
 /// Runs one level of a recursion, on a new stack segment if the current one is nearly full.
@@ -141,6 +142,7 @@ impl SpillThreshold {
     /// The assumed size of a row, with which a low `rows_max` also limits that buffer.
     const BUFFERED_ROW_BYTES: usize = 1 << 10;
 
+    /// The buffer size for an operator that has spilled. It is smaller while memory is contended.
     pub(crate) fn choose_buffer_bytes(self) -> usize {
         let row_bytes = self.rows_max.saturating_mul(Self::BUFFERED_ROW_BYTES);
         let divisor =
@@ -191,6 +193,7 @@ impl SqlLimits {
     /// A statement buffers rows that it could also read again only while it uses less memory than
     /// this.
     pub(crate) fn cache_bytes_max(&self) -> usize {
+        // A timed read may cache up to half of its memory, and any other call an eighth.
         self.memory_bytes_max / if self.is_timed { 2 } else { 8 }
     }
 
@@ -209,6 +212,7 @@ impl SqlLimits {
     pub const DETACHED: Self =
         Self { steps_max: 10_000_000, read_rows_max: Self::READING.read_rows_max, ..Self::WRITING };
     /// Like [`Self::DETACHED`], for a caller that may write large transactions.
+    /// `written_rows_max` allows four writes to each of the 101,000 rows of such a transaction.
     pub const LARGE: Self =
         Self { written_rows_max: 404_000, memory_bytes_max: 160 << 20, ..Self::DETACHED };
     /// For calls that are limited only by memory and by [`crate::SessionHost::check_interrupt`].

@@ -59,6 +59,7 @@ fn count_shared_bytes(a: &[u8], b: &[u8]) -> usize {
     let mut count = 0;
     for (a, b) in a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0) {
         let difference = u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b);
+        // In little-endian order, the low zero bytes of the XOR are the equal leading bytes.
         count += difference.trailing_zeros() as usize / 8;
         if difference != 0 {
             return count;
@@ -105,6 +106,7 @@ impl<B: AsRef<[u8]>> PrefixDecoder<B> {
     }
 }
 
+/// Removes a LEB128 varint from the start of `unread`. Returns `None` if it is malformed.
 #[inline]
 fn read_length(unread: &mut &[u8]) -> Option<usize> {
     let mut length = 0;

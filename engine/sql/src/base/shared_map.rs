@@ -92,6 +92,7 @@ impl<K, V> SharedMap<K, V> {
     {
         let Some((_, later)) = self.chunks.split_first() else { return (0, Err(0)) };
         let compare = |(known, _): &(K, V)| Q::cmp(<K as Borrow<Q>>::borrow(known), key);
+        // The first chunk is left out of the search, because it also takes all smaller keys.
         let chunk = later.partition_point(|chunk| compare(&chunk[0]).is_le());
         (chunk, self.chunks[chunk].binary_search_by(compare))
     }
@@ -149,6 +150,7 @@ impl<K: Ord, V> SharedMap<K, V> {
         while let ([(key, value), ..], [(other_key, other_value), ..]) =
             (left.peek_chunk(), right.peek_chunk())
         {
+            // Both maps share the rest of this chunk, so skip it on both sides.
             if std::ptr::eq(left.current, right.current) {
                 left.current = &[];
                 right.current = &[];
@@ -171,6 +173,7 @@ impl<K: Ord, V> SharedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
+    /// Returns a chunk for changing it, after copying it if another map shares it.
     fn edit_chunk(&mut self, chunk: usize) -> &mut Vec<(K, V)> {
         Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk])
     }
@@ -335,6 +338,7 @@ mod tests {
         let mut map = SharedMap::<u32, u32>::default();
         let mut expected = BTreeMap::new();
         for step in 0..1_500_u32 {
+            // 211 is prime, so this visits all keys below it in a scattered order.
             let key = step * 73 % 211;
             let before = map.clone();
             // Alternate between filling the map and emptying it.

@@ -28,6 +28,7 @@ pub(crate) fn infer_literal_types(
     let (query, _scope) = program.queries.first()?;
     let mut safe = SafeParameters { written, numbers: BTreeSet::new() };
     safe.add_statement(query);
+    // Every parameter must stand for one literal, and must be in a safe position.
     if program.positional.len() != written.len() || safe.numbers.len() != written.len() {
         return None;
     }
@@ -40,8 +41,9 @@ pub(crate) fn infer_literal_types(
     // A view can rename `ctid`, which `is_column` would miss. A partition adds a condition that
     // `SafeParameters` has not seen. A schemaless field reads a parameter differently from a
     // literal.
-    let has_names = binder.needs_declared_types || !binder.inferred_strings.is_empty();
-    if has_names
+    let depends_on_string_types =
+        binder.needs_declared_types || !binder.inferred_strings.is_empty();
+    if depends_on_string_types
         || !binder.views.is_empty()
         || !binder.partition_parents.is_empty()
         || casts_to_dynamic(&output.plan)
@@ -95,6 +97,7 @@ struct SafeParameters<'a> {
 }
 
 impl SafeParameters<'_> {
+    /// Adds the safe parameters of a plain `SELECT`, `INSERT`, `UPDATE` or `DELETE`.
     fn add_statement(&mut self, query: &QuerySyntax) {
         match &query.body {
             QueryBody::Select(select) => self.add_conditions(select.filter.as_slice()),
@@ -112,6 +115,7 @@ impl SafeParameters<'_> {
         }
     }
 
+    /// Adds the parameters of a bare `VALUES` list, whose items go directly into columns.
     fn add_inserted_rows(&mut self, source: &QuerySyntax) {
         if let QuerySyntax { body: QueryBody::Values(rows), limit: None, offset: None, .. } = source
             && source.ctes.is_empty()
@@ -121,6 +125,7 @@ impl SafeParameters<'_> {
         }
     }
 
+    /// Adds the safe parameters in the `SET` and `WHERE` clauses of a write.
     fn add_change(&mut self, change: &ChangeSyntax) {
         for (_, value) in &change.assignments {
             // In `SET total = total + 1`, the number is safe too.
@@ -164,6 +169,7 @@ impl SafeParameters<'_> {
         }
     }
 
+    /// Records `value` as safe if it is a parameter, or a cast of a string parameter.
     fn add_value(&mut self, value: &SyntaxExpr) {
         match value {
             SyntaxExpr::Parameter(number) => {
@@ -175,6 +181,7 @@ impl SafeParameters<'_> {
         }
     }
 
+    /// Whether `expr` is a parameter that replaces a string literal.
     fn is_string(&self, expr: &SyntaxExpr) -> bool {
         let SyntaxExpr::Parameter(number) = expr else { return false };
         self.written.get(number - 1) == Some(&SqlType::Unknown)

@@ -10,6 +10,7 @@ use crate::value::{JsonValue, SqlType, SqlValue};
 
 /// The cost in steps of sorting one pair, or of finding one key.
 const PAIR_STEPS: usize = 16;
+/// Formatting this many bytes of keys and values costs one step, the meter's unit of work.
 const FORMATTED_BYTES_PER_STEP: usize = 4;
 
 /// Builds an `hstore` from `pairs`, and charges for the work and the memory.
@@ -47,6 +48,7 @@ fn list_strings<'v>(
     Ok(array.items())
 }
 
+/// The distinct elements of a `text[]`, without nulls.
 fn collect_keys<'v>(
     context: &mut CallContext<'_, '_>,
     array: &'v SqlValue,
@@ -54,6 +56,7 @@ fn collect_keys<'v>(
     Ok(list_strings(context, array)?.iter().filter(|it| !it.is_null()).map(SqlValue::str).collect())
 }
 
+/// Builds an `hstore` from the pairs of `map` that `keeps` accepts.
 fn filter_pairs(
     context: &mut CallContext<'_, '_>,
     map: &SqlValue,
@@ -64,6 +67,7 @@ fn filter_pairs(
     build(context, pairs.iter().filter(|pair| keeps(pair)).cloned().collect())
 }
 
+/// Whether `outer` has every pair of `inner`, as in `outer @> inner`.
 fn contains(
     context: &mut CallContext<'_, '_>,
     outer: &SqlValue,
@@ -87,6 +91,7 @@ fn convert_to_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
     a[0].clone().cast(&SqlType::HSTORE, target, context.meter())
 }
 
+/// Registers an overload of `hstore()` that is not strict, because a value can be null.
 fn add_constructor(r: &mut FunctionRegistry, signature: &'static str, body: ScalarBody) {
     r.register("hstore", signature, FunctionBody::Scalar(body), |it| {
         it.is_extension = true;
@@ -135,6 +140,8 @@ fn register_constructors(r: &mut FunctionRegistry) {
     });
 }
 
+/// Registers all functions and operators. A name such as `"? exist"` lists aliases, separated by
+/// spaces. In each body, `c` is the call's context and `a` holds its arguments.
 pub(super) fn register(r: &mut FunctionRegistry) {
     register_constructors(r);
     r.add_extension("->", "hstore, text -> text", |_, a| Ok(find_value(&a[0], &a[1])));

@@ -95,6 +95,7 @@ impl KeySearch {
         let mut locked_keys = Vec::new();
         for (at, expression) in key.expressions.iter().enumerate() {
             let operator = key.operators.get(at).map_or(equals, String::as_str);
+            // The spaces make it unlikely that a column has the same name.
             let variable = format!("aerodb key {at}");
             conditions.push(format!("(({expression}) {operator} {})", quote_always(&variable)));
             variables.push(variable);

@@ -109,6 +109,7 @@ pub fn install_library(library: &'static dyn SystemLibrary) {
     });
 }
 
+/// The value of a constant setting in the installed library, if there is one.
 pub(crate) fn read_setting(name: &str) -> Option<String> {
     INSTALLED.get()?.read_setting(name).map(str::to_owned)
 }

@@ -31,6 +31,7 @@ fn are_same_overloads(left: &[Arc<SqlFunction>], right: &[Arc<SqlFunction>]) -> 
     let is_same = |left: &SqlFunction, right: &SqlFunction| {
         let mut types = left.parameter_types.iter().zip(&right.parameter_types);
         Arc::ptr_eq(&left.syntax, &right.syntax)
+            // A `%TYPE` in the signature depends on a table, which may have changed.
             && !left.has_column_types()
             && left.input_variants == right.input_variants
             && types.all(|(left, right)| left.is_identical(right))
@@ -84,6 +85,7 @@ impl SqlCatalog {
             }
             match (self.types.get(key), other.types.get(key)) {
                 (Some(left), Some(right)) => left.is_identical(right),
+                // A domain is unchanged, because `has_same_environment` compares all of them.
                 _ => self.domains.contains_key(key),
             }
         };

@@ -15,6 +15,8 @@ pub(super) fn estimate_access_class(
     conditions: &[&BoundExpr],
     with_filters: bool,
 ) -> AccessClass {
+    // Both closures rate an input. The first passes on the conditions that satisfy a test, and the
+    // second those that can be rewritten in terms of the input.
     let rate_passing = |input: &PlanNode, passes: &dyn Fn(&BoundExpr) -> bool| {
         let passing: Vec<_> = conditions.iter().copied().filter(|it| passes(it)).collect();
         estimate_access_class(input, &passing, with_filters)
@@ -44,6 +46,7 @@ pub(super) fn estimate_access_class(
                 if is_stable { substitute(it, outputs, *base) } else { None }
             })
         }
+        // No condition can be pushed below an aggregation without keys, or with grouping sets.
         PlanNode::Aggregate { keys, sets, .. } if keys.is_empty() || !sets.is_empty() => {
             AccessClass::Computed
         }
@@ -63,6 +66,8 @@ pub(super) fn estimate_access_class(
         PlanNode::SetOperation { sides, work_buffer: None, .. } => {
             let [a, b] = [0, 1]
                 .map(|side: usize| estimate_access_class(&sides[side], conditions, with_filters));
+            // Both sides are read, so the worse one decides. If only one of them uses an index, the
+            // whole operation counts as a full scan.
             if a.uses_index() == b.uses_index() { a.max(b) } else { AccessClass::Full }
         }
         PlanNode::Join(join) if join.kind != JoinKind::Full => {
@@ -100,6 +105,8 @@ fn can_push_below_windows(
     calls: &[AggregateCall],
     carried: &[usize],
 ) -> bool {
+    // A slot varies within a partition if it is the call's result, or an input that is not a
+    // `PARTITION BY` key. Those keys are the first `width` entries of `order`.
     let varies = |slot: usize, call: &AggregateCall| {
         let partition = &call.order[..call.window.map_or(0, |(width, _)| width)];
         call.slot == slot
@@ -151,6 +158,7 @@ pub(super) fn push_into_inputs(plan: PlanNode, conditions: &mut Vec<BoundExpr>) 
         }
         PlanNode::Join(join) => optimize_join(*join, std::mem::take(conditions)),
         PlanNode::Project(input, outputs, base) => {
+            // Move each condition that can be rewritten in terms of the input to `pushed`.
             let mut pushed = Vec::new();
             conditions
                 .retain(|it| substitute(it, &outputs, base).map(|it| pushed.push(it)).is_none());
@@ -163,6 +171,7 @@ pub(super) fn push_into_inputs(plan: PlanNode, conditions: &mut Vec<BoundExpr>) 
             PlanNode::Aggregate { input: descend(input, pushed), keys, sets, calls, carried }
         }
         PlanNode::Sort(mut sort) => {
+            // Deferred values are computed after the sort, so conditions on them stay above it.
             let deferred: Vec<_> = sort.deferred.iter().map(|(slot, _)| *slot).collect();
             let pushed = conditions.extract_if(.., |it| !reads_any(it, &deferred)).collect();
             sort.input = optimize(sort.input, pushed);

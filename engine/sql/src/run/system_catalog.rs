@@ -64,6 +64,7 @@ impl SystemContext for CatalogReader<'_, '_> {
     }
 
     fn is_populated(&mut self, view: &SqlTable) -> SqlResult<bool> {
+        // `None` means that the view was never refreshed, which counts as populated.
         Ok(self.session.host.is_populated(view)? != Some(false))
     }
 
@@ -113,11 +114,14 @@ impl SystemContext for CatalogReader<'_, '_> {
 }
 
 impl SqlSession<'_> {
+    /// Reads a page of a relation in `pg_catalog` or `information_schema`.
     pub(crate) fn scan_system_relation(
         &mut self,
         request: &ScanRequest<'_>,
     ) -> SqlResult<ScanPage> {
         let catalog = self.host.open_system_catalog()?;
+        // `pg_sleep` takes effect only after the statement has run, so these relations would show
+        // the state before the sleep. Other reads after a sleep are only recorded.
         if matches!(request.table.definition.name.as_str(), "pg_locks" | "pg_stat_activity") {
             self.refuse_after_sleep("reading locks or sessions")?;
         }
@@ -125,6 +129,7 @@ impl SqlSession<'_> {
         catalog.scan(request, &mut CatalogReader { session: self, path: None })
     }
 
+    /// Calls a function that the system catalog implements, such as `to_regclass`.
     pub(crate) fn call_system_function(
         &mut self,
         name: &str,
@@ -133,12 +138,14 @@ impl SqlSession<'_> {
         path: SearchPath<'_>,
     ) -> SqlResult<SqlValue> {
         self.check_postponed_lookup(name, arguments)?;
+        // Temporary tables belong to the session, so look for one before asking the catalog.
         if let ("to_regclass" | "regclass", [SqlValue::Text(relation)]) = (name, arguments)
             && let Some(temporary) = self.identify_temporary(relation, path)
         {
             return Ok(temporary);
         }
         let catalog = self.host.open_system_catalog()?;
+        // Calls after `pg_sleep` are refused or recorded, as in `scan_system_relation`.
         if matches!(name, "pg_blocking_pids" | "pg_cancel_backend" | "pg_terminate_backend") {
             self.refuse_after_sleep(name)?;
         }

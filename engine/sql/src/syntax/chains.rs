@@ -45,6 +45,7 @@ struct ExpressionChain {
 }
 
 impl ExpressionChain {
+    /// The length of the longest operand, including the one that is being read.
     fn measure_operands(&self) -> usize {
         self.longest_operand.max(self.tokens + self.deepest_child + self.longest_arm)
     }
@@ -99,6 +100,8 @@ pub(super) fn check_chain_length(tokens: &[TokenWithSpan], weight: ListWeight) -
                 chain.case_start = Some(chain.tokens);
                 chain.open_cases += 1;
             }
+            // Unless it follows an operand, `END` can be a name, so the `CASE` counts as still
+            // open.
             Keyword::END => {
                 chain.case_start = None;
                 chain.open_cases = chain.open_cases.saturating_sub(usize::from(follows_operand));
@@ -145,6 +148,7 @@ pub(super) fn check_chain_length(tokens: &[TokenWithSpan], weight: ListWeight) -
             levels.push(BracketLevel { is_operator, ..BracketLevel::default() });
             check_syntax_depth(levels.len()).map_err(|error| error.at(locate(*span)))?;
         }
+        // A closing bracket completes an operand, unless it ends `OPERATOR(...)`.
         follows_operand =
             closed.map_or_else(|| ends_operand(previous, token), |it| !it.is_operator);
         previous = token;
@@ -158,7 +162,7 @@ mod tests {
     use crate::syntax::tokens::tokenize;
 
     #[test]
-    fn only_the_items_of_a_list_are_measured_separately() {
+    fn long_lists_are_accepted_but_deep_operator_chains_are_refused() {
         for (item, is_list) in [
             (" or t.id = $1", true),
             (" and n between 1 and 2", true),

@@ -59,6 +59,7 @@ impl LockMode {
 
     /// Whether two transactions cannot hold these modes on one object.
     pub fn conflicts_with(self, other: Self) -> bool {
+        // This is PostgreSQL's conflict table. It is symmetric, so the weaker mode selects the row.
         let stronger = self.max(other);
         match self.min(other) {
             Self::AccessShare => stronger == Self::AccessExclusive,

@@ -64,6 +64,7 @@ pub fn estimate_parsing_bytes(mut script: &str) -> SqlResult<usize> {
             LexemeKind::String | LexemeKind::EscapeString | LexemeKind::DollarString
                 if statement.can_have_body() =>
             {
+                // In the worst case, each byte of the body becomes a token.
                 text.len() * TOKEN_BYTES
             }
             kind if kind.is_blank() || matches!(text, "," | ")") => 0,
@@ -74,12 +75,14 @@ pub fn estimate_parsing_bytes(mut script: &str) -> SqlResult<usize> {
         statement.bytes += token_bytes + tree_bytes;
         statement.lexemes += 1;
         statement.commas += usize::from(text == ",");
+        // Splitting holds the tokens of the whole script, and parsing holds one statement.
         peak_bytes = statement.bytes.max(splitting_bytes).max(peak_bytes);
         if text == ";" {
             statement = StatementSize::default();
         } else if statement.commas > LIST_ITEMS_MAX {
             return Err(too_complex("list_items_max", LIST_ITEMS_MAX));
         } else if statement.lexemes > SOURCE_BYTES_MAX {
+            // Each lexeme has at least one byte, so the statement exceeds the size limit.
             return Err(too_complex("source_bytes_max", SOURCE_BYTES_MAX));
         }
     }

@@ -38,6 +38,7 @@ pub(crate) fn build_pair(key: &SqlValue, value: &SqlValue) -> SqlResult<HstorePa
 
 /// Builds an `hstore`. The first pair with each key is kept.
 pub(crate) fn build_hstore(mut pairs: Vec<HstorePair>) -> SqlValue {
+    // `JsonValue::object` keeps the last pair with each key.
     pairs.reverse();
     let object = JsonValue::object(pairs);
     let mut text = String::new();
@@ -73,6 +74,7 @@ pub(super) fn parse_hstore(text: &str) -> SqlResult<SqlValue> {
         .ok_or_else(|| error!(sqlstate::SYNTAX_ERROR, "syntax error in hstore: \"{text}\""))
 }
 
+/// Parses the `key=>value` pairs of a literal. Returns `None` for a syntax error.
 fn read_pairs(text: &str) -> Option<Vec<HstorePair>> {
     let mut pairs = Vec::new();
     let mut rest = text.trim_ascii_start();

@@ -175,6 +175,7 @@ impl SqlMeter {
 
     /// Charges for reading a row of this size, without counting it as another row.
     pub fn charge_read(&mut self, bytes: usize) -> SqlResult<()> {
+        // Each row costs a fixed 4 steps, in addition to the steps for its size.
         self.spend(4 + bytes / BYTES_PER_STEP)
     }
 
@@ -183,6 +184,7 @@ impl SqlMeter {
         self.written_rows += 1;
         self.check_written_rows(self.written_rows)?;
         self.hold_for_session(bytes)?;
+        // The fixed cost in steps of writing one row.
         self.spend(64)
     }
 
@@ -261,6 +263,8 @@ impl SqlMeter {
             return false;
         };
         let shared_bytes = memory_bytes - memory_bytes / SpillThreshold::RESERVE_DIVISOR;
+        // Beyond its guaranteed minimum, an operator spills if the operators' shared memory is used
+        // up, or if other calls are competing for memory.
         row_count > rows_max
             || (bytes + further_bytes > memory_bytes / SpillThreshold::MINIMUM_DIVISOR
                 && (self.count_held_bytes() + further_bytes > shared_bytes

@@ -93,6 +93,7 @@ impl ParameterSpool {
         }
     }
 
+    /// Appends `bytes` to wherever the content is now, in memory or in the file.
     fn extend_content(&mut self, bytes: &[u8]) -> SqlResult<()> {
         match &mut self.content {
             SpoolContent::Empty => self.content = SpoolContent::Memory(Arc::new(bytes.to_vec())),
@@ -105,6 +106,8 @@ impl ParameterSpool {
         Ok(())
     }
 
+    /// Moves the content to a new file. Does nothing if it is already in one, or if there is no
+    /// disk.
     fn move_to_file(&mut self) -> SqlResult<()> {
         let Some(disk) = &self.disk else { return Ok(()) };
         let held: &[u8] = match &self.content {

@@ -46,11 +46,14 @@ pub(crate) fn spill_after_three_rows() -> SqlLimits {
     SqlLimits::DETACHED.with_spilling(SpillThreshold { memory_bytes: AMPLE_BYTES, rows_max: 3 })
 }
 
+/// Limits under which operators spill only for lack of memory, whatever their number of rows.
 fn spill_beyond(memory_bytes: usize) -> SqlLimits {
     SqlLimits::timed(memory_bytes)
         .with_spilling(SpillThreshold { memory_bytes, rows_max: usize::MAX })
 }
 
+/// Creates the table `t` with `count` rows. `n` is unique. `k` and `word` have duplicates and
+/// nulls, and `word` mixes cases and accents to exercise the collation.
 fn set_up_rows(count: usize) -> MemoryDatabase {
     let mut db = set_up("create table t (n int, k int, word text)");
     db.limits = SqlLimits::STREAMING;
@@ -76,7 +79,7 @@ fn compare(db: &mut MemoryDatabase, query: &str, limits: SqlLimits) {
 }
 
 #[test]
-fn operators_exceed_their_memory() {
+fn operators_return_the_same_rows_when_memory_forces_a_spill() {
     let db = &mut set_up_rows(3_000);
     for query in QUERIES {
         compare(db, query, spill_beyond(SCARCE_BYTES));
@@ -122,7 +125,7 @@ fn each_type_keeps_its_order_and_its_equal_values() {
 }
 
 #[test]
-fn a_subquery_beyond_its_memory_reads_its_table_a_few_times() {
+fn a_subquery_that_outgrows_memory_does_not_rescan_for_each_row() {
     let db = &mut set_up_rows(3_000);
     db.host.size_factors.insert("t".to_owned(), 1);
     for condition in [
@@ -132,6 +135,7 @@ fn a_subquery_beyond_its_memory_reads_its_table_a_few_times() {
         db.limits = spill_beyond(SCARCE_BYTES);
         db.host.examined_rows = 0;
         check(db, &format!("select count(*) from t a where {condition}"), "(2999)");
+        // A scan for each outer row would read the table 3,000 times.
         assert!(db.host.examined_rows < 100 * 3_000, "{condition}: {}", db.host.examined_rows);
     }
 }
@@ -142,6 +146,7 @@ fn a_full_disk_fails_each_operator() {
     db.limits = spill_beyond(SCARCE_BYTES);
     db.host.spill_disk = Arc::new(FullDisk);
     for query in QUERIES {
+        // 53100 is `disk_full`.
         check(db, &format!("select max(q::text) from ({query}) q"), "53100");
     }
 }

@@ -25,7 +25,7 @@ fn set_up_wide_table() -> MemoryDatabase {
 }
 
 #[test]
-fn writes_exceed_the_memory_limit() {
+fn writes_larger_than_the_memory_limit_succeed() {
     let db = &mut set_up_wide_table();
     for (statement, expected) in [
         ("update t set n = n + 1, body = body || 'y'", "(600,2,601)"),
@@ -73,6 +73,8 @@ fn an_upsert_finds_a_repeated_row_in_an_earlier_slice() {
     };
     check(db, &upsert("n"), "(300)");
     check(db, &upsert("n"), "(300)");
+    // Rows 50 and 300 get the same key. They are more than 1 MiB apart, so they are written in
+    // different batches (slices).
     check(db, &upsert("case n when 300 then 50 else n end"), CARDINALITY_VIOLATION);
 }
 
@@ -111,6 +113,7 @@ fn rows_that_triggers_need_overflow_to_a_disk() {
              create {trigger} execute function record_rows();
              delete from t; select count(*), sum(n) from seen where is_intact"
         );
+        // 180,300 is the sum of 1 to 600, so every row arrived intact.
         check(db, &script, "(600,180300)");
     }
 }

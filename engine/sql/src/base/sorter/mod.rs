@@ -75,6 +75,7 @@ impl ExternalSorter {
     }
 }
 
+/// Sorts the records of `buffer`, and moves them to `file` as one run.
 fn write_run(buffer: &mut SortBuffer, file: &mut RunFile) -> SqlResult<()> {
     buffer.sort();
     for record in buffer.records() {

@@ -42,6 +42,7 @@ impl RunFile {
         Ok(())
     }
 
+    /// Completes the current run, so that the next record starts a new one.
     pub(super) fn end_run(&mut self) -> SqlResult<()> {
         self.write_block()?;
         let start = self.runs.last().map_or(0, |run| run.end);
@@ -79,6 +80,7 @@ impl RunFile {
         Ok(merged)
     }
 
+    /// Opens a reader that merges all runs, without writing another file.
     pub(super) fn merge_all(self) -> SqlResult<RunMerger> {
         RunMerger::open(self.file, &self.runs)
     }

@@ -25,6 +25,8 @@ impl SqlCatalog {
         }
     }
 
+    /// Binds the call of a transition or final function. `types` has the type of the state,
+    /// followed by those of the inputs.
     fn bind_support_call(
         &self,
         support: &SupportFunction,
@@ -37,11 +39,13 @@ impl SqlCatalog {
             refuse!("an aggregate whose functions can write", "Use a loop in a function.");
         }
         if let ExprKind::Call(_, inputs) = &mut call.kind {
+            // As in a view, the caller needs no `USAGE` on the schema of the support function.
             inputs.is_resolved_early = true;
         }
         Ok(call)
     }
 
+    /// Binds and checks the support functions and the initial state of the aggregate `function`.
     fn bind_fold(
         &self,
         function: &SqlFunction,
@@ -64,6 +68,8 @@ impl SqlCatalog {
         };
         let initial_state = match &aggregate.initial_state {
             Some(text) => SqlValue::parse(text, state_type)?,
+            // Without `INITCOND`, a strict aggregate takes its first input, whose type is
+            // `types[1]`, as the initial state.
             None if is_strict && types[1].base() != state_type.base() => bail!(
                 sqlstate::INVALID_FUNCTION_DEFINITION,
                 "a strict transition function needs INITCOND unless STYPE is the input type"
@@ -110,6 +116,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundExpr> {
         let fold = self.catalog.bind_fold(function, aggregate)?;
         let result = fold.finalizer.as_ref().unwrap_or(&fold.transition).result.clone();
+        // The call has one argument, operand 0, which is the collected array.
         let inputs = CallInputs { fold: Some(Arc::new(fold)), ..CallInputs::new(Box::new([0])) };
         let kind = ExprKind::Call(ByIdentity(function.clone()), inputs);
         Ok(BoundExpr::new(kind, vec![collected], result))

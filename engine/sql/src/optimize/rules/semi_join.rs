@@ -93,6 +93,7 @@ pub(crate) fn plan_probe(
     let mut primary =
         scan.table.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
     let is_key = primary.any(|index| index.fields.contains(&TableField::Column(at)));
+    // The subquery must be uncorrelated, and must return the column itself, never a null.
     if !subquery.outer_slots.is_empty()
         || subquery.output.as_slot().is_none()
         || !(is_key || scan.table.definition.columns[at].is_not_null)

@@ -32,6 +32,7 @@ impl<'a> SqlSession<'a> {
         }
     }
 
+    /// Sends the rows that a connection has already decoded into batches to `sink`.
     fn read_copy_batches(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -39,6 +40,7 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let rows = match &self.copy_rows {
+            // The rows belong to the client's own statement, so a function cannot read them.
             Some(rows) if self.call_depth == 0 => rows.clone(),
             _ => refuse!("COPY FROM STDIN here", "Use a connection, a migration or a seed file."),
         };
@@ -65,6 +67,7 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
+    /// Decodes the data lines that follow `COPY` in a script, and sends their rows to `sink`.
     fn read_copy_lines(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -116,6 +119,7 @@ impl<'a> SqlSession<'a> {
         let marker = copy.base + width;
         frame.slots[marker] = SqlValue::Bool(true);
         self.meter.check_memory(SqlValue::count_bytes(&frame.slots[copy.base..marker]))?;
+        // Charge one step for the row, and one for every four columns.
         self.meter.spend(1 + width / 4)?;
         self.poll_interrupt()?;
         sink(self, frame)

@@ -104,6 +104,7 @@ impl SqlSession<'_> {
             if !is_array && writer.is_none() && session.meter.must_spill(items.len(), bytes) {
                 writer = Some(KeyedWriter::open(session, SpillOwner::Subquery)?);
             }
+            // After spilling has begun, move all collected items to the file. Each is its own key.
             if let Some(writer) = &mut writer {
                 for item in std::mem::take(&mut items) {
                     writer.push(session, from_ref(&item), from_ref(&item))?;
@@ -126,6 +127,7 @@ impl SqlSession<'_> {
             items.dedup();
             items.shrink_to_fit();
         }
+        // `ARRAY` over a subquery that returns arrays adds a dimension.
         let array = if is_array && subquery.output.result.element().is_some() {
             SqlValue::accumulate_arrays(items)?
         } else {

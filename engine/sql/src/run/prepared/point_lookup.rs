@@ -18,6 +18,7 @@ impl PreparedStatement {
     /// Whether the statement, with these parameters, reads one value or a short range of a unique
     /// key. It can sort and aggregate the rows, but calls no other function.
     pub fn is_short_read(&self, values: &[SqlValue]) -> bool {
+        // If the statement shares a plan, its extracted literals are the plan's parameters.
         let values = self.literals.as_deref().unwrap_or(values);
         self.find_bound_query().is_some_and(|query| {
             query.views.is_empty()
@@ -72,6 +73,7 @@ impl PreparedStatement {
     }
 }
 
+/// Whether `expr` contains a subquery or a call of a user-defined function.
 fn runs_other_sql(expr: &BoundExpr) -> bool {
     expr.any(&mut |kind| {
         matches!(kind, ExprKind::Call(..) | ExprKind::Subquery(_) | ExprKind::Exists(_))
@@ -108,6 +110,7 @@ fn find_plain_scan(mut plan: &PlanNode) -> Option<&ScanPlan> {
     }
 }
 
+/// Whether `call` has trivial arguments, and neither `FILTER` nor `ORDER BY`.
 fn is_plain_aggregate(call: &AggregateCall) -> bool {
     call.filter.is_none() && call.order.is_empty() && call.arguments.iter().all(is_trivial)
 }
@@ -124,6 +127,7 @@ fn is_plain_scan(scan: &ScanPlan) -> bool {
         && scan.conditions.iter().all(is_trivial_test)
 }
 
+/// Whether the conditions of `scan` select at most one row, by a unique key.
 fn is_unique_lookup(scan: &ScanPlan) -> bool {
     scan.rate_access(&scan.conditions) == AccessClass::Unique
 }

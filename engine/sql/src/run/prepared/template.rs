@@ -54,6 +54,7 @@ fn take_token<'s>(rest: &mut &'s str, expects_value: bool) -> Option<(LexemeKind
             *rest = start.trim_start_matches(|it: char| OPERATOR_CHARACTERS.contains(it));
         }
         LexemeKind::Word if starts_with_digit(lexeme.text) => {
+            // Accept only numbers such as `12` and `1.5`. Give up on others, such as `1e5`.
             let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
             let mut is_plain = is_digits(lexeme.text);
             if let Some(fraction) = rest.strip_prefix('.') {
@@ -140,6 +141,8 @@ impl<'s> StatementTemplate<'s> {
             }
             if expects_value && let Some(literal_type) = find_literal_type(kind, token) {
                 if template.literals.is_empty() {
+                    // Allocate once, with spare capacity, because a parameter can be longer than
+                    // its literal.
                     template.source.reserve(2 * statement.len());
                 }
                 template.source.push_str(&statement[copied_bytes..offset]);
@@ -148,6 +151,8 @@ impl<'s> StatementTemplate<'s> {
                 write!(template.source, " ${} ", template.literals.len()).ok()?;
                 copied_bytes = offset + token.len();
             }
+            // Track the brackets and the clause, which decide whether the next token can be
+            // extracted.
             match token {
                 "(" if call_depth == 0 && is_any(previous, TOKENS_BEFORE_GROUPS) => {}
                 "(" | "[" => call_depth += 1,

@@ -93,6 +93,7 @@ impl SqlSession<'_> {
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> SqlResult<T> {
         let Some(author) = author else { return run(self) };
+        // The database owner is running the code, so switch to the author's role entirely.
         if self.has_owner_rights() {
             let outer = std::mem::replace(&mut self.confinement.authors, vec![author.clone()]);
             let was_definer = self.set_definer(false);
@@ -101,6 +102,8 @@ impl SqlSession<'_> {
             self.confinement.authors = outer;
             return result;
         }
+        // Any other caller keeps its role, and is also limited by the author's privileges. That
+        // adds nothing if the caller is the author, or if the author is already listed.
         let is_own = self.confinement.login.as_deref() == Some(author.name.as_str())
             && !self.is_in_definer();
         if is_own || self.list_authors().iter().any(|known| known.name == author.name) {
@@ -130,6 +133,7 @@ impl SqlSession<'_> {
     #[cold]
     pub(in crate::run) fn authorize_authors(&mut self, uses: &[FieldUse]) -> SqlResult<()> {
         let mut others = self.list_authors().to_vec();
+        // The current role's privileges are checked separately.
         others.retain(|author| author.name != self.current_role());
         for author in others {
             self.run_as_role(&author.name, |session| session.host.authorize_fields(uses))?;

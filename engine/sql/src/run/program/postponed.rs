@@ -43,8 +43,11 @@ const SEQUENCE_FUNCTIONS: [&str; 4] = ["nextval", "setval", "currval", "lastval"
 /// What a postponed statement can change.
 #[derive(Clone, Copy, PartialEq)]
 enum ChangeScope {
+    /// Only the relations that it names, with their indexes and sequences.
     NamedRelations,
+    /// Any relation, and the functions and types that it names.
     AnyObject,
+    /// The result of any expression, as a new cast or operator can.
     AnyExpression,
 }
 
@@ -243,6 +246,8 @@ impl SqlSession<'_> {
     ) -> SqlResult<bool> {
         let context = run.context();
         let is_planned = self.definition_runner == DefinitionRunner::Planner;
+        // Only a write in a function is postponed, and not if the function mentions `FOUND`, which
+        // the write would set. Outside a migration, it must also depend on a postponed statement.
         if run.function.is_none_or(|function| function.facts().identifiers.contains("found"))
             || !(is_planned || self.names_changed_relation(&context))
         {
@@ -293,6 +298,8 @@ impl SqlSession<'_> {
     /// without the delay: postponing may have caused it, or a postponed statement might have failed
     /// first. `earlier_count` is the number of statements that were postponed when the block began.
     pub(super) fn bypass_handlers(&self, error: SqlError, earlier_count: usize) -> SqlError {
+        // The error is independent of the delay if the block has postponed nothing, and either
+        // nothing was postponed before it or the code raised the error itself.
         let is_certain = self.postponed.len() == earlier_count
             && (earlier_count == 0 || error.code == sqlstate::RAISE_EXCEPTION);
         if is_certain { error } else { refuse_dependent_query(Some(&error)) }
@@ -314,6 +321,7 @@ impl SqlSession<'_> {
     fn names_changed_relation(&self, context: &QueryContext<'_>) -> bool {
         self.catalog.reaches(vec![&context.program.summary], |summary| {
             summary.relations.iter().any(|name| {
+                // A system relation, such as `pg_class`, can reflect any definition.
                 self.can_change(name) || !matches!(find_relation(name, context.path), Ok(None))
             })
         })
@@ -326,14 +334,19 @@ impl SqlSession<'_> {
         changes.any(|PostponedStatement { names, .. }| {
             summary.calls.iter().any(|call| {
                 if !names.contains(&call.name) {
+                    // A change of a type can affect functions such as `enum_range`.
                     return call.name.starts_with("enum_") && names.contains("type");
                 }
+                // The statement mentions the called name. That counts if it defines a function, or
+                // if a user-defined function has that name.
                 names.contains("function")
                     || !self.catalog.find_functions(call, context.path).is_empty()
             })
         })
     }
 
+    /// Whether `summary` calls a function such as `nextval` while a postponed statement may change
+    /// a sequence. The sequence is an argument, so this does not check which one it is.
     fn calls_changed_sequence(&self, summary: &SyntaxSummary) -> bool {
         let mut calls = summary.calls.iter();
         calls.any(|call| SEQUENCE_FUNCTIONS.contains(&call.name.as_str()) && self.can_change(call))
@@ -348,6 +361,7 @@ impl SqlSession<'_> {
         if self.postponed.is_empty() {
             return Ok(());
         }
+        // A lookup by name, such as `to_regclass`, is safe if nothing can change that object.
         if let [SqlValue::Text(object)] = arguments
             && (function.starts_with("to_reg") || function == "regclass")
             && QualifiedName::parse(object).is_ok_and(|name| !self.can_change(&name))

@@ -16,6 +16,7 @@ use crate::value::{SqlType, SqlValue};
 /// The maximum length for `gen_random_bytes`, as in pgcrypto.
 const RANDOM_BYTES_MAX: i64 = 1_024;
 
+/// The claim `name` of the caller's JWT as text, or null if there is none.
 fn read_claim(context: &mut SessionCall<'_, '_>, name: &str) -> SqlResult<SqlValue> {
     let claims = context.session.read_claims()?;
     Ok(claims.and_then(|claims| claims.get(name)?.to_text()).map_or(Null, Text))
@@ -25,6 +26,7 @@ fn read_claim(context: &mut SessionCall<'_, '_>, name: &str) -> SqlResult<SqlVal
 pub(super) fn charge_name(context: &mut SessionCall<'_, '_>, name: &SqlValue) -> SqlResult<()> {
     /// Each byte of the name can become a token of this size.
     const TOKEN_BYTES: usize = 96;
+    // Charge a fixed 32 steps, plus one for each byte.
     context.meter().spend(32 + name.str().len())?;
     context.meter().check_memory(name.str().len() * TOKEN_BYTES)
 }
@@ -57,6 +59,7 @@ fn enqueue(
     context.session.host.enqueue_request(request).map(Int)
 }
 
+/// Runs `function` with the arguments `a`. Its signature is in `builtins/session/context.rs`.
 pub(super) fn call(
     function: ContextFunction,
     c: &mut SessionCall<'_, '_>,
@@ -90,9 +93,12 @@ pub(super) fn call(
         ContextFunction::SessionUser => Ok(SqlValue::text(c.session.name_session_user())),
         ContextFunction::CurrentSchema => {
             let Some(path) = c.path else { return Ok(SqlValue::text("public")) };
+            // Skip the entries that name no schema.
             let first = path.iter().find(|schema| !matches!(schema.as_str(), "" | "$user"));
             Ok(first.map_or(Null, |schema| SqlValue::text(&**schema)))
         }
+        // This and `CheckElements` take a value, and the schema and name of a domain. They return
+        // the value if it, or each of its elements, satisfies the domain's constraints.
         ContextFunction::CheckDomain => {
             let name = QualifiedName { schema: Some(a[1].to_string()), name: a[2].to_string() };
             c.session
@@ -139,6 +145,8 @@ pub(super) fn call(
                 .map(|key| [key.schema, key.name].map(|it| crate::base::quoting::quote_ident(&it)));
             Ok(parts.map_or(SqlValue::Null, |parts| SqlValue::text(parts.join("."))))
         }
+        // The URL comes first. The body is the second argument of `http_post`, and the last of
+        // `http_delete`.
         ContextFunction::HttpPost => enqueue(c, "POST", &a[0], &a[1], &a[2..]),
         ContextFunction::HttpGet => enqueue(c, "GET", &a[0], &Null, &a[1..]),
         ContextFunction::HttpDelete => enqueue(c, "DELETE", &a[0], &a[4], &a[1..4]),

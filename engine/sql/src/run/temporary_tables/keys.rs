@@ -81,6 +81,7 @@ impl HashedSegments {
             self.hashes.extend(hashes);
             self.segments.push(segment);
         }
+        // The rows after the last segment can still change, so their hashes are not cached.
         self.check_rows(index, &table.rows).map(drop)
     }
 }

@@ -106,10 +106,12 @@ impl SavedTables {
         let start = TokenCursor::new(&tokens);
         let mut facts = CodeFacts::of_script(&source);
         catalog.add_reachable_code(&mut facts);
+        // Code with these features can use tables that it does not name, so it gets all segments.
         let opaque = [CodeFeature::DynamicSql, CodeFeature::Definition, CodeFeature::InvalidSyntax];
         if source.is_empty() || start.is_at("do") || opaque.iter().any(|it| facts.has(*it)) {
             return Ok(self.list_transfers());
         }
+        // `ON CONFLICT` has to see the existing rows. Other inserts only append.
         let is_plain_insert = start.is_at("copy")
             || (start.is_at("insert") && !tokens.iter().any(|it| is_token(&it.token, "conflict")));
         let mut needed = Vec::new();
@@ -136,6 +138,7 @@ impl TableRows {
     /// kept unless one of their rows has been updated or deleted.
     pub(super) fn pack_segments(&self) -> (Vec<RowSegment>, Arc<[u8]>) {
         let is_current = |row: &RowVersion| row.lifetime.end == STILL_CURRENT;
+        // `sealed` has the row versions that came from segments, and `added` has the rest.
         let (sealed, added) = self.versions.split_at(self.segment_versions);
         let (mut segments, versions) = if sealed.iter().all(is_current) {
             (self.segments.clone(), added)

@@ -108,6 +108,8 @@ impl SqlSession<'_> {
         let (found, _) = self.evaluate_now(&search.pair_query, &key.values, &key.types)?;
         let SqlValue::Array(storage_keys) = &found else { return Ok(None) };
         let written = describe_key(table, search, &key.values);
+        // One of the rows found is `row` itself. The other has a different key only under an
+        // exclusion constraint, so the written key is the default.
         let mut existing = written.clone();
         for storage_key in &storage_keys[..] {
             self.host.await_conflicting_row(table, storage_key.str());

@@ -60,6 +60,7 @@ fn restore_row(row_type: &Arc<RowType>, mut values: Vec<SqlValue>) -> SqlValue {
     SqlValue::row(row_type, values)
 }
 
+/// Applies `restore_row` to a composite value, or to each composite in an array.
 fn restore_composites(row_type: &Arc<RowType>, value: &SqlValue) -> SqlValue {
     match value {
         SqlValue::Row(..) => restore_row(row_type, value.items().to_vec()),
@@ -70,6 +71,7 @@ fn restore_composites(row_type: &Arc<RowType>, value: &SqlValue) -> SqlValue {
     }
 }
 
+/// Reads the old or the new row of a change, which is preceded by a flag for its presence.
 fn decode_row(decoder: &mut ItemDecoder<'_>, table: &SqlTable) -> SqlResult<Option<SqlValue>> {
     if !decoder.read_bool()? {
         return Ok(None);

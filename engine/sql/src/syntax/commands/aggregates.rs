@@ -45,6 +45,7 @@ impl AggregateSyntax {
     }
 }
 
+/// Reads the name of a function, and builds a call of it with `argument_count` variables.
 fn read_support_function(
     cursor: &mut TokenCursor<'_>,
     argument_count: usize,
@@ -88,6 +89,7 @@ pub(super) fn read_aggregate(
         } else if cursor.eat("initcond =") {
             initial_state = Some(read_word_or_string(cursor)?);
         } else if cursor.eat("parallel =") {
+            // This option is accepted and ignored.
             read_word_or_string(cursor)?;
         } else {
             refuse!(
@@ -102,11 +104,13 @@ pub(super) fn read_aggregate(
     };
     let aggregate = AggregateSyntax { transition, finalizer, initial_state };
 
+    // Build the function that represents the aggregate in the catalog.
     let body = tokenize(DIRECT_CALL_BODY)?;
     let names: Vec<_> = parameters.iter().map(|it| it.name.as_str()).collect();
     let rules = ReturnRules { returns_set: false, has_value: true };
     let mut program = ProgramParser::new(&body, &name.name, &names, rules)?.parse_plpgsql(false)?;
     program.parameter_types = parameters.iter().map(|it| it.declared.clone()).collect();
+    // Record the support functions as calls, so that the aggregate depends on them.
     let list_calls = || aggregate.list_support_functions().map(|it| it.name.clone());
     program.summary.calls.extend(list_calls());
     facts.calls.extend(list_calls());

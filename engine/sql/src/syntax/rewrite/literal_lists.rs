@@ -29,6 +29,7 @@ pub(in crate::syntax) struct OmittedItems<'t> {
     is_lowered: Cell<bool>,
 }
 
+/// Converts a number, string, parameter, `NULL` or boolean to `sqlparser`'s form of it.
 fn read_literal(token: &TokenWithSpan) -> Option<ast::ValueWithSpan> {
     let value = match &token.token {
         Token::Number(digits, false) => ast::Value::Number(digits.clone(), false),
@@ -120,6 +121,7 @@ impl<'a> TreeLowering<'a> {
 
     /// Lowers the literals among `tokens`, and skips the punctuation.
     fn lower_literals(&mut self, tokens: &[TokenWithSpan]) -> SqlResult<Vec<SyntaxExpr>> {
+        // Lowering moves the position for error messages, so restore it afterwards.
         let position = self.position;
         let mut lowered = Vec::with_capacity(tokens.len() / 2);
         for literal in tokens.iter().filter_map(read_literal) {
@@ -133,6 +135,7 @@ impl<'a> TreeLowering<'a> {
     pub(in crate::syntax) fn lower_items(&mut self, items: &[Expr]) -> SqlResult<Vec<SyntaxExpr>> {
         let mut lowered = self.lower_all(items, Self::lower_expr)?;
         if let Some(tokens) = self.claim_omitted(items.first()) {
+            // The omitted items belong directly after the first one.
             lowered.splice(1..1, self.lower_literals(tokens)?);
         }
         Ok(lowered)
@@ -147,6 +150,8 @@ impl<'a> TreeLowering<'a> {
         for row in &values.rows {
             lowered.push(self.lower_all(&row.content, Self::lower_expr)?);
             if let Some(tokens) = self.claim_omitted(row.content.first()) {
+                // Each omitted row starts with a parenthesis, so the piece before the first is
+                // empty.
                 for omitted in tokens.split(|it| it.token == Token::LParen).skip(1) {
                     lowered.push(self.lower_literals(omitted)?);
                 }

@@ -36,9 +36,11 @@ fn write_integer(number: i64, key: &mut Vec<u8>) {
     key.extend_from_slice(&(number ^ i64::MIN).to_be_bytes());
 }
 
+/// Appends a key that sorts floats numerically, with NaN last, as in PostgreSQL.
 fn write_float(number: f64, key: &mut Vec<u8>) {
     // Adding zero turns -0 into 0.
     let bits = if number.is_nan() { i64::MAX } else { (number + 0.0).to_bits().cast_signed() };
+    // Among negative floats, larger bits mean a smaller number, so invert all but the sign.
     write_integer(if bits < 0 { bits ^ i64::MAX } else { bits }, key);
 }
 
@@ -63,6 +65,8 @@ fn write_text(text: &str, order: KeyOrder, key: &mut Vec<u8>) {
     }
 }
 
+/// Appends the sign, a class (0 for finite, 1 for infinite, 2 for NaN), the exponent and the
+/// digits. For a negative number, everything after the sign is inverted.
 fn write_decimal(number: &ExactDecimal, key: &mut Vec<u8>) {
     key.push((number.sign() + 1) as u8);
     let start = key.len();
@@ -76,6 +80,8 @@ fn write_decimal(number: &ExactDecimal, key: &mut Vec<u8>) {
     }
 }
 
+/// Appends a key in the order of `jsonb`: by kind, then by size for arrays and objects, and then by
+/// content.
 fn write_json(json: &JsonValue, string_order: KeyOrder, key: &mut Vec<u8>) {
     key.push(json.kind().0);
     match json {
@@ -175,6 +181,8 @@ impl SqlValue {
                 write_list_key(items, order, key);
                 write_integer(self.lower_bound(), key);
             }
+            // As in PostgreSQL, compare the elements first, then the number of dimensions, their
+            // sizes and their lower bounds.
             Self::Array(_) => {
                 write_list_key(self.clone().flatten().items(), order, key);
                 let bounds = self.list_bounds();

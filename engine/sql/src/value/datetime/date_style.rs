@@ -58,6 +58,7 @@ impl DateStyle {
                 "sql" => choose(&mut notation, DateNotation::Sql)?,
                 "postgres" | "postgresql" => choose(&mut notation, DateNotation::Postgres)?,
                 "german" => {
+                    // `German` implies `DMY`, unless the value also names an order.
                     self.order = DateOrder::Dmy;
                     choose(&mut notation, DateNotation::German)?;
                 }
@@ -104,6 +105,7 @@ impl DateStyle {
         }
     }
 
+    /// Formats a date with a numeric month, such as `12/31/2026`, followed by `time`.
     fn format_numbers(self, days: i64, time: &str) -> String {
         let (year, month, day) = split_date(days);
         let year = format_year(year, time);

@@ -57,12 +57,14 @@ fn split_fields(TimeInterval { months, days, micros }: TimeInterval) -> [i64; 6]
     ]
 }
 
+/// Formats a field of `split_fields` as a decimal number without trailing zeros.
 fn format_field(millionths: i64) -> String {
     let sign = if millionths < 0 { "-" } else { "" };
     let digits = format!("{sign}{}.{:06}", millionths.abs() / SECOND, millionths.abs() % SECOND);
     digits.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
+/// Formats in the style `iso_8601`, as in `P1Y2M3DT4H`.
 fn format_iso(interval: TimeInterval) -> String {
     if interval == TimeInterval::default() {
         return "PT0S".to_owned();
@@ -80,6 +82,8 @@ fn format_iso(interval: TimeInterval) -> String {
     text
 }
 
+/// Formats in the style `postgres_verbose`, as in `@ 1 year 2 mons ago`. The first nonzero field
+/// decides whether `ago` is appended, which negates all fields.
 fn format_verbose(interval: TimeInterval) -> String {
     let fields = split_fields(interval);
     let Some(sign) = fields.into_iter().map(i64::signum).find(|sign| *sign != 0) else {
@@ -97,6 +101,8 @@ fn format_verbose(interval: TimeInterval) -> String {
     words.join(" ") + if sign < 0 { " ago" } else { "" }
 }
 
+/// Formats in the style `sql_standard`, as in `1-2` for years and months, or `3 4:05:06` for days
+/// and a time.
 fn format_standard(TimeInterval { months, days, micros }: TimeInterval) -> String {
     let parts = [i64::from(months), i64::from(days), micros];
     let is_negative = parts.iter().any(|part| *part < 0);

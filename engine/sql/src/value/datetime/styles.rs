@@ -62,6 +62,7 @@ impl ValueStyles {
             (SqlValue::Bytes(bytes), _) if self.escapes_bytes => {
                 SqlValue::text(escape_bytes(bytes))
             }
+            // `extra` is added to the standard precision: 6 digits for `real`, and 15 for `float8`.
             (SqlValue::Real(number), Some(extra)) => {
                 round_float(f64::from(*number), 6 + extra, is_json)
             }
@@ -71,6 +72,7 @@ impl ValueStyles {
     }
 }
 
+/// Formats `bytea` in the `escape` format, which writes unprintable bytes in octal.
 fn escape_bytes(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for &byte in bytes {
@@ -93,6 +95,7 @@ fn round_float(number: f64, digits: i8, is_json: bool) -> SqlValue {
         return SqlValue::Float(number);
     };
     let exponent: i32 = exponent.parse().unwrap_or(0);
+    // `%g` uses scientific notation only for exponents outside this range.
     if is_json || (-4..digits).contains(&exponent) {
         return SqlValue::Float(scientific.parse().unwrap_or(number));
     }

@@ -44,6 +44,7 @@ struct StoredBatch {
     shared: Arc<[SharedObject]>,
 }
 
+/// The batches that a list has written, and the measured memory of its remaining items.
 #[derive(Clone)]
 struct OverflowState<T> {
     batches: Vec<StoredBatch>,
@@ -73,6 +74,7 @@ impl<T: SpooledItem> OverflowState<T> {
         self.batches.last().map_or(0, |batch| batch.end)
     }
 
+    /// Appends `items` to the file as one batch.
     fn store(&mut self, items: &[T], disk: &dyn SpoolDisk) -> SqlResult<()> {
         let mut encoder = ItemEncoder::default();
         for item in items {
@@ -92,6 +94,7 @@ impl<T: SpooledItem> OverflowState<T> {
         Ok(())
     }
 
+    /// Returns the stored item at `index`, and reads its batch unless that is cached.
     #[inline(never)]
     fn load(&mut self, index: usize) -> SqlResult<&T> {
         if !self.loaded[0].0.contains(&index) {

@@ -29,6 +29,7 @@ const ROW_SECTION: usize = 1;
 const FIRST_CALL_SECTION: usize = 2;
 const SECTION_BYTES: usize = size_of::<u32>();
 
+/// Appends the sort key of one section: the key of `group`, followed by the section's number.
 fn write_section_key(group: &[SqlValue], section: usize, key: &mut Vec<u8>) {
     write_list_key(group, KeyOrder::Plain, key);
     key.extend_from_slice(&(section as u32).to_be_bytes());
@@ -76,6 +77,7 @@ impl<'p> GroupSorter<'p> {
         // `count(DISTINCT)` keeps its inputs only in the `seen` sets, so save them from there.
         for (index, seen) in table.seen.iter().enumerate().filter(|it| is_count(&calls[it.0])) {
             for number in 0..seen.count() {
+                // An entry holds the call's arguments, followed by the number of their group.
                 let (arguments, group) = seen.get(number).split_at(calls[index].arguments.len());
                 let key = table.keys.get(group[0].int() as usize);
                 groups.add_input(session, key, index, &build_input(&calls[index], arguments))?;
@@ -85,6 +87,8 @@ impl<'p> GroupSorter<'p> {
         Ok(groups)
     }
 
+    /// Writes the in-memory state of one group to the sorter: its head, a count and a value for
+    /// each call, and any inputs that the calls have buffered.
     fn save_group(
         &mut self,
         session: &mut SqlSession<'_>,
@@ -147,6 +151,8 @@ impl<'p> GroupSorter<'p> {
             let key = self.grouping.identify_group(set, keys, &mut set_key);
             self.grouping.write_head(frame.read_slots(self.grouping.carried), key, &mut self.row);
             for (index, (call, input)) in calls.iter().zip(&inputs).enumerate() {
+                // A call that aggregates row by row has its input in this record, after its length.
+                // Other calls have it in their own section.
                 if !keeps_inputs(call) {
                     self.row.push(SqlValue::Int(input.len() as i64));
                     self.row.extend_from_slice(input);
@@ -197,6 +203,7 @@ impl<'p> GroupSorter<'p> {
     }
 }
 
+/// Reads the sorted records back, one group at a time.
 struct GroupReader {
     sorted: SortedRows,
     /// The key of a section of the current group.
@@ -214,6 +221,7 @@ impl GroupReader {
         calls: &[AggregateCall],
         states: &mut [AggregateState],
     ) -> SqlResult<Vec<SqlValue>> {
+        // With grouping sets, the head also holds the group's key, which identifies its set.
         let key_width = if grouping.sets.is_empty() { 0 } else { grouping.keys.len() + 1 };
         let head_width = grouping.carried.len() + key_width;
         let mut head = None;
@@ -250,6 +258,8 @@ impl GroupReader {
         section: usize,
     ) -> SqlResult<SqlValue> {
         select_section(&mut self.key, section);
+        // A window function that is called as an aggregate is a hypothetical-set aggregate, such as
+        // `rank(...) WITHIN GROUP (...)`.
         if let FunctionBody::Window(kind) = call.function.body {
             let mut rank = HypotheticalRank::default();
             while self.sorted.read_next(session, &self.key, &mut self.row)? {
@@ -261,6 +271,7 @@ impl GroupReader {
         let mut previous: Vec<SqlValue> = Vec::new();
         let start = call.order.len();
         while self.sorted.read_next(session, &self.key, &mut self.row)? {
+            // For `DISTINCT`, skip an input that equals the previous one apart from its sort keys.
             if !call.is_distinct || previous.get(start..) != self.row.get(start..) {
                 aggregate.add_input(session, call, &self.row)?;
                 std::mem::swap(&mut previous, &mut self.row);

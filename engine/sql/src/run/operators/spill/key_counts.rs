@@ -40,6 +40,7 @@ impl StoredCounts {
         (hash as usize % self.filter.len(), bits)
     }
 
+    /// The count of `key` in the newest level that has it, or 0 if none does.
     fn get(&self, key: &[SqlValue]) -> SqlResult<usize> {
         let (word, bits) = self.locate_bits(key);
         if self.filter[word] & bits == bits {
@@ -122,6 +123,7 @@ impl KeyCounts {
         if stored.filter.is_empty() {
             let filter_bytes = session.meter.limits.spill.map_or(0, |it| it.choose_buffer_bytes());
             stored.lease.cover(filter_bytes)?;
+            // The extra word ensures that the filter is never empty.
             stored.filter.resize(1 + filter_bytes / size_of::<u64>(), 0);
         }
 

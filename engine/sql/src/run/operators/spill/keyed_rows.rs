@@ -70,6 +70,7 @@ impl KeyedWriter {
         Ok(())
     }
 
+    /// Sorts the rows by the hash of their key, and writes them to the file that lookups read.
     pub(in crate::run) fn finish(self, session: &mut SqlSession<'_>) -> SqlResult<KeyedRows> {
         let mut records = Box::new(RecordFile::new(self.0.space.clone()));
         let mut sorted = RowSorter::finish(*self.0, session)?;

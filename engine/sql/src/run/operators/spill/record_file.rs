@@ -50,6 +50,7 @@ pub(super) struct RecordFile {
     cache: RefCell<[LoadedBlock; CACHED_BLOCKS_MAX]>,
 }
 
+/// The first eight bytes of `record` as a number that sorts like them, or 0 if it is shorter.
 fn read_prefix(record: &[u8]) -> u64 {
     record.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
@@ -75,6 +76,7 @@ impl RecordFile {
         self.written_bytes + self.unwritten.len() as u64
     }
 
+    /// Appends `record`, and starts a new block first if the current one is full.
     pub(super) fn push(&mut self, record: &[u8]) -> SqlResult<()> {
         let offset = self.count_bytes();
         let bytes_min = BLOCK_BYTES_MIN.min(self.space.memory_bytes) as u64;
@@ -116,6 +118,7 @@ impl RecordFile {
         let mut cache = self.cache.borrow_mut();
         if !cache[0].numbers.contains(&number) {
             let cached = cache.iter().position(|block| block.numbers.contains(&number));
+            // Move the block to the front. On a miss, reuse the least recently used entry.
             cache[..=cached.unwrap_or(CACHED_BLOCKS_MAX - 1)].rotate_right(1);
             if cached.is_none() {
                 self.load_block(number, &mut cache[0])?;
@@ -125,11 +128,13 @@ impl RecordFile {
         visit(&block.bytes[block.records[number - block.numbers.start].clone()])
     }
 
+    /// Fills `block` with the block that contains the record `number`, from the buffer or the file.
     fn load_block(&self, number: usize, block: &mut LoadedBlock) -> SqlResult<()> {
         let next = self.blocks.partition_point(|entry| entry.first_number <= number);
         let entry = &self.blocks[next - 1];
         let end = self.blocks.get(next).map_or(self.count_bytes(), |entry| entry.offset);
         let length = (end - entry.offset) as usize;
+        // Invalidate the cache entry first, in case the read fails.
         block.numbers = Range::default();
         block.records.clear();
         block.bytes.resize(length, 0);
@@ -152,6 +157,8 @@ impl RecordFile {
         Ok(())
     }
 
+    /// The number of the first record of `block`, or the number of records if there is no such
+    /// block.
     fn find_block_start(&self, block: usize) -> usize {
         self.blocks.get(block).map_or(self.count, |entry| entry.first_number)
     }
@@ -160,6 +167,7 @@ impl RecordFile {
     /// `key` must have at least eight bytes.
     pub(super) fn find_records(&self, key: &[u8]) -> SqlResult<Range<usize>> {
         let prefix = read_prefix(key);
+        // Start one block early, because matches can begin in the middle of that block.
         let first = self.blocks.partition_point(|entry| entry.prefix < prefix).saturating_sub(1);
         let next = self.blocks.partition_point(|entry| entry.prefix <= prefix);
         let end = self.find_block_start(next);

@@ -25,6 +25,7 @@ pub(in crate::run) fn write_row_key(
         let start = key.len();
         let value = &row[*at];
         value.write_sort_key(KeyOrder::Collated(direction.text_order, direction.json_order), key);
+        // A null's key sorts last, so `NULLS FIRST` inverts it, regardless of `DESC`.
         let is_reversed =
             if value.is_null() { direction.nulls_first } else { direction.is_descending };
         if is_reversed {
@@ -91,8 +92,11 @@ impl RowSorter {
         session.count_spilled_row(self.owner)
     }
 
+    /// Sorts the rows, and checks for a timeout or cancellation while it merges them.
     pub(in crate::run) fn finish(self, session: &SqlSession<'_>) -> SqlResult<SortedRows> {
         let merged_count = Cell::new(0_usize);
+        // The sorter's callback can only return a boolean, so the host's error is saved here, and
+        // replaces the sorter's generic cancellation error.
         let interrupt = OnceCell::new();
         let records = self.records.finish(&|| {
             merged_count.set(merged_count.get() + 1);

@@ -66,6 +66,7 @@ impl RowStore {
         }
     }
 
+    /// Appends `row`, and moves all rows to a file if they have outgrown memory.
     pub(in crate::run) fn push(
         &mut self,
         session: &mut SqlSession<'_>,

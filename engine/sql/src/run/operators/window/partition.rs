@@ -16,6 +16,7 @@ use crate::value::{SessionZone, SqlValue};
 
 /// The number of values in an input of `call`, including the arguments.
 pub(super) fn count_input_values(call: &AggregateCall) -> usize {
+    // The 1 is the result of `FILTER`.
     call.order.len() + 1 + call.arguments.len()
 }
 
@@ -28,6 +29,7 @@ pub(super) fn find_range_key(
 ) -> SqlResult<Option<SqlValue>> {
     let key_count = call.directions.len();
     let is_range = call.window.is_some_and(|(_, frame)| frame.unit == FrameUnit::Range);
+    // The entries of `order` after the sort keys are the frame's offsets.
     if is_range && call.order.len() > key_count {
         widen_key(zone, &input[key_count - 1]).map(Some)
     } else {
@@ -52,6 +54,7 @@ pub(super) enum PartitionRows<'p> {
 }
 
 impl<'p> PartitionRows<'p> {
+    /// Wraps the sorted `rows` of an in-memory partition, and finds their groups.
     pub(super) fn from_inputs(
         call: &AggregateCall,
         rows: &'p [&'p [SqlValue]],

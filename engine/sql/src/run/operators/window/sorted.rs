@@ -53,6 +53,7 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let outer_bytes = self.meter.computed_bytes;
+        // Each call but the last sends its rows to the sorter of the next call.
         for pair in calls.windows(2) {
             let sorted = sorter.finish(self)?;
             sorter = RowSorter::open(self, SpillOwner::Window)?;
@@ -88,6 +89,7 @@ impl<'a> SqlSession<'a> {
             let mut groups = RowStore::default();
             let mut keys = row[..key_count].to_vec();
             while has_row && row[..partition_keys] == keys[..partition_keys] {
+                // The first row, or a change of the sort keys, starts a new group of peers.
                 if rows.count() == 0 || row[..key_count] != keys[..] {
                     keys.clone_from_slice(&row[..key_count]);
                     let range_key = find_range_key(call, &row, &self.meter.zone)?;
@@ -105,6 +107,8 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
+    /// Computes the call for each row of one partition, and sends the rows to `sink`. Returns
+    /// whether the sink wants more.
     fn emit_partition(
         &mut self,
         partition: &WindowPartition<'_>,

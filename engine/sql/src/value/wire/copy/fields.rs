@@ -51,6 +51,8 @@ impl CopyFormat {
                 && byte == escape
                 && line.first().is_some_and(|next| [quote, escape].contains(next))
             {
+                // Inside CSV quotes, the escape character makes a following quote or escape
+                // literal.
                 field.push(line[0]);
                 line = &line[1..];
             } else if syntax == CopySyntax::Csv && byte == quote {
@@ -70,6 +72,7 @@ pub fn unescape<'t>(text: &'t [u8], bytes: &mut Vec<u8>) -> &'t [u8] {
         bytes.push(b'\\');
         return text;
     };
+    // Reads up to `most` leading digits, and returns their count and their value.
     let digits = |text: &[u8], radix: u32, most: usize| {
         let is_digit = |byte: &&u8| char::from(**byte).is_digit(radix);
         let count = text.iter().take(most).take_while(is_digit).count();
@@ -77,6 +80,7 @@ pub fn unescape<'t>(text: &'t [u8], bytes: &mut Vec<u8>) -> &'t [u8] {
             |sum: u32, byte: &u8| sum * radix + char::from(*byte).to_digit(radix).unwrap_or(0);
         (count, text[..count].iter().fold(0, add))
     };
+    // 8, 12 and 11 are the ASCII codes of backspace, form feed and vertical tab.
     let meant = match first {
         b'b' => 8,
         b'f' => 12,

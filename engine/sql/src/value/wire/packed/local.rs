@@ -42,6 +42,7 @@ impl LocalPacker {
         Ok(())
     }
 
+    /// Writes the tag `TYPED` and the index of `written`, which is added to `types` if it is new.
     fn write_type(&mut self, written: SqlType, packer: &mut ValuePacker<'_>) {
         let known = self.types.iter().position(|known| match (known, &written) {
             (SqlType::Row(a), SqlType::Row(b)) if Arc::ptr_eq(a, b) => true,
@@ -59,6 +60,8 @@ impl LocalPacker {
         values.iter().for_each(|value| self.write_value(value, packer));
     }
 
+    /// Writes `value` with a local tag if it needs one, and otherwise in the ordinary packed
+    /// format.
     fn write_value(&mut self, value: &SqlValue, packer: &mut ValuePacker<'_>) {
         match value {
             SqlValue::Real(number) => {
@@ -96,6 +99,7 @@ impl LocalPacker {
 
     fn read_value(&self, unpacker: &mut ValueUnpacker<'_>) -> SqlResult<SqlValue> {
         if unpacker.reader.0.first().is_none_or(|tag| *tag < local_tag::TYPED) {
+            // `TYPED` is the lowest local tag, so this value is in the ordinary packed format.
             return unpacker.read_value(0);
         }
         Ok(match unpacker.reader.read_u8()? {

@@ -46,6 +46,7 @@ pub(super) fn list_hidden_effects(batch: &Batch) -> &[Effect] {
 }
 
 impl EffectWriter<'_> {
+    /// Applies one hidden step. Fails if it is not the first effect of its log entry.
     pub(super) fn apply_hidden_step(&mut self, step: HiddenStep) -> Result<(), Error> {
         let collection = step.collection_id;
         if !std::mem::take(&mut self.expects_hidden_step) {
@@ -61,6 +62,8 @@ impl EffectWriter<'_> {
         }
     }
 
+    /// Opens a mark on `collection`, and saves the revision and counters that other readers see
+    /// until the transaction ends.
     fn mark(&mut self, raw: &dyn KvSnapshot, collection: u32) -> Result<(), Error> {
         let mut marks = self.get_marks(collection)?;
         if marks.open.is_some() {
@@ -136,6 +139,7 @@ impl EffectWriter<'_> {
             }
             let (key, stored) = rows.next()?.ok_or_else(missing)?;
             self.delete_scanned(key, stored, former_entries, position)?;
+            // A deliberate bug, which can be enabled to check that the tests detect it.
             if crate::planted!("truncate-without-events") {
                 self.batch.delete(CHANGE, keys::change(collection, revision, position));
             }
@@ -143,6 +147,8 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
+    /// Applies the row writes and index entries of one write step, and stores its undo record. Any
+    /// other effect is refused, because a rollback could not undo it.
     fn write_hidden(
         &mut self,
         raw: &dyn KvSnapshot,
@@ -220,6 +226,7 @@ impl EffectWriter<'_> {
         while let Some((key, value)) = events.next()? {
             let event = ChangeRecord::decode(value)?;
             self.batch.delete(CHANGE, key);
+            // Revision 0 means that the row had no previous version, so the step inserted it.
             if event.previous == 0 {
                 inserted.push(keys::doc(collection, &event.id));
             } else {
@@ -311,6 +318,7 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
+    /// Deletes the committed range that `forget` names, if it still exists.
     pub(super) fn forget_range(&mut self, forget: ForgetRange) -> Result<(), Error> {
         let mut marks = self.get_marks(forget.collection_id)?;
         let found = marks.committed.iter().position(|it| it.commit == forget.commit_revision);
@@ -337,6 +345,8 @@ impl EffectWriter<'_> {
         Ok(decode_marks(&self.get_meta(&keys::marks(collection))?.unwrap_or_default())?)
     }
 
+    /// Stores `marks`, or deletes their record if they are empty. Unlike `publish_marks`, this does
+    /// not make the catalog reload them.
     fn put_marks(&mut self, collection: u32, marks: &CollectionMarks) {
         if marks.open.is_none() && marks.committed.is_empty() {
             self.delete_meta(keys::marks(collection));

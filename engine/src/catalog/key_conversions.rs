@@ -10,6 +10,7 @@ use aerodb_proto::{Collection, Index, IndexState};
 
 use super::key_encodings::choose_encoding;
 
+/// Whether `index` is fully built, and is not missing any entries.
 fn is_complete(index: &Index) -> bool {
     index.state() == IndexState::Ready && !index.lacks_entries
 }
@@ -20,6 +21,7 @@ pub(super) fn list_outdated(collection: &Collection) -> impl Iterator<Item = &In
         // Do not convert if full scans are forbidden. Reads of earlier revisions cannot use a
         // converted index, so they would need one.
         !collection.full_scans_forbidden
+            // 0 means that the index is not itself a replacement.
             && index.replaces == 0
             && is_complete(index)
             && index.key_encoding != choose_encoding(collection, index)
@@ -48,6 +50,8 @@ pub(crate) fn advance(
     let replaced = finished.iter().map(|conversion| conversion.replaces).collect();
     for conversion in finished {
         if let Some(index) = collection.indexes.iter_mut().find(|it| it.id == conversion.replaces) {
+            // Entries are stored under the index's ID, so taking the conversion's ID switches the
+            // index to the new keys.
             index.id = conversion.id;
             index.original_ready_revision.get_or_insert(index.ready_revision);
             index.ready_revision = conversion.ready_revision;
@@ -102,6 +106,7 @@ pub(crate) fn is_conversion_step(before: &Collection, after: &Collection) -> boo
 
 /// Whether two records of a collection are equal, apart from running and finished conversions.
 pub(crate) fn has_same_definition(before: &Collection, after: &Collection) -> bool {
+    // Remove the conversions, and reset the fields that a conversion changes.
     let extract_definition = |collection: &Collection| {
         let mut definition = Collection { next_index_id: 0, ..collection.clone() };
         cancel(&mut definition);

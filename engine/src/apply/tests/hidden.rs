@@ -13,6 +13,7 @@ use crate::testing::{IDS, seeds};
 
 /// The collection `c` of a new [`TestLeader`].
 const EXISTING: u32 = 2;
+/// The ID of a collection that the catalog does not have, like one that is not yet committed.
 const NOT_IN_CATALOG: u32 = 255;
 /// The index that every row write maintains.
 const MAINTAINED_INDEX: u32 = 1;
@@ -57,6 +58,7 @@ impl HiddenLogWriter {
         Self { node, log, dice: SeededRandom::new(seed), collection_id, rows: BTreeMap::new() }
     }
 
+    /// Applies one log entry with these effects, and returns its revision.
     fn try_apply(&mut self, kinds: Vec<Kind>) -> Result<u64, Error> {
         let meta = self.node.engine().meta();
         let revision = meta.revision + 1;
@@ -84,6 +86,7 @@ impl HiddenLogWriter {
         self.try_apply(vec![Kind::HiddenStep(step)]).unwrap();
     }
 
+    /// Returns random inserts, updates and deletes, and records their results in `rows`.
     fn draw_row_writes(&mut self) -> Vec<Kind> {
         let collection_id = self.collection_id;
         let revision = self.node.engine().meta().revision + 1;
@@ -121,6 +124,7 @@ impl HiddenLogWriter {
         kinds
     }
 
+    /// Applies a hidden step with random row writes, and with one new entry of `BUILT_INDEX`.
     fn write_hidden(&mut self) {
         let mut kinds = self.draw_row_writes();
         let added = vec![EntryRole::WHOLE.entry(&self.log.len().to_be_bytes())];
@@ -183,6 +187,8 @@ impl HiddenLogWriter {
         let earlier = self.dump_store();
         let mut savepoints = Vec::new();
         self.step(Action::Mark(true));
+        // The first eight rounds write or revert at random. If the transaction rolls back, the
+        // other eight revert the remaining writes.
         for round in 0..16 {
             if round < 8 && !self.dice.once_in(3) {
                 savepoints.push((self.dump_store(), self.rows.clone()));
@@ -212,8 +218,10 @@ impl HiddenLogWriter {
             let events = self.node.engine().current().event_revisions.clone();
             assert!(events.has_events_after(collection_id, commit - 1));
             let forget = proto::ForgetRange { collection_id, commit_revision: commit };
+            // Forget the range twice, to check that a repetition is harmless.
             self.try_apply(vec![Kind::ForgetRange(forget); 2]).unwrap();
         } else {
+            // No write is left, so this removes the mark.
             self.step(Action::Revert(true));
         }
         let view = self.node.view();
@@ -226,7 +234,7 @@ impl HiddenLogWriter {
 }
 
 #[test]
-fn hidden_steps_are_invisible_and_reversible_in_any_runs() {
+fn hidden_steps_are_invisible_reversible_and_replay_identically() {
     for seed in seeds(20) {
         let mut scenario =
             HiddenLogWriter::new(seed, [EXISTING, NOT_IN_CATALOG][seed as usize % 2]);
@@ -235,6 +243,8 @@ fn hidden_steps_are_invisible_and_reversible_in_any_runs() {
             let writes = scenario.draw_row_writes();
             scenario.try_apply(writes).unwrap();
         }
+        // Leave a transaction open. A replica that applies the log in other runs must reach the
+        // same state, and must still hide the write after a restart.
         let earlier = scenario.dump_store();
         scenario.step(Action::Mark(true));
         scenario.write_hidden();

@@ -54,6 +54,9 @@ impl AccessForm {
 }
 
 /// Collects the grants that are read from the fields of the released form.
+///
+/// An entry's name identifies a column or a schema. It is empty if the grant is on the declared
+/// table or sequence itself, or on all files or channels.
 #[derive(Default)]
 struct GrantCollector(Vec<SqlGrantEntry>);
 
@@ -75,6 +78,7 @@ impl GrantCollector {
         });
     }
 
+    /// Adds each privilege in `records` as granted.
     fn add_grants(&mut self, object: SqlGrantObject, records: &[SqlGrant]) {
         for SqlGrant { role, privileges } in records {
             for privilege in privileges {
@@ -83,6 +87,7 @@ impl GrantCollector {
         }
     }
 
+    /// Adds each of `privileges` as revoked from `service_role`.
     fn add_service_revocations(
         &mut self,
         object: SqlGrantObject,
@@ -110,6 +115,7 @@ fn list_service_revocations(access: &SqlAccess, object: SqlGrantObject) -> Vec<S
     access.list_revoked(object).map(|grant| grant.privilege.clone()).collect()
 }
 
+/// Converts grants on future objects to sorted default privileges of the released form.
 fn list_defaults<'a>(grants: impl Iterator<Item = &'a SqlGrantEntry>) -> Vec<SqlDefaultPrivilege> {
     let sorted: BTreeSet<_> = grants.map(|it| (&it.name, &it.role, &it.privilege)).collect();
     let defaults = sorted.into_iter().map(|(schema, role, privilege)| SqlDefaultPrivilege {
@@ -224,6 +230,7 @@ impl SqlSharedDeclaration {
         self.write_released_roles(&released.roles);
     }
 
+    /// Collects the grants and revocations from the fields of the released form.
     fn read_released_grants(&self) -> Vec<SqlGrantEntry> {
         let mut grants = GrantCollector::default();
         for SqlRoleGrant { object, grantee } in &self.schema_usage {
@@ -236,6 +243,8 @@ impl SqlSharedDeclaration {
         grants.add_grants(Files, &self.file_grants);
         for SqlGrant { role, privileges } in &self.file_revocations {
             for privilege in privileges {
+                // The released form keeps `USAGE` on the schema `storage` among the file
+                // privileges.
                 if privilege == "usage" {
                     grants.add(Schema, "storage", role, privilege, Revoked);
                 } else {
@@ -250,6 +259,7 @@ impl SqlSharedDeclaration {
             (&self.sequence_defaults, FutureSequences, Granted),
         ] {
             for SqlDefaultPrivilege { schema, role, privilege } in defaults {
+                // The released form keeps the defaults for functions in the list for tables.
                 let object = if privilege == "execute" { FutureFunctions } else { object };
                 grants.add(object, schema, role, privilege, state);
             }
@@ -257,6 +267,7 @@ impl SqlSharedDeclaration {
         grants.0
     }
 
+    /// The inverse of `read_released_grants`. An empty `access` clears those fields.
     fn write_released_grants(&mut self, access: &SqlAccess) {
         let usage = access.list_granted(Schema).filter(|grant| grant.privilege == "usage");
         self.schema_usage = usage
@@ -275,6 +286,7 @@ impl SqlSharedDeclaration {
         self.sequence_defaults = list_defaults(access.list_granted(FutureSequences));
     }
 
+    /// Collects the roles and their memberships from the fields of the released form.
     fn read_released_roles(&self) -> Vec<SqlRoleDeclaration> {
         let mut roles = BTreeMap::<&str, SqlRoleDeclaration>::new();
         for name in &self.roles {
@@ -289,6 +301,8 @@ impl SqlSharedDeclaration {
         for SqlRoleGrant { object, grantee } in &self.memberships {
             roles.entry(grantee).or_default().groups.push(object.clone());
         }
+        // The released form does not list `authenticator`. It is implicitly a member of the client
+        // roles, and only the differences from that are stored.
         let authenticator = roles.entry(AUTHENTICATOR).or_default();
         authenticator.is_non_inheriting = true;
         authenticator.groups.extend(CLIENT_ROLES.map(str::to_owned));
@@ -302,6 +316,7 @@ impl SqlSharedDeclaration {
         named.collect()
     }
 
+    /// The inverse of `read_released_roles`. An empty `roles` clears those fields.
     fn write_released_roles(&mut self, roles: &[SqlRoleDeclaration]) {
         let others: Vec<_> = roles.iter().filter(|role| role.name != AUTHENTICATOR).collect();
         let select = |test: fn(&SqlRoleDeclaration) -> bool| -> Vec<String> {

@@ -132,6 +132,7 @@ impl RevisionMarks {
         range.map_or(revision, |range| range.first - 1)
     }
 
+    /// Whether a restore of the collection is running. Its range then ends at `u64::MAX`.
     pub(super) fn is_restoring(&self, collection: u32) -> bool {
         let latest = self.restores.get(&collection).and_then(|ranges| ranges.last());
         latest.is_some_and(|range| range.last == u64::MAX)

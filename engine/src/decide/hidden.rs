@@ -46,6 +46,8 @@ pub(super) struct PlannedStep {
     pub(super) action: StepAction,
 }
 
+/// What a step does to its table. `RevertWrite` undoes the latest `Write` or `Clear`, and
+/// `RevertMark` removes the mark.
 pub(super) enum StepAction {
     Mark,
     Write {
@@ -125,9 +127,11 @@ fn stamp_rows(
 ) -> Result<(), Error> {
     for effect in effects {
         let Some(Kind::PutDoc(put)) = &mut effect.kind else { continue };
+        // A `previous_revision` of 0 means that the row is new.
         if put.previous_revision == 0 && put.created_ms == provisional_ms {
             put.created_ms = stamp.time_ms;
         }
+        // A JSON body contains its system fields, whereas a packed row has them in its record.
         if put.packed_row.is_empty() {
             put.body = body::restamp(&put.body, Some(put.created_ms), stamp.into())?;
         } else {
@@ -179,7 +183,7 @@ impl Decider {
                 self.locks().refuse_hidden_step(refuse_with_sqlstate(sqlstate::DISK_FULL, message));
                 return Ok(());
             }
-            StepAction::Clear(..) if self.is_clear_outdated(step.collection) => {
+            StepAction::Clear(..) if self.is_truncation_outdated(step.collection) => {
                 self.locks().refuse_hidden_step(refuse_concurrent("update"));
                 return Ok(());
             }

@@ -50,6 +50,8 @@ struct RecordWindow {
 }
 
 impl RecordWindow {
+    /// Adds `record` if it is inside the window. If the window is then too large, it evicts the
+    /// largest records, but always keeps one so that the build makes progress.
     fn push(&mut self, record: &[u8]) {
         if record <= self.after.as_slice() {
             self.skipped_count += 1;
@@ -140,6 +142,7 @@ impl EntrySorter {
         Ok(())
     }
 
+    /// Sorts the collected entries. Those before the window count as already taken.
     pub(crate) fn finish(mut self, is_cancelled: &dyn Fn() -> bool) -> SqlResult<SortedEntries> {
         let mut taken_count = 0;
         if let Some(window) = self.window {
@@ -161,6 +164,7 @@ pub(crate) struct SortedEntries {
 }
 
 impl SortedEntries {
+    /// Whether `take_run` has nothing left to return. Entries beyond the window may still remain.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.records.peek().is_none()
     }

@@ -15,6 +15,7 @@ pub(crate) struct RoutedSnapshot {
 }
 
 impl RoutedSnapshot {
+    /// Returns the snapshot from which `key` is read.
     fn route(&self, cf: Cf, key: &[u8]) -> &Arc<dyn KvSnapshot> {
         let collection = if cf == META {
             keys::counter_collection(key)
@@ -64,6 +65,7 @@ impl KvSnapshot for RoutedSnapshot {
         if bounds.is_empty() {
             return self.route(cf, from).scan(cf, from, to, reverse);
         }
+        // Split the range wherever the route changes, and scan each part in its own snapshot.
         bounds.insert(0, from.to_vec());
         bounds.push(to.to_vec());
         let mut remaining = Vec::new();
@@ -95,6 +97,7 @@ impl KvSnapshot for RoutedSnapshot {
     }
 }
 
+/// Returns the results of several scans, one scan after another.
 struct ConcatenatedScan<'a> {
     /// A stack with the running scan on top.
     remaining: Vec<Box<dyn KvScan + 'a>>,

@@ -186,6 +186,8 @@ impl LayeredModule {
         self.exceptions.iter().any(|(from, to)| is_within(module, from) && is_within(import, to))
     }
 
+    /// Describes each import that names neither its own layer nor a lower one, and is no exception.
+    /// Panics if a module belongs to no layer.
     fn list_violations(&self) -> Vec<String> {
         let directory = resolve_directory(self.source).join(self.prefix.replace("::", "/"));
         let mut violations = Vec::new();

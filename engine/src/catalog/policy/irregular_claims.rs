@@ -65,6 +65,7 @@ fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool)
     if !has_own_role {
         reads.push(ClaimRead::Named("role"));
     }
+    // The filters assume that `anon` has no claim but `role`, so any other one is irregular.
     if user.is_assumed_anon() {
         if claims.members().iter().any(|(name, _)| &**name != "role") {
             reads.push(ClaimRead::Token);
@@ -80,8 +81,11 @@ fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool)
             let is_strict = checks_types || user.assumed.is_some();
             reads.extend(is_strict.then_some(ClaimRead::UserId));
         }
+        // The ID is empty, or a UUID that is not spelled canonically.
         _ => reads.extend([ClaimRead::UserId, ClaimRead::Token]),
     }
+    // A claim is regular if it is absent or has its usual type, in both the token and the filter's
+    // variable. `is_anonymous` is a boolean, and the others are strings.
     for name in TYPED_CLAIMS {
         let variable = variables.value(&format!("$auth.claims.{name}")).ok().flatten();
         let is_flag = name == "is_anonymous";
@@ -161,6 +165,8 @@ impl Catalog {
         Some(Arc::new(stored.replace_translated(translated, &role, collection, who)))
     }
 
+    /// The policies of `collection` that were translated from SQL into filters, or `None` if it has
+    /// no translation. That of the storage objects is kept with the shared SQL definitions.
     fn list_translated_policies<'c>(&'c self, collection: &'c Collection) -> Option<&'c [Policy]> {
         let translation = if collection.name == OBJECTS_COLLECTION {
             self.sql_definitions()?.file_translation.as_deref()?

@@ -41,6 +41,7 @@ impl ValueRule {
             return Some(Self::Any);
         }
         let types = keywords.get("type")?.as_array()?;
+        // A derived schema allows null, and has at most one keyword besides `type`.
         if keywords.len() > 2 || !types.contains(&Value::from("null")) {
             return None;
         }
@@ -64,6 +65,7 @@ impl ValueRule {
                 rule @ (Self::Label(_) | Self::Array(_) | Self::NestedArray(_)) => {
                     Self::Array(Box::new(rule))
                 }
+                // The third type, after the element's own and null, allows further dimensions.
                 rule if items["type"][2] == "array" => Self::NestedArray(Box::new(rule)),
                 rule => Self::Array(Box::new(rule)),
             },
@@ -111,6 +113,7 @@ impl ColumnRules {
     /// Returns `None` if the schema has any keyword that DDL does not derive.
     pub(super) fn parse(json: &[u8]) -> Option<Self> {
         let schema: Value = serde_json::from_slice(json).ok()?;
+        // A derived schema has exactly the keywords `type` and `properties`.
         if schema.as_object()?.len() != 2 || schema["type"] != "object" {
             return None;
         }

@@ -27,6 +27,7 @@ const PREPAID_VALUE_BYTES_MAX: usize = 64;
 const PLAIN_SCALE_MAX: i64 = 4;
 
 impl MappedTable {
+    /// Whether this is a stored table with declared columns. Only such tables use packed rows.
     fn has_typed_rows(&self) -> bool {
         self.kind == TableKind::Collection && !self.table.definition.is_schemaless
     }
@@ -76,6 +77,7 @@ impl MappedTable {
             if !self.pack_column(&mut packer, at, &mut values[at], Some(cell), limits)? {
                 return Ok(None);
             }
+            // The ID column is not stored as a field, so it does not count as missing.
             if at == first_missing
                 || (at == first_missing + 1 && columns[first_missing].field == ID_FIELD)
             {
@@ -133,6 +135,7 @@ impl MappedTable {
         }
 
         let depth_max = limits.json_depth_max.min(json::DEPTH_CEILING);
+        // Write a `jsonb` object or array directly, without building a document value.
         if let SqlValue::Json(json @ (JsonValue::Object(_) | JsonValue::Array(_))) = &*value
             && self.table.definition.columns[at].column_type == SqlType::Jsonb
             && self.columns[at].form == StoredForm::Plain
@@ -233,6 +236,8 @@ impl MappedTable {
         self.read_row_within(&body.to_json(), charge)
     }
 
+    /// Decodes all columns of a packed row. An absent field becomes `NULL`. Returns `None` if the
+    /// caller must convert the row through JSON instead.
     fn unpack_row(&self, body: PackedView<'_>, charge: ConversionCharge<'_>) -> Option<StoredRow> {
         let mut decoder = CellDecoder::new();
         let mut values = vec![SqlValue::Null; self.columns.len()];

@@ -70,6 +70,7 @@ fn sort_entries(
     let mut reader = BodyReader::new(index.members.clone());
     visit_rows(&mut |id: &str, row: &DocumentRecord| -> Result<(), DecideError> {
         match sorter.add_row(index, &mut reader, id.as_bytes(), row.body.view()) {
+            // An unindexable stored version is no error if the transaction has replaced it.
             Ok(Err(error)) if !overlay.is_changed(table.id, id) => {
                 Err(refuse_unindexable(index, id, &error))
             }
@@ -175,6 +176,8 @@ struct RunValidator<'a> {
 }
 
 impl RunValidator<'_> {
+    /// Checks the entries of one run. It skips the rows that the transaction has changed in memory,
+    /// because their stored versions will be replaced.
     fn validate(&mut self, overlay: &Overlay, run: &[u8]) -> Result<(), DecideError> {
         let table = self.table;
         let index = self.index;

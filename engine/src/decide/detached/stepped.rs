@@ -109,6 +109,9 @@ impl SteppedRun {
 impl Decider {
     /// Queues the steps of a validated run, unless it must first wait for a lock. The caller must
     /// already have called `adopt_sequences` for the run.
+    ///
+    /// Success is returned as `Err(CommandDeferral::Stepping)`, because the command has no verdict
+    /// until its steps are applied and `stage_stepped_run` commits it.
     pub(super) fn begin_steps(
         &mut self,
         command: &Command,
@@ -132,6 +135,8 @@ impl Decider {
         run.locks.xmin = RunXmin::Reserved(xmin);
         for step in &mut plan.steps {
             let StepAction::Write { effects, size, .. } = &mut step.action else { continue };
+            // A detached run writes no more rows than one large write may, so do not refuse these
+            // steps when disk space is low.
             *size = TransactionSize::WithinLargeWrite;
             for effect in effects {
                 if let Some(Kind::PutDoc(put)) = &mut effect.kind {
@@ -141,6 +146,8 @@ impl Decider {
         }
         let locks = self.locks().queue_run_steps(plan.steps);
 
+        // The run has claimed its sequence values, so later uses of those sequences are no
+        // conflict. Any write to a collection that it truncates is one.
         run.forget_sequence_reads(self.overlay.catalog());
         for collection in run.hidden.list_marked() {
             run.reads.add_collection(collection);
@@ -153,7 +160,7 @@ impl Decider {
 
     /// Whether `table` may have changed since the run that truncates it was validated, through a
     /// write that could not be held. The run's steps could then name rows that no longer exist.
-    pub(in crate::decide) fn is_clear_outdated(&self, table: u32) -> bool {
+    pub(in crate::decide) fn is_truncation_outdated(&self, table: u32) -> bool {
         self.stepped.as_ref().is_some_and(|stepped| stepped.run.hidden.has_marked(table))
             && self.journal.as_ref().is_none_or(|journal| journal.may_have_changed(table))
     }

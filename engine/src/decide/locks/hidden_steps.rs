@@ -144,6 +144,7 @@ impl HiddenQueue {
             || self.owners.get(&owner).is_some_and(OwnerSteps::has_work)
     }
 
+    /// Fails if the decide task has refused a step of `owner`.
     fn check_refusal(&self, owner: u64) -> Result<(), Refusal> {
         self.owners.get(&owner).and_then(|it| it.failure.clone()).map_or(Ok(()), Err)
     }
@@ -154,6 +155,7 @@ impl HiddenQueue {
         if self.owners.is_empty() {
             return None;
         }
+        // Start after the last owner, and then wrap around.
         let mut turns = self.owners.range(self.last_owner + 1..).chain(&self.owners);
         let (&owner, steps) = turns.find(|(_, steps)| steps.has_work())?;
         let is_due = match (self.in_flight.as_slice(), self.pacing) {
@@ -187,11 +189,13 @@ impl HiddenQueue {
     }
 }
 
+/// The request for the exclusive lock that protects the mark of `collection`.
 fn describe_mark_lock(collection: u32) -> LockRequest {
     LockTarget::Mark(collection).in_mode(LockMode::Exclusive)
 }
 
 impl LockState {
+    /// Releases the lock that `MARK_OWNER` holds on the mark of `collection`.
     fn release_mark(&mut self, collection: u32) {
         let request = describe_mark_lock(collection);
         self.release(MARK_OWNER, &request, LockScope::Transaction);
@@ -346,6 +350,7 @@ impl CommandLocks {
         steps.unwrap_or_default().queued.into()
     }
 
+    /// Queues `step` for the decide task, or drops it if an earlier step has been refused.
     pub(in crate::decide) fn queue_hidden_step(&self, step: PlannedStep) {
         let queue = &mut self.table.state().hidden;
         let steps = queue.owners.entry(self.owner).or_default();

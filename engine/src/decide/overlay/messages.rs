@@ -107,6 +107,7 @@ impl HeldMessages {
         Ok(message.map_err(|error| to_refusal(&error))?.clone())
     }
 
+    /// Drops the messages that were sent after `totals` was saved.
     pub(super) fn roll_back_to(&mut self, totals: [MessageTotals; 2]) {
         for (list, kept) in self.lists.iter_mut().zip(totals) {
             list.truncate(kept.count);
@@ -127,6 +128,7 @@ impl Overlay {
         totals.bytes += message.measure_memory();
         let mut list = std::mem::take(&mut self.messages.lists[queue as usize]);
         list.push(message);
+        // Inline execution must not block, so it gets no temporary file.
         let result = list.overflow(if self.is_inline() { None } else { self.find_spool() });
         self.messages.lists[queue as usize] = list;
         result

@@ -26,6 +26,7 @@ use crate::storage::error::Error;
 /// An upper bound of the size of an effect without its ID, body and index changes.
 const EFFECT_OVERHEAD_BYTES: usize = 48;
 
+/// The number of rows that a run has written to one collection, and their size in the log.
 #[derive(Default)]
 struct WrittenSize {
     rows: usize,
@@ -89,6 +90,7 @@ impl Overlay {
     /// Marks `collections`, and moves their staged rows into queued steps, together with the index
     /// changes that [`Self::prepare_commit`] has computed.
     pub(in crate::decide) fn move_to_steps(&mut self, collections: &[u32]) -> Result<(), Error> {
+        // The audit log counts net changes, so it needs the snapshot from before any `TRUNCATE`.
         let before_clears = self.spill.committed_view.as_ref().map(|view| view.share_state().2);
         self.hidden.audited =
             audit::count_staged_writes(self, collections, before_clears.as_deref())?;

@@ -70,6 +70,7 @@ fn plan_steps(
     let prefix = keys::collection_prefix(table);
     let end = keys::collection_end(table);
     let mut rows = stored.scan(DOC, &prefix, &end, false);
+    // This becomes `None` once the scan has ended.
     let mut entries = Some(stored.scan(INDEX, &prefix, &end, false));
     // Returns the size of the entries that it has added.
     let mut add_entries = |step: &mut HiddenClear, count_max: u64| -> Result<usize, Error> {
@@ -113,6 +114,8 @@ fn plan_steps(
 }
 
 impl Overlay {
+    /// Whether `table` supports clearing by steps. `can_plan_clears` is set for a detached run,
+    /// which only plans them. `should_clear` also considers the table's size.
     fn can_clear(&self, table: u32) -> bool {
         let Some(record) = self.catalog().by_id(table) else { return false };
         let can_use_steps = if self.spill.can_plan_clears {
@@ -218,6 +221,7 @@ impl Overlay {
                 growth_bytes,
                 ..StepSummary::default()
             };
+            // Count each step at the full step size, although its log entry is small.
             let size = self.count_step_bytes(STEP_BYTES);
             self.queue_step(StepAction::Clear(clear, size), summary);
         };

@@ -16,6 +16,7 @@ use crate::testing::{create, delete, insert, keyed, replay, transact, when};
 
 const THREE_DOCUMENTS: &str = r#"[{"id":"x"},{"id":"y"},{"id":"z"}]"#;
 
+/// Makes one attempt to decide `command`, and returns a deferral instead of retrying.
 fn decide_once(
     leader: &mut TestLeader,
     command: &Command,
@@ -149,6 +150,7 @@ fn an_index_has_the_revision_of_the_step() {
     let mut leader = open_shop(2, 20);
     let command = insert("notes", THREE_DOCUMENTS);
     begin_steps(&mut leader, &command);
+    // The only write step directly precedes the commit.
     let step_revision = commit_steps(&mut leader, &command).revision - 1;
     let search = leader.bulk("notes", &format!(r#"{{"_revision":{step_revision}}}"#), None);
     let Some(Op::Bulk(search)) = search.op else { panic!() };

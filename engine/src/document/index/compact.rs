@@ -57,6 +57,8 @@ pub(super) fn rewrite(form: KeyForm, out: &mut Vec<u8>, start: usize) {
         append_native(form, ordinal, out);
         return;
     }
+    // The value is not native, so find the greatest native value below it. If there is none, it
+    // keeps its plain encoding.
     let mut candidate = Vec::new();
     let floor = ordinals::find_floor(form, |ordinal| {
         candidate.clear();

@@ -91,6 +91,7 @@ impl CompiledIndex {
             out.truncate(start);
             return None;
         }
+        // An index that does not provide its values to queries gives every entry the same role.
         if self.holds_values { role } else { Some(EntryRole::WHOLE) }
     }
 }
@@ -145,6 +146,8 @@ impl IndexedField {
             | (KeyForm::TimestampTz, TypedKey::TimestampTz(number)) => i128::from(*number),
             _ => return None,
         };
+        // A function would change the value. The `TimestampTz` form expects normalized strings,
+        // which a field has exactly if it is a date-time field.
         let is_native = self.functions.is_empty()
             && self.path.is_date_time() == (self.form == KeyForm::TimestampTz)
             && ordinals::is_valid(self.form, ordinal);

@@ -39,6 +39,7 @@ impl BeforeMarkSnapshot {
         Self { raw, collection, before, mark: OnceLock::new(), may_block: true }
     }
 
+    /// Returns the stored record of this mark, or `None` if `raw` does not contain it.
     fn load_mark(&self) -> Result<Option<&OpenMark>> {
         if let Some(mark) = self.mark.get() {
             return Ok(mark.as_ref());
@@ -54,6 +55,7 @@ impl BeforeMarkSnapshot {
         Ok(saved.map(|counter| counter.value.to_vec()))
     }
 
+    /// Whether the collection had no documents before the mark.
     fn was_empty(&self) -> Result<bool> {
         let bytes = self.read_counter(&keys::collection_counts(self.collection))?;
         let counts = CollectionCounts::decode(bytes.unwrap_or_default().as_slice())
@@ -89,6 +91,8 @@ impl BeforeMarkSnapshot {
         Ok(FormerPair::decode(cf, key, value, self.before)?.value)
     }
 
+    /// Opens a scan of the state before the mark. If the collection was empty then, it avoids
+    /// reading and skipping all the hidden rows.
     fn open_scan<'a>(
         &'a self,
         cf: Cf,

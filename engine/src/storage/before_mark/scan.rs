@@ -74,6 +74,7 @@ impl<'a> BeforeMarkScan<'a> {
         }
     }
 
+    /// Loads the next current pair. It is invisible if it was written after the mark.
     fn read_current(&mut self) -> Result<NextPair> {
         let Some((key, value)) = self.current.scan.next()? else { return Ok(NextPair::End) };
         key.clone_into(&mut self.current.key);
@@ -84,6 +85,8 @@ impl<'a> BeforeMarkScan<'a> {
         Ok(NextPair::Visible)
     }
 
+    /// Loads the next pair from history. It is visible if it was current at the mark and its
+    /// original key is in the scanned range.
     fn read_former(&mut self) -> Result<NextPair> {
         let Some((key, value)) = self.former.scan.next()? else { return Ok(NextPair::End) };
         let FormerPair { key, value } = FormerPair::decode(self.cf, key, value, self.before)?;

@@ -69,6 +69,7 @@ impl PackedBody {
         PackedView { id: &self.id, stamp: self.stamp, row: self.row.view() }
     }
 
+    /// Replaces the system fields, and discards the cached JSON that contains the old ones.
     pub(crate) fn set_stamp(&mut self, stamp: RowStamp) {
         self.stamp = stamp;
         self.json = OnceLock::new();
@@ -110,6 +111,7 @@ impl RecordBody {
         self.len() == 0
     }
 
+    /// Returns the JSON. Unlike dereferencing, this does not cache the rendering of a packed row.
     #[inline]
     pub(crate) fn to_json(&self) -> Bytes {
         match self {

@@ -53,6 +53,7 @@ impl OrdinalText {
         self.length += 1;
     }
 
+    /// Appends the last `count` decimal digits of `number`, padded with zeros.
     fn push_digits(&mut self, mut number: u64, count: usize) {
         for digit in self.bytes[self.length..][..count].iter_mut().rev() {
             *digit = b'0' + (number % 10) as u8;
@@ -96,6 +97,7 @@ pub(crate) fn is_valid(form: KeyForm, ordinal: i128) -> bool {
     find_range(form).is_some_and(|range| range.contains(&ordinal))
 }
 
+/// The ordinal of a UUID. Flipping the top bit makes the signed number sort as the bytes do.
 pub(crate) fn from_uuid(uuid: [u8; UUID_BYTES]) -> i128 {
     i128::from_be_bytes(uuid) ^ i128::MIN
 }
@@ -119,6 +121,7 @@ pub(crate) fn render(form: KeyForm, ordinal: i128) -> OrdinalText {
         }
         KeyForm::IntegerId if ordinal < LARGE_ID_MIN => text.push_digits(ordinal as u64, 16),
         KeyForm::IntegerId => {
+            // `:` follows `9` in ASCII, so these IDs sort after all shorter ones.
             text.push(b':');
             text.push_digits(ordinal as u64, 19);
         }
@@ -174,6 +177,8 @@ fn parse_uuid(text: &[u8]) -> Option<[u8; UUID_BYTES]> {
     is_canonical.then_some(uuid)
 }
 
+/// Parses a timestamp into microseconds since 1970. It ignores all characters but digits, and
+/// treats missing digits as zeros.
 fn parse_micros(text: &[u8]) -> Option<i128> {
     let mut digits = text.iter().filter(|it| it.is_ascii_digit()).map(|it| i32::from(it - b'0'));
     let mut take =

@@ -76,6 +76,7 @@ impl<'a> RowView<'a> {
         if self.0.len() < HEADER_BYTES || self.0.len() < HEADER_BYTES + self.directory_bytes() {
             return false;
         }
+        // A directory entry has one byte for the tag, followed by the offset.
         match self.offset_bytes() {
             1 => self.has_valid_fields::<2>(),
             2 => self.has_valid_fields::<3>(),
@@ -136,6 +137,7 @@ impl<'a> RowView<'a> {
         &self.0[start..start + entry_bytes]
     }
 
+    /// The offset of the value in `slot`. For `field_count`, this is the offset of the names.
     #[inline]
     fn find_start(self, slot: usize) -> usize {
         if slot == 0 { HEADER_BYTES } else { read_end(self.read_entry(slot - 1)) }
@@ -198,6 +200,7 @@ fn read_end(entry: &[u8]) -> usize {
     }
 }
 
+/// Decodes an integer that `RowPacker::push_integer` has written.
 #[inline]
 fn read_integer(bytes: &[u8]) -> i64 {
     let zigzag = bytes.iter().rfold(0_u64, |high, byte| (high << 8) | u64::from(*byte));
@@ -269,12 +272,15 @@ impl<'n> RowPacker<'n> {
         true
     }
 
+    /// Adds an integer in little-endian zigzag encoding, without its high zero bytes.
     fn push_integer(&mut self, name: &'n [u8], tag: u8, number: i64) {
         let zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();
         let length = size_of::<u64>() - zigzag.leading_zeros() as usize / 8;
         self.push_bytes(name, tag, &zigzag.to_le_bytes()[..length]);
     }
 
+    /// Appends `value` and ends the field. It counts the name and punctuation toward the size of
+    /// the JSON, but the caller must count the value.
     fn push_bytes(&mut self, name: &'n [u8], tag: u8, value: &[u8]) {
         self.bytes.extend_from_slice(value);
         self.fields.push(AddedField { name, tag, end: self.bytes.len() });

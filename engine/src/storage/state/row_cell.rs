@@ -11,6 +11,7 @@ pub(crate) const CELL_DAYS: Range<i64> = -719_162..2_932_897;
 /// The timestamps of the same years.
 pub(crate) const CELL_MICROS: Range<i64> = CELL_DAYS.start * DAY_MICROS..CELL_DAYS.end * DAY_MICROS;
 
+/// The length of a hyphenated UUID, which is the longest formatted cell.
 const UUID_BYTES: usize = 36;
 const DATE_BYTES: usize = "2026-01-02".len();
 const WHOLE_SECOND_BYTES: usize = "2026-01-02T03:04:05".len();
@@ -123,6 +124,7 @@ impl FormattedCell {
         Self { bytes, length: measure_timestamp(micros) }
     }
 
+    /// Like `from_timestamp`, with the suffix `Z`.
     pub(crate) fn from_utc(micros: i64) -> Self {
         let Self { mut bytes, length } = Self::from_timestamp(micros);
         bytes[length] = b'Z';
@@ -173,12 +175,14 @@ pub(crate) fn write_decimal(units: i64, scale: u32, out: &mut Vec<u8>) {
 }
 
 pub(super) fn write_unsigned(number: u64, out: &mut Vec<u8>) {
+    // A `u64` has at most 20 digits.
     let mut buffer = [0; 20];
     let digits = &mut buffer[..count_digits(number)];
     fill_digits(digits, number);
     out.extend_from_slice(digits);
 }
 
+/// Fills `digits` with the last decimal digits of `number`, padded with zeros.
 #[inline]
 fn fill_digits(digits: &mut [u8], mut number: u64) {
     for digit in digits.iter_mut().rev() {

@@ -64,6 +64,7 @@ struct OwnerSearch {
 }
 
 impl OwnerSearch {
+    /// Returns the ID of the row that has the unique value `key`, if there is one.
     fn find_owner(&mut self, overlay: &Overlay, key: &[u8]) -> Result<Option<String>, Error> {
         if key >= self.last.as_slice() || overlay.has_unapplied_owner(key) {
             return overlay.owner(key);
@@ -100,6 +101,7 @@ pub(super) fn check_step(
     progress.documents = progress.documents.max(range.documents);
     progress.after_entry = range.up_to.clone();
     let has_constraint = index.definition.unique || index.reference().is_some();
+    // There is nothing to check or to leave out, so pass the run on without decoding it.
     if range.run.is_empty() || (!has_constraint && rewritten.is_empty()) {
         effect.run = range.run.clone();
         return Ok(StepCheck::Complete);
@@ -118,6 +120,8 @@ pub(super) fn check_step(
         if rewritten.contains(entry.id) {
             continue;
         }
+        // The step has used up its lookups. End it here, and let the next one resume after the last
+        // entry that was kept.
         if reference.lookups > limits.reference_lookups_max {
             progress.after_entry = kept.last_record().to_vec().into();
             check = StepCheck::Partial;

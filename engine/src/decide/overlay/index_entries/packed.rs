@@ -20,6 +20,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 20;
 fn append_entry(index: &CompiledIndex, row: &DocumentRecord, out: &mut Vec<u8>) -> Option<()> {
     let BodyView::Packed(body) = row.body.view() else { return None };
     let start = out.len();
+    // Reserve the role byte, which is known only once the values are encoded.
     out.push(0);
     let role = index.encode_packed_entry(&body, out)?;
     out[start] = role.byte();
@@ -49,6 +50,8 @@ pub(in crate::decide) fn bound_entry_bytes(
     Some(ENTRY_OVERHEAD_BYTES + scratch.len())
 }
 
+/// Copies `entry` into a list of one element. An empty `entry` means that there is no row, and
+/// gives an empty list.
 fn list_entry(entry: &[u8], shared: &mut SharedBytes) -> Vec<Bytes> {
     if entry.is_empty() { Vec::new() } else { vec![shared.copy(entry)] }
 }
@@ -92,6 +95,7 @@ impl IndexChangeSet {
         }
 
         let index_id = index.definition.id;
+        // Skip the role byte, because uniqueness depends only on the values.
         if index.definition.unique && before.get(1..) != after.get(1..) {
             let find_claim = |entry: &[u8]| {
                 let values = entry.get(1..).filter(|values| index.claims(values))?;

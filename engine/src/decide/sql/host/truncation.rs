@@ -287,6 +287,7 @@ impl OverlayHost<'_, '_> {
         Ok(in_memory)
     }
 
+    /// Fails unless the caller owns `table`, or may delete all its rows without a policy check.
     fn authorize_truncation(&self, table: &MappedTable) -> Result<(), HostError> {
         check_operation(table, RowOperation::Delete)?;
         // A login may truncate the tables that its role owns. Check that here, because a top-level

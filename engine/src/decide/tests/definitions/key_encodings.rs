@@ -81,6 +81,7 @@ fn define_table(leader: &TestLeader, sql_type: &str) -> Command {
     command(Op::ChangeCatalog(proto::ChangeCatalog { changes, documents: None }))
 }
 
+/// Submits `change`, and asserts that it has changed the database.
 #[track_caller]
 fn commit(leader: &mut TestLeader, change: &Command) {
     let decided = leader.submit(change);
@@ -226,8 +227,10 @@ fn constraints_hold_throughout_a_conversion() {
     assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
 }
 
+/// DDL that was planned before a key conversion still commits. It conflicts only once other DDL has
+/// changed the catalog.
 #[test]
-fn only_other_definitions_invalidate_planned_ddl() {
+fn planned_ddl_conflicts_with_other_ddl_but_not_with_a_conversion() {
     let mut leader = upgrade_table();
     let planned = define_table(&leader, "bigint");
     let start = find_conversion(&leader);

@@ -19,7 +19,7 @@ const INSERT_USERS: &str = "a insert into auth.users (id, email, encrypted_passw
 impl TestClients {
     /// Creates a database with one auth user, and with limits so low that 200 rows exceed
     /// `large_bytes_max`.
-    fn with_small_large_writes() -> Self {
+    fn with_low_spill_limits() -> Self {
         let mut clients = Self::without_users();
         let id = "00000000-0000-4000-8000-000000000001";
         clients.leader.submit(&sign_in(id, "authenticated", "{}"));
@@ -38,6 +38,7 @@ impl TestClients {
         Self::with_limits(IsolationLevel::ReadCommitted, limits)
     }
 
+    /// Whether an open transaction has marked `table`.
     fn is_marked(&self, table: &str) -> bool {
         let catalog = self.leader.decider.overlay.catalog();
         catalog.marks().find_open(catalog.get(table).unwrap().id).is_some()
@@ -140,7 +141,7 @@ fn a_few_schemaless_documents_leave_memory_only_during_the_commit() {
 
 #[test]
 fn schemaless_documents_beyond_a_large_write_leave_memory_at_once() {
-    let mut clients = TestClients::with_small_large_writes();
+    let mut clients = TestClients::with_low_spill_limits();
     clients.play("a insert into loose (id, n) select g::text, g from generate_series(1, 200) g");
     assert!(clients.is_marked("loose"));
     clients.play(
@@ -154,7 +155,7 @@ fn schemaless_documents_beyond_a_large_write_leave_memory_at_once() {
 
 #[test]
 fn spilled_users_are_hidden_unique_indexed_and_audited() {
-    let mut clients = TestClients::with_small_large_writes();
+    let mut clients = TestClients::with_low_spill_limits();
     clients.play(INSERT_USERS);
     assert!(clients.is_marked("_users"));
     let view = clients.leader.node.view();
@@ -179,7 +180,7 @@ fn spilled_users_are_hidden_unique_indexed_and_audited() {
 
 #[test]
 fn a_large_load_with_a_few_users_does_not_mark_them() {
-    let mut clients = TestClients::with_small_large_writes();
+    let mut clients = TestClients::with_low_spill_limits();
     clients.play(&INSERT_USERS.replace("200", "5"));
     clients.play("a insert into loose (id, n) select g::text, g from generate_series(1, 200) g");
     assert!(clients.is_marked("loose") && !clients.is_marked("_users"));
@@ -203,12 +204,12 @@ fn thousands_of_small_rows_commit_at_one_revision() {
 }
 
 #[test]
-fn messages_beyond_a_large_write_commit_in_steps_and_block_no_sender_before() {
+fn many_messages_commit_in_steps_and_do_not_block_other_senders_until_then() {
     for (queue, send) in [
         (&crate::decide::SQL_OUTBOX, "net.http_post('https://example.invalid')"),
         (&SQL_NOTIFICATIONS, "pg_notify('changes', g::text)"),
     ] {
-        let mut clients = TestClients::with_small_large_writes();
+        let mut clients = TestClients::with_low_spill_limits();
         let creation = crate::prepare::SystemWrite::new().create(queue).unwrap();
         clients.leader.submit(&creation.command(None));
         clients.play(&format!(
@@ -232,7 +233,7 @@ fn messages_beyond_a_large_write_commit_in_steps_and_block_no_sender_before() {
 
 #[test]
 fn rows_with_an_indexed_system_field_leave_memory_beyond_a_large_write() {
-    let mut clients = TestClients::with_small_large_writes();
+    let mut clients = TestClients::with_low_spill_limits();
     clients.leader.submit(&create_index("c", r#"{"name":"by_time","fields":["_updated_at"]}"#));
     clients.leader.build(usize::MAX);
     clients.play("a insert into c select g::text, g, g from generate_series(3, 200) g");
@@ -252,7 +253,7 @@ fn rows_with_an_indexed_system_field_leave_memory_beyond_a_large_write() {
 fn bulk_jobs_keep_their_order_and_do_not_count_as_backlog() {
     use crate::storage::state::{DOC, keys};
 
-    let mut clients = TestClients::with_small_large_writes();
+    let mut clients = TestClients::with_low_spill_limits();
     let creation = crate::prepare::SystemWrite::new().create(&crate::decide::SQL_OUTBOX).unwrap();
     clients.leader.submit(&creation.command(None));
     let send = "a select net.http_post('https://example.invalid/' || g || '/') \
@@ -270,13 +271,15 @@ fn bulk_jobs_keep_their_order_and_do_not_count_as_backlog() {
         }
     }
     clients.play(send);
+    // Each of the two transactions has sent 120 jobs. The total comes from the ID of its last job,
+    // which counts the 119 jobs before it.
     assert_eq!(clients.leader.decider.overlay.measure_bulk_jobs(outbox).unwrap().count, 2 * 119);
     clients.finish();
 }
 
 #[test]
 fn a_sign_in_waits_while_the_users_are_marked() {
-    let mut clients = TestClients::with_small_large_writes();
+    let mut clients = TestClients::with_low_spill_limits();
     clients.play(INSERT_USERS);
     let session = sign_in("00000000-0000-4000-8000-000000000001", "editor", "{}");
     assert_eq!(clients.submit(session, WorkGrant::Whole), "waits");
@@ -309,7 +312,7 @@ fn system_collections_that_the_transaction_creates_get_steps() {
 
 #[test]
 fn a_marked_table_with_an_indexed_system_field_can_be_redefined() {
-    let mut clients = TestClients::with_small_large_writes();
+    let mut clients = TestClients::with_low_spill_limits();
     clients.leader.submit(&create_index("c", r#"{"name":"by_time","fields":["_updated_at"]}"#));
     clients.leader.build(usize::MAX);
     clients.play("a insert into c select g::text, g, g from generate_series(3, 200) g");
@@ -325,7 +328,7 @@ fn a_marked_table_with_an_indexed_system_field_can_be_redefined() {
 }
 
 #[test]
-fn only_many_messages_move_a_commit_to_a_thread() {
+fn a_commit_needs_hidden_steps_for_many_messages_but_not_for_one() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     let creation = crate::prepare::SystemWrite::new().create(&SQL_NOTIFICATIONS).unwrap();
     clients.leader.submit(&creation.command(None));

@@ -10,6 +10,7 @@ use crate::testing::{create_index, index_upkeep, set_schema};
 const LARGE_UPDATE: &str = "a update c set code = code + 100";
 const OTHER_INDEX: &str = r#"{"name":"by_n","fields":["n"]}"#;
 
+/// Creates a database whose table `c` has 30 rows, so that updating all of them needs hidden steps.
 fn start_with_rows() -> TestClients {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play("a insert into c select g::text, g, g from generate_series(3, 30) g \n a commit");

@@ -143,6 +143,8 @@ fn a_build_pauses_for_a_large_transaction() {
     }
 }
 
+/// A build ends after a transaction has taken its snapshot, but before that transaction marks the
+/// table. The transaction commits if the index is ready, and conflicts if the build has failed.
 #[test]
 fn a_build_ends_between_a_snapshot_and_its_mark() {
     for state in [IndexState::Ready, IndexState::Failed] {
@@ -188,8 +190,9 @@ fn uniqueness_is_decided_by_the_current_rows() {
     }
 }
 
+/// If its steps are never applied, the builder stops preparing further ones before the last.
 #[test]
-fn steps_without_effect_do_not_accumulate() {
+fn the_builder_stops_preparing_steps_if_none_is_applied() {
     let mut clients = start_with_rows();
     clients.leader.submit(&create_index("c", PLAIN));
     clients.add_first_run();
@@ -299,6 +302,7 @@ fn dropping_the_index_ends_its_sort() {
     let mut clients = start_with_rows();
     let disk = Arc::new(MemoryDisk);
     clients.replace_builder(disk.clone());
+    // A sort holds a reference to the disk, so the count shows whether it still exists.
     let idle_count = Arc::strong_count(&disk);
     clients.leader.submit(&create_index("c", PLAIN));
     clients.leader.build_step(1);

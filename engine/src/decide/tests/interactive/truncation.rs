@@ -18,6 +18,7 @@ const TRUNCATE: &str = "a do $$ begin execute 'truncate c cascade'; end $$";
 /// This exceeds the number of rows in one hidden step, so clearing the table takes two.
 const ROW_COUNT: usize = 2_100;
 
+/// Creates a database whose table `c` has `ROW_COUNT` rows.
 fn start_with_rows() -> TestClients {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play(&format!(
@@ -153,6 +154,7 @@ fn the_index_entries_of_spilled_rows_are_divided_among_the_steps() {
         let event = ChangeRecord::decode(value).unwrap();
         largest_share = largest_share.max(event.former_entries.len());
     }
+    // Each row has one index entry, so an even division gives no event more than one.
     assert_eq!(largest_share, 1);
 }
 

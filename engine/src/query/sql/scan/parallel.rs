@@ -62,6 +62,8 @@ impl ParallelScan {
         let decoder = selection.decoder.as_ref()?;
         let table = scanned.source.catalog().sql().table(scanned.collection.id)?;
         let estimated_bytes = scanned.source.as_view()?.stats(scanned.collection).ok()?.bytes;
+        // The table must be large enough for several parts. Helpers use the catalog's table, so it
+        // must be the scanned one, and their decoder must be able to test any conditions.
         let is_eligible = estimated_bytes > 2 * PART_BYTES_MAX
             && std::ptr::eq(&**table, scanned.table)
             && (selection.residual.conditions.is_empty() || !decoder.tests.is_empty());
@@ -153,6 +155,7 @@ impl ParallelScan {
     }
 }
 
+/// Creates a part in which the query's thread reads `ranges` itself.
 fn read_directly(scanned: ScannedTable<'_>, ranges: Vec<EntryRange>) -> ScanPart {
     ScanPart::Direct(KeyWalk::over_ids(scanned.collection.id, ranges, false))
 }

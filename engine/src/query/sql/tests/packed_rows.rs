@@ -150,6 +150,7 @@ fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>)
     packed
 }
 
+/// A table with the integer columns `a`, `b` and `c`, and with its key `id` at position 1.
 fn map_integers() -> std::sync::Arc<MappedTable> {
     map(Some(table(&[("a", "int"), ("id", "text"), ("b", "int"), ("c", "int")], &["id"])))
 }
@@ -227,6 +228,8 @@ fn unusual_rows_take_the_general_path() {
 fn column_changes_have_the_same_effect_on_both_formats() {
     let mapped = map_integers();
     let packed = pack_fields(&mapped, r#"{"a":1,"b":2,"c":null}"#);
+    // Drop `a`, rename `b` to `a`, add `b` with the value 7, and rename `c`. The last new name
+    // needs an escape, which a packed row cannot store, so the row becomes JSON.
     let steps = [("a", "", ""), ("b", "a", ""), ("", "b", "7"), ("c", "needs\"escape", "")];
     let changes = steps.map(|(from, to, value)| ColumnChange {
         revision: STAMP.revision + 1,

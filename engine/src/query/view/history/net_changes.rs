@@ -103,6 +103,7 @@ impl<'v> NetChanges<'v> {
         }
         let revision = self.range.commit;
         let committed = self.view.document_at(self.collection, &event.id, revision)?;
+        // A `previous` revision of 0 means that the document did not exist before the transaction.
         let kind = match (event.previous, &committed) {
             (0, None) => return Ok(None),
             (0, Some(_)) => ChangeKind::Insert,

@@ -91,6 +91,7 @@ pub(super) enum NumberKind {
     TimestampTz,
 }
 
+/// Returns the kind and the value of a cell that is an `i64`.
 fn split_number(cell: Option<RowCell<'_>>) -> Option<(NumberKind, i64)> {
     match cell? {
         RowCell::Int(number) => Some((NumberKind::Int, number)),
@@ -101,6 +102,7 @@ fn split_number(cell: Option<RowCell<'_>>) -> Option<(NumberKind, i64)> {
     }
 }
 
+/// The inverse of `split_number`, which also turns `NULL_NUMBER` into null.
 #[inline]
 fn join_number(kind: Option<NumberKind>, number: i64) -> RowCell<'static> {
     match (kind, number) {

@@ -134,6 +134,7 @@ impl CacheFill {
         });
     }
 
+    /// Compresses the open group, adds it to the cached table, and opens an empty one.
     fn close_group(&mut self) {
         let mut group = std::mem::replace(&mut self.open, open_group(&self.cached.has_column));
         group.ids.cells.shrink_to_fit();
@@ -142,6 +143,7 @@ impl CacheFill {
         self.cached.groups.push(group);
     }
 
+    /// The cached column that uses the most memory in the last completed group.
     fn find_widest_column(&self) -> Option<usize> {
         let columns = self.cached.groups.last()?.columns.iter().enumerate();
         let sizes = columns.filter_map(|(at, chunk)| Some((chunk.as_ref()?.count_bytes(), at)));
@@ -174,6 +176,7 @@ fn list_key_columns(scanned: ScannedTable<'_>) -> Vec<KeyColumn> {
     keys
 }
 
+/// Creates an empty group, with a chunk for each cached column.
 fn open_group(has_column: &[bool]) -> RowGroup {
     let columns = has_column.iter().map(|is_cached| is_cached.then(ColumnChunk::default));
     RowGroup { ids: ColumnChunk::default(), columns: columns.collect() }

@@ -22,11 +22,13 @@ pub(super) fn find_keys<'c>(condition: &'c ScanCondition<'_>) -> Option<(usize, 
     }
 }
 
+/// Reduces a UUID to a 64-bit key by XORing its halves.
 fn fold_uuid(uuid: [u8; 16]) -> i64 {
     let number = u128::from_be_bytes(uuid);
     (number ^ (number >> u64::BITS)) as i64
 }
 
+/// Hashes `key`, and scales the hash to `0..bucket_count` without a division.
 fn find_bucket(key: i64, bucket_count: usize) -> usize {
     let hash = key.cast_unsigned().wrapping_mul(MULTIPLIER);
     ((u128::from(hash) * bucket_count as u128) >> u64::BITS) as usize

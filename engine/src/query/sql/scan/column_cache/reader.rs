@@ -126,6 +126,8 @@ impl CachedScan {
             if let Some(&row) = self.selected.last() {
                 let group = &self.cached.groups[self.next_group - 1];
                 let id = group.get_id(row);
+                // A written row that sorts first is read from the store. If it has the same ID, it
+                // replaces the cached row.
                 if let Some(change) = self.changes.pop_if(|change| change.key[..] <= *id) {
                     if change.key[..] == *id {
                         self.selected.pop();

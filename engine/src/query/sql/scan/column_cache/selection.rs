@@ -28,6 +28,7 @@ impl NumberRange {
             [SqlValue::TimestampTz(micros)] => (NumberKind::TimestampTz, *micros),
             _ => return None,
         };
+        // Ranges without a lower bound start above `NULL_NUMBER`, so that nulls do not match.
         let (first, last) = match test.operator {
             ScanOperator::Equal => (operand, operand),
             ScanOperator::Less => (NULL_NUMBER + 1, operand.checked_sub(1)?),
@@ -72,6 +73,7 @@ pub(super) struct GroupSelector<'a> {
 }
 
 impl GroupSelector<'_> {
+    /// Removes the `rows` that are certain to fail one of `conditions`.
     pub(super) fn apply_conditions(
         &mut self,
         conditions: &[ColumnCondition],
@@ -96,10 +98,12 @@ impl GroupSelector<'_> {
         }
     }
 
+    /// Removes the `rows` whose key is excluded by the filter of a hash join.
     pub(super) fn apply_key_filter(&mut self, filter: &KeyFilter, rows: &mut Vec<usize>) {
         self.retain_values(filter.column, rows, |value| !filter.excludes(value));
     }
 
+    /// Removes the `rows` that fail one comparison. Numbers are compared without being decoded.
     fn apply_test(&mut self, test: &ColumnTest, rows: &mut Vec<usize>) {
         let group = self.group;
         if let Some(chunk) = &group.columns[test.column]

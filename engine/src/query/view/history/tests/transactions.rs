@@ -72,6 +72,8 @@ fn begin_transaction() -> (TestLeader, u64) {
     leader.submit(&put("c", "a", "{}"));
     leader.submit(&put("c", "b", "{}"));
     let before = apply_step(&mut leader, Action::Mark(true)) - 1;
+    // `a` was written at revision `before - 1`, and `b` at `before`. A previous revision of 0 means
+    // that the document does not exist.
     let updated = write(&mut leader, "a", before - 1, Some(r#"{"n":1}"#));
     write(&mut leader, "a", updated, None);
     for _ in 0..6 {
@@ -84,11 +86,13 @@ fn begin_transaction() -> (TestLeader, u64) {
     (leader, before)
 }
 
+/// Sets the revisions before which history expires, and garbage-collects that history.
 fn advance_watermarks(leader: &mut TestLeader, watermarks: Vec<proto::Watermark>) {
     leader.submit(&command(Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })));
     while leader.node.engine().collect_step().unwrap() {}
 }
 
+/// Expires all history that is due at a time far in the future.
 fn expire_history(leader: &mut TestLeader) {
     let due = leader.node.view().watermarks_due(2 * START_MS).unwrap();
     advance_watermarks(leader, due);

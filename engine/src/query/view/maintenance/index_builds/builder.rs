@@ -149,6 +149,7 @@ impl IndexBuilder {
         if !position.is_in_key_order(view) {
             return view.read_build_documents(index, start, limit).map(Some);
         }
+        // Take the sort out of the map, so that it is dropped if the step fails.
         let known = self.sorts.remove(&build);
         if self.sorts.len() >= SORTS_MAX {
             self.sorts.pop_last();

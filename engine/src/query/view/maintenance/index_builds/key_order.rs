@@ -59,6 +59,7 @@ enum ScanStop {
 }
 
 impl TableScan {
+    /// Adds the entries of up to `rows_max` further rows to the sorter.
     fn resume(
         &mut self,
         view: &StateView,
@@ -123,6 +124,7 @@ impl RunQueue {
         }
     }
 
+    /// The first unapplied run that has a record above `after`.
     fn find_run(&self, after: &[u8]) -> Option<&PrefixEncoder> {
         self.unapplied.iter().find(|run| run.last_record() > after)
     }
@@ -180,6 +182,8 @@ impl SortedBuild {
         self.phase = BuildPhase::start_scan(EntrySorter::with_window(applied, self.memory_bytes));
     }
 
+    /// Does the work of `prepare_step`, without the fallback to passes. It continues the scan and,
+    /// once that has ended, puts the next run into the step.
     fn fill_step(
         &mut self,
         view: &StateView,

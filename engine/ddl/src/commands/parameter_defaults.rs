@@ -95,6 +95,7 @@ impl DefinitionReader {
         // difference, because the parameter has no effect or the value is its built-in default.
         let ignored = accept_setting(&mut { assignment });
         let is_of_connections = role.is_none_or(can_be_login);
+        // An API role stores only its timeout. An invalid one is an error only if it would apply.
         if !is_of_connections && name == STATEMENT_TIMEOUT {
             let stored = self.store_default(role, assignment);
             return if self.model.behavior().applies_role_timeouts { stored } else { Ok(()) };
@@ -113,6 +114,7 @@ impl DefinitionReader {
             self.notify("warning", message);
             return Ok(());
         }
+        // Warn if the default seems to cover migrations and HTTP requests, which will ignore it.
         if ignored.is_err()
             && role.is_none_or(|it| ["all", "postgres", "service_role"].contains(&it))
         {
@@ -132,6 +134,8 @@ impl DefinitionReader {
         }
     }
 
+    /// Validates and stores the `assignment` that follows `SET`. A role's `statement_timeout` is
+    /// stored separately from the other defaults. `TO DEFAULT` stores nothing.
     fn store_default(
         &mut self,
         role: Option<&str>,

@@ -39,12 +39,14 @@ impl ModelCompilation {
         let differences = earlier.and_then(|it| TableDifferences::find(&it.model, &model));
         let base = earlier.zip(differences.as_ref());
         let collections = describe_collections(&model, base);
+        // Reuse the earlier list of sequences if the change is local (see `is_local_change`).
         let sequences = match base {
             Some((earlier, differences)) if differences.is_local => {
                 earlier.compiled.sequences().to_vec()
             }
             _ => list_sequences(&model),
         };
+        // If only tables have changed, replace them in the earlier catalog. Otherwise compile all.
         let compiled = if let Some((earlier, _)) = base
             && earlier.compiled.sequences() == sequences
             && has_same_code(&earlier.model, &model)

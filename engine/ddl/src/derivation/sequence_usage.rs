@@ -27,6 +27,7 @@ impl DefinitionModel {
         let mut records = Vec::new();
         for (key, sequence) in &self.sequences {
             let grants = &sequence.grants;
+            // Skip a sequence that every role can use, as the module header describes.
             if !self.behavior().enforces_sequence_grants
                 && grants.list_roles().all(|role| role != BACKEND_ROLE)
                 && self.find_relation_owner(key).is_none()
@@ -52,6 +53,8 @@ impl DefinitionModel {
                 if function != "select" {
                     grantees.push("scoped_key".to_owned());
                 }
+                // `service_role` needs no grant. It is denied only if it has lost every privilege
+                // that allows the function, and `public` has none of them.
                 let revoked = grants.list_service_revocations();
                 let is_denied_to_service = privileges.iter().all(|it| revoked.contains(it))
                     && grantees.iter().all(|it| it != "public");

@@ -103,6 +103,8 @@ pub(super) fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<E
             let statement = if block.rows.is_empty() {
                 block.line_breaks + "\n"
             } else {
+                // Find the block's range in `script`. Each line is a slice of `script`, so the
+                // difference of their addresses is the line's offset.
                 let locate = |line: &str| line.as_ptr().addr() - script.as_ptr().addr();
                 let copy_start = locate(line) + line.len() - output[first..].len();
                 let copy_end = lines.clone().next().map_or(script.len(), |(_, next)| locate(next));

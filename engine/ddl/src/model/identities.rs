@@ -217,6 +217,7 @@ impl CatalogIdentities {
         while let Some((object, _)) = rest.next() {
             match object {
                 ObjectName::Relation(key) if is_app_schema(&key.schema) => {
+                    // Appending a zero byte gives the first name that sorts after this schema.
                     let next_schema = FullName::new(format!("{}\0", key.schema), String::new());
                     rest = self.ids.iter_from(&ObjectName::Relation(next_schema));
                 }
@@ -390,6 +391,7 @@ impl CatalogIdentities {
         }
     }
 
+    /// Returns the first unused OID, starting at the one to which the name of `part` hashes.
     fn find_free_id(&self, object: &ObjectName, part: &ObjectPart) -> u32 {
         let mut hash = hash_name(object, part);
         loop {

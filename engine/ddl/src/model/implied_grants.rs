@@ -19,6 +19,7 @@ impl GrantSet {
     pub(crate) fn of_new_project() -> Self {
         let future = |kind| GrantObject::future(kind, "public");
         let mut grants = Self::EMPTY;
+        // As in PostgreSQL, everyone can execute new functions. `""` stands for all schemas.
         grants.grant(GrantObject::future(FutureKind::Functions, ""), [("public", "execute")]);
         grants.grant(future(FutureKind::Functions), [(SERVICE_ROLE, "execute")]);
         grants.grant(GrantObject::schema("public"), [("public", "usage")]);
@@ -92,12 +93,16 @@ impl DefinitionModel {
         kind: FutureKind,
         schema: &str,
     ) -> Vec<Privilege> {
+        // Default privileges are set either for one schema, or for all schemas (`""`).
         let scopes = [schema, ""].map(|scope| GrantObject::future(kind, scope));
-        // In `public`, only a revocation for that schema counts. One for all schemas does not undo
-        // Supabase's default grant there.
+        // In `public`, take only the first scope, because a revocation for all schemas does not
+        // undo Supabase's default grant in that schema. Elsewhere, revocations in both scopes
+        // count.
         let revoking = scopes.iter().take(if schema == "public" { 1 } else { 2 });
         let entries = revoking.flat_map(|scope| self.grants.list_revoked(scope.clone()));
         let mut revoked: Vec<_> = entries.map(|(_, privilege)| privilege).collect();
+        // For sequences, a revocation can be in one scope and a later grant in the other. That
+        // grant is stored explicitly (see `change_service_defaults`), and overrides it.
         if kind == FutureKind::Sequences {
             revoked.retain(|&privilege| {
                 !scopes.iter().any(|scope| self.grants.has(scope.clone(), SERVICE_ROLE, privilege))
@@ -108,25 +113,25 @@ impl DefinitionModel {
         revoked
     }
 
-    /// Applies `edit` to the grants of the model and of its relations. Returns whether it ever
-    /// returned true.
+    /// Applies `edit` to the grants of the model and of its relations. `edit` returns whether it
+    /// has made a change that matters to the caller, and this returns whether any call has.
     pub(crate) fn edit_all_grants(&mut self, edit: impl Fn(&mut GrantSet) -> bool) -> bool {
-        let mut is_reported = edit(&mut self.grants);
+        let mut is_changed = edit(&mut self.grants);
         for table in self.tables.values_mut() {
             // Edit a copy and assign it only if it differs. Mutable access would copy the table,
             // and an unchanged table must stay shared with the stored model.
             let mut grants = table.grants.clone();
-            is_reported |= edit(&mut grants);
+            is_changed |= edit(&mut grants);
             if grants != table.grants {
                 table.grants = grants;
             }
         }
         for view in self.views.values_mut() {
-            is_reported |= edit(&mut view.grants);
+            is_changed |= edit(&mut view.grants);
         }
         for sequence in self.sequences.values_mut() {
-            is_reported |= edit(&mut sequence.grants);
+            is_changed |= edit(&mut sequence.grants);
         }
-        is_reported
+        is_changed
     }
 }

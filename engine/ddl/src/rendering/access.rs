@@ -14,6 +14,8 @@ impl ModelSequence {
     /// default privileges.
     pub(crate) fn render_grants(&self, model: &DefinitionModel, key: &FullName) -> Vec<String> {
         let revoked = self.grants.list_service_revocations();
+        // `restored` has the privileges of `service_role` that the defaults would revoke from a new
+        // sequence, but that this one has. They must be granted again.
         let mut restored = model.list_default_revocations(FutureKind::Sequences, &key.schema);
         restored.retain(|privilege| !revoked.contains(privilege));
         if restored.is_empty()

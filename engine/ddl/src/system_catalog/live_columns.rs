@@ -99,7 +99,9 @@ fn read_last_value(
     row: &CatalogRow,
     context: &mut dyn SystemContext,
 ) -> SqlResult<SqlValue> {
+    // The first two columns are the schema and the name of the sequence.
     let key = FullName::new(row.values[0].to_string(), row.values[1].to_string());
+    // The counter of a temporary table's serial column is looked up by its table and column.
     if key.schema == LISTED_TEMPORARY_SCHEMA
         && let Some(sequence) = catalog.model.sequences.get(&key)
         && let Some((FullName { name: table, .. }, column)) = &sequence.owner

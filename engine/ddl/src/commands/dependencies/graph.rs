@@ -129,6 +129,7 @@ impl DependencyGraph {
     }
 }
 
+/// The keys under which `definition` is listed in `dependents`, given the result of binding it.
 fn list_dependencies(
     definition: &Definition,
     names: &SqlResult<Arc<BoundNames>>,

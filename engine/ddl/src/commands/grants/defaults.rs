@@ -58,6 +58,7 @@ impl DefinitionReader {
         &mut self,
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<()> {
+        // Without `IN SCHEMA`, the statement applies to all schemas, written as the empty name.
         let mut schemas = vec![String::new()];
         let mut creators = vec![self.author.role().to_owned()];
         while let Some(option) = cursor.eat_any(&["for role", "for user", "in schema"]) {
@@ -86,13 +87,15 @@ impl DefinitionReader {
         for creator in creators.iter().filter(|role| !is_internal_role(role)) {
             self.change_role_defaults(creator, objects, &schemas, &change)?;
         }
-        // The rest changes the defaults of `postgres`, so it applies to no schema unless the
-        // statement is for that role.
+        // Custom roles were handled above, and the code below changes the defaults of `postgres`.
+        // If the statement is not for `postgres`, empty `schemas`, so that the loops below do
+        // nothing. The warnings between those loops can still apply.
         if creators.iter().all(|role| role != "postgres") {
             schemas.clear();
         }
+        // Remove Supabase's own schemas from the list, because their defaults are not stored.
         for schema in schemas.extract_if(.., |schema| !is_app_schema(schema)) {
-            self.warn_of_service_defaults(&schema, objects, &change);
+            self.warn_of_ignored_schema_defaults(&schema, objects, &change);
         }
         if objects != FutureKind::Types {
             if !schemas.is_empty() {
@@ -105,9 +108,11 @@ impl DefinitionReader {
         if objects == FutureKind::Sequences {
             self.warn_of_unenforced(&change);
         }
-        // Supabase's built-in defaults apply to the objects that connections create only once a
-        // statement has declared them. A dump marks the statements that merely repeat those
-        // defaults, so that restoring it declares nothing.
+        // Every project starts with *built-in* default grants, such as those to `anon` in `public`.
+        // By default they do not apply to objects that PostgreSQL connections create. Granting one
+        // of them explicitly makes it *declared* (`GrantState::Declared`), and it then applies to
+        // those objects too. A dump lists the built-in grants as well, but adds the SQL comment
+        // `BUILT_IN_MARK`, so that restoring the dump does not declare them.
         let is_built_in = is_granted && cursor.text.contains(BUILT_IN_MARK);
         let is_declared = is_granted && !is_built_in && !self.is_below_level_11;
         for schema in &schemas {
@@ -154,6 +159,7 @@ impl DefinitionReader {
             self.spend(entries.len())?;
             self.model.roles.edit(creator, |role| {
                 role.grants.change(object.clone(), entries, change.is_granted);
+                // `EXECUTE` for `public` in all schemas is implied, so its revocation is stored.
                 if kind == FutureKind::Functions && schema.is_empty() && change.names("public") {
                     role.grants.change_implied(object, "public", &["execute"], change.is_granted);
                 }
@@ -189,13 +195,13 @@ impl DefinitionReader {
 
     /// Default privileges in Supabase's schemas are not stored. Warns if the app can create objects
     /// in `schema` that would lack a grant.
-    fn warn_of_service_defaults(
+    fn warn_of_ignored_schema_defaults(
         &mut self,
         schema: &str,
         objects: FutureKind,
         change: &PrivilegeChange,
     ) {
-        let is_missed = match objects {
+        let would_lack_grant = match objects {
             FutureKind::Tables | FutureKind::Sequences => schema == EXTENSIONS_SCHEMA,
             FutureKind::Functions => {
                 matches!(schema, "auth" | "storage")
@@ -204,7 +210,7 @@ impl DefinitionReader {
             FutureKind::Types => false,
         };
         let names_app_role = change.roles.iter().any(|role| !is_internal_role(role));
-        if is_missed && change.is_granted && names_app_role {
+        if would_lack_grant && change.is_granted && names_app_role {
             let message =
                 format!("default privileges in {schema} have no effect; grant each object");
             self.notify("warning", message);

@@ -62,7 +62,7 @@ fn list_triggers(model: &DefinitionModel) -> BTreeSet<&StoredTrigger> {
 }
 
 /// The functions of `model` that `other` lacks, or that have a different owner or grants there.
-fn list_own_functions<'m>(
+fn list_unmatched_functions<'m>(
     model: &'m DefinitionModel,
     other: &DefinitionModel,
 ) -> Vec<&'m ModelFunction> {
@@ -129,6 +129,8 @@ impl LoginChange<'_> {
                 let used = fields.map(|(_, field_type)| field_type).chain(base);
                 used.filter_map(|it| it.named()).try_for_each(|it| self.require_type(it))?;
             }
+            // A new object must be one that the role may create. The role becomes its owner, unless
+            // it follows its table or the statement has already given it an owner.
             if !before.has_object(&object, None)
                 && self.authorize_creation(&object)?
                 && is_independent
@@ -140,6 +142,7 @@ impl LoginChange<'_> {
         Ok(created)
     }
 
+    /// The schemas, relations and types that the statement has created, changed or dropped.
     fn list_changed_objects(&self) -> Vec<ObjectName> {
         let Self { before, after, .. } = *self;
         let mut relations = before.tables.list_differences(&after.tables, PartialEq::eq);
@@ -284,15 +287,17 @@ impl LoginChange<'_> {
         let deny_function =
             |key: &FullName| report_not_owner(&format!("function {}", describe_key(key)));
         let mut replaced = BTreeSet::new();
-        for function in list_own_functions(self.before, self.after) {
+        for function in list_unmatched_functions(self.before, self.after) {
             let key = RoutineHead::read(&function.source)?.key;
             if !self.is_held(function.owner.as_deref()) {
                 return Err(deny_function(&key));
             }
             replaced.insert(key);
         }
-        for function in list_own_functions(self.after, self.before) {
+        for function in list_unmatched_functions(self.after, self.before) {
             let RoutineHead { keyword, key, .. } = RoutineHead::read(&function.source)?;
+            // A function may lack an owner only if it is new, which is certain only if the
+            // statement has not changed or dropped any function. Any other must belong to the role.
             let is_new = replaced.is_empty() && function.owner.is_none();
             if !is_new && !self.is_held(function.owner.as_deref()) {
                 return Err(deny_function(&key));
@@ -343,6 +348,7 @@ impl LoginChange<'_> {
                 ObjectName::Schema(_) | ObjectName::Relation(_) | ObjectName::Type(_) => {
                     self.require_owned(object)?;
                 }
+                // The role may describe an extension that this statement has created.
                 ObjectName::Extension(name)
                     if !self.before.has_object(object, None)
                         && self.after.extensions.contains(name) => {}
@@ -388,10 +394,12 @@ impl LoginChange<'_> {
         let trusted =
             after.extensions.iter().filter(|it| TRUSTED_EXTENSIONS.contains(&it.as_str()));
         allowed.extensions.extend(trusted.cloned());
+        // Dropping a schema also removes the privileges on it.
         for schema in before.schemas.difference(&after.schemas) {
             allowed.grants.forget_schema(schema);
             allowed.roles.edit_all(|role| role.grants.forget_schema(schema));
         }
+        // The role may change the grants on the schemas that it owns.
         for schema in after.schemas.iter().map(String::as_str).chain(["public"]) {
             if self.require_owned(&ObjectName::Schema(schema.to_owned())).is_ok() {
                 let object = GrantObject::schema(schema);
@@ -399,10 +407,12 @@ impl LoginChange<'_> {
                 allowed.grants.grant(object.clone(), after.grants.list(object));
             }
         }
+        // It may change its own password and default privileges.
         allowed.roles.edit(login, |role| {
             role.password.clone_from(&after.roles.get(login).password);
             role.grants.clone_from(&after.roles.get(login).grants);
         });
+        // It may also change its own settings, so remove those from both sides of the comparison.
         let mut wanted = after.clone();
         for model in [&mut allowed, &mut wanted] {
             model.parameter_defaults.retain(|default| default.role.as_deref() != Some(login));

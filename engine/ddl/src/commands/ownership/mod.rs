@@ -157,6 +157,7 @@ impl DefinitionReader {
             self.model = before;
             self.has_new_routines = false;
         }
+        // The model may have changed, so it must be compiled again before its next use.
         self.is_stale = true;
         result
     }
@@ -180,6 +181,7 @@ impl DefinitionReader {
         for object in created {
             self.set_owner(&object, Some(login));
         }
+        // An existing function without an owner belongs to `postgres`, so claim only the new ones.
         for function in self.model.functions.iter_mut().filter(|it| it.owner.is_none()) {
             if before.functions.iter().all(|known| known.source != function.source) {
                 function.owner = Some(login.to_owned());

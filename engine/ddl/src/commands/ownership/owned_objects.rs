@@ -94,6 +94,7 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Drops the functions, relations, types and schemas that one of `roles` owns.
     fn drop_owned_objects(&mut self, roles: &[String], cascades: bool) -> SqlResult<()> {
         let catalog = self.compile()?.catalog();
         let mut objects = Vec::new();
@@ -123,6 +124,7 @@ impl DefinitionReader {
         self.collect_routines();
         self.model.functions.retain(|it| it.owner.as_ref().is_none_or(|it| !roles.contains(it)));
         self.is_stale = true;
+        // Pass `true` for `IF EXISTS`, because an earlier drop may already have removed the object.
         sequences.iter().try_for_each(|key| self.drop_sequence(key, true, cascades))?;
         schemas.iter().try_for_each(|name| self.drop_schema(name, true, cascades))
     }

@@ -72,6 +72,8 @@ impl LoginChange<'_> {
         Ok(())
     }
 
+    /// Checks one view, policy or expression. The role must be able to read its relations, use its
+    /// types, and store its function calls.
     fn authorize_definition(&self, definition: &Definition) -> SqlResult<()> {
         let facts = definition.collect_facts();
         let is_query = matches!(definition.kind, DefinitionKind::View | DefinitionKind::Policy);
@@ -120,6 +122,8 @@ impl LoginChange<'_> {
         Ok(())
     }
 
+    /// Fails unless the role owns `function` or has `EXECUTE` on it. In one of the app's schemas,
+    /// it also needs `USAGE` on that schema.
     fn require_execute(&self, function: &SqlFunction) -> SqlResult<()> {
         let (schema, name) = function.name();
         if is_app_schema(schema) {

@@ -41,6 +41,8 @@ impl DefinitionReader {
             ObjectName::Relation(key) => !model.is_native(key) && !model.is_service_relation(key),
             _ => true,
         };
+        // Objects that the app's SQL has not defined cannot change owners. `read_owner` accepts
+        // only `OWNER TO postgres` or an equivalent, which changes nothing.
         if !is_of_app || !cursor.eat("owner to") {
             return read_owner(cursor);
         }
@@ -74,6 +76,8 @@ impl DefinitionReader {
             owner.map(|name| vec![name.to_owned()]),
         );
         self.is_stale = true;
+        // Moves `privileges` on `target` from the former owner to the new one. The former owner
+        // also loses its inert privileges, such as `TRUNCATE` (see `model::grants`).
         let transfer = |grants: &mut GrantSet, target: GrantObject, privileges: &[Privilege]| {
             grants.remove_if(|it| {
                 it.object == target && is_inert(it.privilege) && former.as_ref() == Some(&it.role)

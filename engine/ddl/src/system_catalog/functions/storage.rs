@@ -27,6 +27,7 @@ fn list_available_extensions(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> 
 fn measure_rows(call: &FunctionCall<'_>, relation: &RelationEntry) -> SqlResult<u64> {
     if relation.is_temporary() {
         let bytes = (call.measure_table)(relation.oid)?;
+        // Charge the work budget. Despite its name, `printer_steps` also counts this work.
         call.printer_steps.set((bytes / MEASURED_BYTES_PER_STEP) as usize);
         return Ok(bytes);
     }

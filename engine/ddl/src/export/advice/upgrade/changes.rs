@@ -180,6 +180,7 @@ fn reads_only_parent(definition: &ScannedDefinition, context: &UpgradeContext) -
     tables.filter_map(read_name).any(|table| context.partitioned_tables.contains(&table))
 }
 
+/// Whether the definition has one of the clauses that the change `write_semantics` lists.
 fn has_changed_write_clause(definition: &ScannedDefinition) -> bool {
     match definition.kind {
         ScannedKind::Domain => definition.contains("check"),
@@ -196,6 +197,7 @@ fn uses_argument_array(definition: &ScannedDefinition) -> bool {
     uses.any(|mut rest| !rest.eat("[") || rest.take_until(&["]"]).contains(":"))
 }
 
+/// Whether the definition is a row trigger on a partitioned table.
 fn is_partition_trigger(definition: &ScannedDefinition, context: &UpgradeContext) -> bool {
     let table = definition.cursor().after_each("on").find_map(read_name);
     definition.kind == ScannedKind::Trigger

@@ -39,6 +39,7 @@ pub(crate) fn create_tables(leader: &mut Leader) -> Result<()> {
     replay(leader, ChangeCatalog::decode(message)?)
 }
 
+/// Commits the recorded `catalog` at the leader's catalog revision, and builds its indexes.
 fn replay(leader: &mut Leader, mut catalog: ChangeCatalog) -> Result<()> {
     for change in &mut catalog.changes {
         if let Some(Change::ChangeSql(sql)) = &mut change.change {

@@ -69,12 +69,15 @@ impl<'a> Connection<'a> {
             return Ok(0);
         }
         match self.run_query(query, sink) {
+            // A statement without rows would measure nothing, so it is a mistake in the case.
             Ok(0) => Err(format!("no row was returned or changed by: {}", query.source).into()),
             Ok(row_count) => Ok(row_count),
             Err(error) => Err(format!("{error}\nin: {}", query.source).into()),
         }
     }
 
+    /// Prepares and runs one statement. It goes to the leader if it can write or lock, or if its
+    /// transaction is already open there. Otherwise it reads from a local snapshot.
     fn run_query(&mut self, query: &Query<'_>, sink: &mut dyn RowSink) -> Result<u64> {
         let view = self.leader.engine.view()?;
         let catalog = view.sql_schema().catalog();
@@ -199,6 +202,7 @@ impl<'a> Connection<'a> {
     }
 }
 
+/// Whether the leader has refused a single command because it must run in a transaction.
 fn needs_transaction(outcome: &Outcome) -> bool {
     let Some(outcome::Result::Refusal(refusal)) = &outcome.result else { return false };
     let code = sqlstate::NO_ACTIVE_SQL_TRANSACTION;

@@ -185,6 +185,7 @@ impl Leader {
         let progress = if is_large { self.serve_hidden_steps(prepare)? } else { prepare() };
         let prepared = require_done(progress?)?;
         let grant = WorkGrant::Commit(prepared.map_err(describe_refusal)?);
+        // The grant already holds the prepared commit, so the ticket's number is arbitrary.
         let ticket = 1;
         require_success(self.propose(Op::CommitTransaction(ticket), grant)?).map(drop)
     }

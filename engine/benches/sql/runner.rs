@@ -78,6 +78,7 @@ impl Workload {
     }
 }
 
+/// Replaces the placeholders in a run's statements with its values, as SQL literals.
 fn paste_literals(Run { mut statements, values, .. }: Run) -> Result<Run> {
     // In reverse, because `$1` is a prefix of `$10`.
     for (position, value) in values.iter().enumerate().rev() {
@@ -93,6 +94,7 @@ fn paste_literals(Run { mut statements, values, .. }: Run) -> Result<Run> {
     Ok(Run { statements, values: Vec::new(), batches: None })
 }
 
+/// Converts a run's only parameter, an array of rows, to the packed rows of `COPY FROM`.
 fn pack_batches(Run { statements, values, .. }: Run) -> Result<Run> {
     let [SqlValue::Array(rows)] = &values[..] else { return Err("expected one array".into()) };
     let decoder = ValueDecoder { zone: SessionZone::default(), now_micros: 0 };
@@ -164,6 +166,8 @@ pub(crate) fn run_case(loaded: &Leader, case: &Case, repeat: u32) -> Result<Meas
     Ok(measurement)
 }
 
+/// Calls `measure` with each repetition's number, and returns the result with the least CPU time.
+/// Fails if the repetitions return different rows.
 fn find_fastest(
     repeat: u32,
     mut measure: impl FnMut(u32) -> Result<Measurement>,

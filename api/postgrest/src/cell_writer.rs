@@ -123,6 +123,8 @@ impl<'a> CellWriter<'a> {
     }
 }
 
+/// Whether `item` can be written only from the document's JSON. A name that starts with `_` is
+/// treated as a system field.
 fn needs_json(item: &SelectItem, types: &TableSchema) -> bool {
     match item {
         SelectItem::Column(column) => {
@@ -164,6 +166,7 @@ fn select_columns<'a: 'n, 'n>(
                         put(name, to_source(field, position));
                     }
                 }
+                // Add the table's columns that this row does not store, as nulls.
                 for name in types.columns() {
                     if columns.iter().all(|(other, _)| *other != name) && types.check(name).is_ok()
                     {

@@ -83,6 +83,8 @@ pub(super) async fn commit_steps(
     }
 }
 
+/// Runs the transaction once on `leader`: first the earlier parts of a large script, then its
+/// remaining steps, and then the commit. Returns the revision and the results.
 async fn run_attempt(
     state: &ApiState,
     caller: &Caller,
@@ -144,6 +146,7 @@ async fn run_attempt(
     Ok((revision, if key.is_some() { stored } else { results }))
 }
 
+/// Reads one of the planned parts that a large script has set aside, on a blocking thread.
 async fn read_part(parts: &Arc<RecordSpool>, index: usize) -> Result<PlannedTransaction, Problem> {
     let parts = parts.clone();
     let read = move || PlannedTransaction::decode_part(&parts.read(index)?);

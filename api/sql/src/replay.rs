@@ -49,6 +49,8 @@ impl KeyedScript {
         .await
     }
 
+    /// Splits `sql` into statements, ignoring a byte order mark. Returns `None` unless they form
+    /// exactly one transaction of a kind that supports an idempotency key.
     fn split(sql: &str, key: proto::IdempotencyKey) -> Option<Self> {
         let statements = split_statements(sql.strip_prefix('\u{feff}').unwrap_or(sql)).ok()?;
         let mut transactions = group_statements(&statements, proto::FEATURE_LEVEL_11).ok()?;
@@ -88,6 +90,8 @@ impl KeyedScript {
         }
     }
 
+    /// Returns the results that are stored under the key, or `None` if no request has committed
+    /// with it. It asks the leader by committing `UNUSED_TICKET`.
     async fn look_up(
         &self,
         state: &ApiState,

@@ -74,6 +74,7 @@ impl DatabaseSession {
     /// Whether this node has seen DDL since it described the columns of `statement`.
     pub(crate) fn has_newer_definitions(&self, statement: &SessionStatement) -> bool {
         let described = statement.described_revision.load(Relaxed);
+        // `u64::MAX` means that no client keeps a description of the statement.
         described != u64::MAX && self.view().is_ok_and(|view| view.catalog_revision() > described)
     }
 
@@ -108,6 +109,8 @@ impl DatabaseSession {
             || self.leader.is_on_recent_leader();
         let view = self.view()?;
         let catalog_revision = view.catalog_revision();
+        // A description can be confirmed later if it is used only once, no other one is waiting for
+        // confirmation, and the local catalog is as new as the leader has last reported.
         let can_confirm_later = usage == DescriptionUse::Immediate
             && self.transaction.unconfirmed.is_none()
             && self.leader.find_catalog_revision().is_some_and(|it| it <= catalog_revision);

@@ -135,6 +135,7 @@ pub(super) fn recommend_steps(problem: Problem) -> Problem {
     }
 }
 
+/// Predicts whether the file will run as one transaction, without running it.
 pub(super) fn describe_atomicity(
     version: &str,
     plan: &MigrationPlan,
@@ -188,6 +189,7 @@ impl MigrationRunner<'_> {
                 }
                 Err(Problem::new(Code::Conflict, "an index was being built: retry the request"))
             }
+            // `RESTART IDENTITY` is safe only in one transaction, so do not fall back to steps.
             Err(problem) if plan.script.restarts_identity => Err(problem),
             Err(problem) if is_lock_conflict(&problem) => {
                 Ok(AtomicOutcome::Prevented(LOCK_CONFLICT.to_owned()))
@@ -199,6 +201,8 @@ impl MigrationRunner<'_> {
         }
     }
 
+    /// Runs the file's steps as one transaction, which also commits the ledger's `record` and an
+    /// audit entry. It needs feature level 10.
     async fn apply_transaction(
         &self,
         view: &Arc<StateView>,

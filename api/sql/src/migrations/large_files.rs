@@ -90,6 +90,8 @@ impl LargeFile {
         {
             let mut chunk = chunk.map_err(|_| body_interrupted())?;
             while !chunk.is_empty() {
+                // Store a complete line as a part only once more data follows it, so that the last
+                // line stays in `line` as the ledger entry.
                 if line.ends_with(b"\n") {
                     let part = std::mem::take(&mut line);
                     let append = move || parts.append(&part).map(|()| parts);
@@ -154,6 +156,7 @@ fn plan_parts(
         part.discard_rows();
         part.move_steps_to(&mut earlier_parts)?;
     }
+    // All steps are in `earlier_parts`, so the transaction needs none of its own.
     let mut transaction = PlannedTransaction::build(state, view, &[])?;
     transaction.plain_indexes = plain_indexes;
     transaction.earlier_parts = Arc::new(earlier_parts);
@@ -183,6 +186,7 @@ impl MigrationRunner<'_> {
                 let reason = "another run has started to commit its parts";
                 return Err(LargeFileFailure::NeedsParts(reason.to_owned()));
             }
+            // The file is already applied or in progress, so there is nothing to do.
             if is_started(&view, &progress.version, &progress.checksum)? {
                 return Ok(Vec::new());
             }
@@ -203,6 +207,8 @@ impl MigrationRunner<'_> {
         }
     }
 
+    /// Makes one attempt to plan all parts on `view`, and to commit them with the file's ledger
+    /// entry. Returns warnings.
     async fn commit_large_file(
         &self,
         view: Arc<StateView>,

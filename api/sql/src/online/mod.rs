@@ -109,6 +109,7 @@ impl CommittedChange {
     }
 }
 
+/// Builds the failure of a cancelled build. `undone` is the result of reverting its change.
 fn report_cancel(undone: Result<(), Problem>) -> BuildFailure {
     if let Err(failure) = undone {
         let detail = format!("the build could not be stopped: {}", failure.detail());
@@ -117,6 +118,8 @@ fn report_cancel(undone: Result<(), Problem>) -> BuildFailure {
     BuildFailure::Undone(sql_problem(sqlstate::QUERY_CANCELED, "the build was cancelled"))
 }
 
+/// Builds the failure of a build whose rows violate a constraint. `undone` is the result of
+/// reverting its change.
 fn report_violation(violation: Problem, undone: Result<(), Problem>) -> BuildFailure {
     let Err(failure) = undone else { return BuildFailure::Undone(violation) };
     let advice = format!(

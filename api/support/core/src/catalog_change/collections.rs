@@ -237,6 +237,8 @@ impl CollectionDefinition {
         if has_new_settings {
             changes.push(Change::ChangeSettings(settings));
         }
+        // Drop the indexes that were removed or changed, and the failed ones whose names are needed
+        // again. Then create the new and the changed ones.
         let gone =
             former.indexes.iter().filter(|old| !self.indexes.iter().any(|new| is_same(new, old)));
         let is_taken = |name: &&String| self.indexes.iter().any(|new| new.name == **name);

@@ -94,6 +94,8 @@ impl SimLockCall {
         Some(())
     }
 
+    /// Takes the lock on a connection, relies on it for `time`, and then commits. A frozen holder
+    /// does not notice that it has lost the lock, in which case its commit must fail.
     async fn hold(
         &self,
         world: &SimWorld,
@@ -132,6 +134,8 @@ impl SimLockCall {
         Some(())
     }
 
+    /// Records that the lock was granted, and reports a violation if the ledger has a conflicting
+    /// holder. `after_id` is the ID of the last holder that was added before the call began.
     fn record_grant(&self, world: &SimWorld, after_id: u64) {
         let mut checker = world.checker.lock();
         checker.coverage.advisory_grants += 1;

@@ -97,6 +97,8 @@ async fn check_parse(world: &SimWorld, handle: &Handle, mut replaced: watch::Rec
     let election = world.checker.lock().find_last_election();
     sleep(LOCAL_PARSE_TIME_MAX).await;
     let id = handle.node_id();
+    // The node is certainly deposed if another one had won the last election, and there has been no
+    // election since.
     let is_deposed = election.is_some_and(|(leader, _)| leader != id)
         && world.checker.lock().find_last_election() == election;
     if is_deposed && handle.open_connection(1).is_on_recent_leader() {

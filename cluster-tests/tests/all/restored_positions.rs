@@ -60,6 +60,7 @@ impl BackedUpNode {
         loop {
             let frame = timeout(SOON, socket.next()).await?.context("the socket closed")??;
             let message: Value = serde_json::from_str(frame.to_text()?)?;
+            // A message is the array `[join_ref, ref, topic, event, payload]`.
             ensure!(message[4]["status"] != "error", "{message}");
             let is_reload = message[4]["code"] == "compacted";
             if is_reload || message[2] == "phoenix" {
@@ -109,7 +110,7 @@ async fn realtime_tells_channels_to_reload() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offline_sync_compares_after_each_restore_of_a_backup() -> Result<()> {
+async fn offline_sync_requires_a_full_comparison_after_each_restore() -> Result<()> {
     let node = BackedUpNode::start().await?;
     for round in 1..=2 {
         write_note(&node.client).await?;

@@ -264,6 +264,7 @@ struct UpgradeProgress {
     passes: usize,
 }
 
+/// Polls the audit log until the upgrade of SQL definitions satisfies `is_reached`.
 async fn wait_for_upgrade_progress(
     cluster: &Cluster,
     is_reached: impl Fn(&UpgradeProgress) -> bool,
@@ -579,6 +580,8 @@ async fn check_sql_owns_its_policy(cluster: &Cluster) {
     assert_eq!(rows.body, json!([]));
 }
 
+/// Upgrades three nodes from `release` under write load, including one temporary downgrade. It then
+/// checks the stored data, the SQL definitions and the errors that clients have seen.
 async fn upgrade_from(release: &ReleasedBinary) {
     let released = &release.path;
     let current = binary().unwrap();

@@ -8,6 +8,7 @@ use super::{
 };
 
 impl HiddenModelState {
+    /// Starts a new revision, with the same stored and expected rows as the previous one.
     fn take_revision(&mut self) {
         self.stored.push(self.stored_rows());
         self.expected.extend_from_within(self.expected.len() - 1..);
@@ -26,6 +27,7 @@ impl HiddenModelState {
         self.cache[row] = self.stored[revision][row];
     }
 
+    /// Discards the transaction's memory. If the table is still marked, reverting starts.
     fn end_transaction(&mut self) {
         self.owner = OwnerMemory::default();
         self.rival = RivalStage::Ended;
@@ -116,6 +118,9 @@ impl HiddenModel {
         Some(())
     }
 
+    /// Moves a row from memory to the log as one hidden step, and records how to undo it. A row
+    /// that was already in memory at the savepoint cannot spill, because a rollback to the
+    /// savepoint would then lose that earlier change.
     fn spill_row(self, state: &mut HiddenModelState, row: usize) -> Option<()> {
         let is_older = state.owner.savepoint.is_some_and(|it| it.overlay[row].is_some());
         if is_older && !self.omits(Rule::OlderRowSpilled) {
@@ -168,6 +173,7 @@ impl HiddenModel {
         Some(())
     }
 
+    /// Undoes the latest hidden step, in the index and in every revision since that step.
     fn revert_write(self, state: &mut HiddenModelState) {
         let position = if self.omits(Rule::RevertedInOrder) { 0 } else { state.undo.len() - 1 };
         let StepUndo { revision, row, replaced } = state.undo.remove(position);
@@ -181,6 +187,8 @@ impl HiddenModel {
         }
     }
 
+    /// Stores the rows that are still in memory, makes all changes visible at a new revision, and
+    /// turns the mark into a range.
     fn commit(self, state: &mut HiddenModelState) -> Option<()> {
         let before = state.mark.take()?;
         state.take_revision();
@@ -201,6 +209,7 @@ impl HiddenModel {
         Some(())
     }
 
+    /// Models a new leader, which has lost the transaction and must revert its stored mark.
     fn recover(self, state: &mut HiddenModelState) {
         if self.omits(Rule::MarkNotStored) {
             state.mark = None;
@@ -211,6 +220,7 @@ impl HiddenModel {
         }
     }
 
+    /// Lets another command increment the shared row, at most once. It waits for an open mark.
     fn write_elsewhere(self, state: &mut HiddenModelState) -> Option<()> {
         let must_wait = state.mark.is_some() && !self.omits(Rule::MarkedTableWritten);
         if must_wait || state.has_other_write {
@@ -225,6 +235,8 @@ impl HiddenModel {
         Some(())
     }
 
+    /// Lets another table reference the parent row. It waits while the transaction has changed that
+    /// row, and is impossible once such a change has committed.
     fn insert_child(self, state: &mut HiddenModelState) -> Option<()> {
         let visible = state.stored[self.settle(state, state.revision())][PARENT_ROW];
         let has_spilled = state.stored_rows()[PARENT_ROW] != visible;
@@ -238,6 +250,7 @@ impl HiddenModel {
     }
 }
 
+/// Increments a row in the transaction's memory. A referenced parent row cannot be changed.
 fn write_row(state: &mut HiddenModelState, row: usize) -> Option<()> {
     if state.owner.writes == WRITES_MAX || (row == PARENT_ROW && state.has_child) {
         return None;

@@ -54,11 +54,13 @@ impl HiddenLog {
             .map_or(Ok(()), |id| Err(format!("collection {id} is still marked")))
     }
 
+    /// The rows that readers see at `revision`. `u64::MAX` gives the latest ones.
     pub(super) fn read_rows(&self, revision: u64) -> TableRows {
         let latest = self.commits.range(..=revision).next_back();
         latest.map(|(_, rows)| rows.clone()).unwrap_or_default()
     }
 
+    /// Replays one revision. A commit reveals the effects of all its hidden steps at this revision.
     fn add_revision(&mut self, effects: &proto::Effects) -> Result<(), String> {
         let mut revealed = Vec::new();
         for effect in &effects.effects {
@@ -87,6 +89,8 @@ impl HiddenLog {
         Ok(())
     }
 
+    /// Replays one hidden step. A revert undoes the latest step, or removes the mark if none is
+    /// left.
     fn add_step(&mut self, step: &proto::HiddenStep) -> Result<(), String> {
         let id = step.collection_id;
         let cleared = match &step.action {
@@ -135,6 +139,7 @@ impl HiddenLog {
             .collect()
     }
 
+    /// Applies `effect` to the visible rows at `revision`, if it writes one of the tables.
     fn write_row(&mut self, revision: u64, effect: &proto::Effect) -> Result<(), String> {
         let (collection, id, body) = match &effect.kind {
             Some(Kind::PutDoc(put)) => {

@@ -171,6 +171,7 @@ impl ObservedTableRead {
         compare(&found, &expected)
     }
 
+    /// The net changes that the feed must show after the read's revision, up to `last`.
     fn list_events(&self, log: &HiddenLog, last: u64) -> Vec<CounterEvent> {
         let mut events = Vec::new();
         let later = log.commits.range(self.revision + 1..);
@@ -215,6 +216,8 @@ fn compare<T: PartialEq + Debug>(found: &T, expected: &T) -> Result<(), String> 
     if found == expected { Ok(()) } else { Err(format!("found {found:?}, expected {expected:?}")) }
 }
 
+/// Checks that each write's response agrees with the log, that its commit has made exactly its
+/// changes, and that every commit belongs to a write.
 fn check_writes(log: &HiddenLog, writes: &[ObservedTableWrite]) -> Result<(), String> {
     let mut unexplained: BTreeSet<u64> = log.commits.keys().copied().collect();
     for write in writes {

@@ -114,6 +114,7 @@ impl SimClient {
             *self.world.isolation_request.lock() = Some(leader);
             sleep(POLL_INTERVAL).await;
         }
+        // Node IDs start at 1, so this is the node after the leader, wrapping around.
         let other_node = leader % self.world.plan.nodes + 1;
         let write = SimRequest::Write(Box::new(build_replacement(&names)), REPLACEMENT_TIMEOUT);
         pending.extend(self.world.send(other_node, write));

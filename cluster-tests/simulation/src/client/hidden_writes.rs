@@ -145,6 +145,8 @@ impl SimClient {
         changes
     }
 
+    /// Runs and records one random transaction. It may use a savepoint, and ends with a commit, a
+    /// rollback or a disconnect.
     async fn run_spilling_transaction(&mut self) {
         let token = self.allocate_token();
         let isolation = match self.rng.random_range(0..10) {

@@ -39,7 +39,7 @@ async fn expect_initial_grants(client: &Client, expected: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn new_objects_are_closed_until_they_are_granted() -> Result<()> {
+async fn api_clients_cannot_use_new_objects_without_a_grant() -> Result<()> {
     for rules in ["on", "off"] {
         let (cluster, owner) = start_empty_cluster().await?;
         let setting = format!("alter database postgres set aerodb.postgres_rules = {rules}");
@@ -98,7 +98,7 @@ async fn other_roles_can_call_new_functions_as_in_postgres() -> Result<()> {
 }
 
 #[tokio::test]
-async fn default_privileges_and_the_setting_open_new_objects() -> Result<()> {
+async fn default_privileges_or_the_setting_expose_new_objects() -> Result<()> {
     let (cluster, owner) = start_empty_cluster().await?;
     let defaults = "alter default privileges in schema public";
     let setting = "aerodb.expose_connection_objects";
@@ -139,7 +139,7 @@ async fn list_issues(cluster: &Cluster, kind: &str) -> Result<Vec<String>> {
 }
 
 #[tokio::test]
-async fn the_readiness_list_has_the_statements_that_close_open_objects() -> Result<()> {
+async fn readiness_advice_revokes_anonymous_access_to_exposed_objects() -> Result<()> {
     let (cluster, owner) = start_empty_cluster().await?;
     let objects = r#"create table "user" (id int primary key);
         create table secured (id int primary key);

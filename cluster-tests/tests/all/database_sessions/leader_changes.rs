@@ -83,7 +83,7 @@ async fn a_promotion_frees_locks_at_once_even_if_a_node_is_down() -> Result<()> 
 }
 
 #[tokio::test]
-async fn a_promotion_repeats_no_sequence_value() -> Result<()> {
+async fn a_leadership_transfer_repeats_no_sequence_value() -> Result<()> {
     let (cluster, login) = start_with_timeout(800).await?;
     let client = login.connect(cluster.node(3)).await?;
     let open = login.connect(cluster.node(3)).await?;
@@ -123,6 +123,7 @@ async fn copy_and_new_connections_wait_for_the_next_leader() -> Result<()> {
         login.connect(cluster.node(3)).await
     };
     let (_, newcomer) = tokio::try_join!(copy, fail_over)?;
+    // The trigger has raised the value by 2, once for each row, so `COPY` has committed only once.
     expect(&newcomer, "select value, (select count(*) from events) from test where id = 1", "12,2")
         .await
 }

@@ -57,6 +57,8 @@ struct UnfinishedProject {
 }
 
 impl UnfinishedProject {
+    /// Applies `SCHEMA` and `file` with the `release` binary, expects `file` to fail, and then
+    /// upgrades the node. `sql` is the file's content, and `flags` go to `migration up`.
     async fn start(release: &Path, file: &str, sql: &str, flags: &[&str]) -> Result<Self> {
         let cluster = Cluster::start_binary(release, 1, Options::unproxied()).await?;
         wait_for_level_above(&cluster, FEATURE_LEVEL_OF_0_2_0).await;

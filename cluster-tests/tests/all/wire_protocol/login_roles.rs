@@ -102,7 +102,7 @@ async fn a_login_role_owns_what_it_creates() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_login_role_reaches_neither_the_services_nor_another_role() -> Result<()> {
+async fn a_login_role_cannot_access_service_data_or_other_roles_objects() -> Result<()> {
     let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
     postgres.batch_execute("create table notes (id int primary key)").await?;
     shop.batch_execute("create domain price as int; revoke usage on type price from public")
@@ -301,7 +301,7 @@ async fn a_role_is_dropped_after_its_objects_are_reassigned_or_dropped() -> Resu
 }
 
 #[tokio::test]
-async fn a_block_defines_objects_in_the_schema_of_its_role() -> Result<()> {
+async fn a_do_block_creates_objects_in_the_schema_of_its_login_role() -> Result<()> {
     let SharedCluster { cluster: _cluster, wiki, .. } = start_applications(1).await?;
     for _ in 0..2 {
         wiki.batch_execute(

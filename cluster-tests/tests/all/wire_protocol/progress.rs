@@ -42,7 +42,7 @@ async fn run_cli(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
 }
 
 #[tokio::test]
-async fn only_owners_see_the_rows_that_a_connection_receives_and_writes() -> Result<()> {
+async fn only_owners_see_the_row_counters_of_a_connection() -> Result<()> {
     let (cluster, login) = start_at_level_11().await?;
     let holder = login.connect(cluster.node(1)).await?;
     let loader = login.connect(cluster.node(2)).await?;

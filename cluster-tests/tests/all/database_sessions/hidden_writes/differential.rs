@@ -66,6 +66,7 @@ impl ComparedConnections {
         Ok(Self { spilling: spilling.connect().await?, reference: reference.connect().await? })
     }
 
+    /// Runs `script` on both nodes, and returns its outcome. Fails if the outcomes differ.
     async fn compare(&self, script: &str) -> Result<ScriptOutcome> {
         let ((actual, actual_message), (expected, expected_message)) = tokio::try_join!(
             run_script(&self.spilling, script),
@@ -77,6 +78,7 @@ impl ComparedConnections {
         );
         // An invalid script would fail on both nodes, and test nothing.
         if let Err(sqlstate) = &expected {
+            // Class 42 has the syntax and access errors, and class XX the internal errors.
             let class = &sqlstate.code()[..2];
             ensure!(!["42", "XX"].contains(&class), "both nodes failed: {expected_message}");
         }
@@ -99,17 +101,20 @@ struct RandomTransactions {
 }
 
 impl RandomTransactions {
+    /// Runs and compares `script` on the owner's connections. It may fail on both nodes.
     async fn send(&mut self, script: &str) -> Result<ScriptOutcome> {
         self.scripts.push(format!("{script};"));
         self.owner.compare(script).await
     }
 
+    /// Like `send`, but the script must succeed.
     async fn require(&mut self, script: &str) -> Result<()> {
         let outcome = self.send(script).await?;
         ensure!(outcome.is_ok(), "both nodes failed: {outcome:?}");
         Ok(())
     }
 
+    /// Picks a random statement from `statements.sql`, and fills in its placeholders.
     fn draw_change(&mut self) -> String {
         let templates: Vec<_> = include_str!("statements.sql").split("\n\n").skip(1).collect();
         self.fresh_key *= 3;
@@ -119,6 +124,7 @@ impl RandomTransactions {
             .replace(":fresh", &self.fresh_key.to_string())
     }
 
+    /// Runs one random transaction at each isolation level.
     async fn run(&mut self) -> Result<()> {
         for level in LEVELS {
             self.require(&format!("begin isolation level {level}")).await?;

@@ -31,6 +31,8 @@ pub(super) async fn read_digest(fixture: &SpillFixture) -> Result<String> {
     report["digest"].as_str().map(str::to_owned).context("no digest")
 }
 
+/// Checks that no reader sees the transaction's changes, that its keys can be written again, and
+/// that the change feed has no event after the revision `since`.
 async fn check_reverted(fixture: &SpillFixture, since: u64) -> Result<()> {
     let client = fixture.connect().await?;
     expect(&client, TOTALS, TOTALS_BEFORE).await?;

@@ -67,6 +67,7 @@ impl NodeSelector {
         }
         match self.find_other(index).boxed().await {
             Some((other, NodeHealth::Ready)) => other,
+            // No node is ready. Switch only if the preferred one has not responded at all.
             Some((other, _)) if health != NodeHealth::NotReady => other,
             _ => index,
         }

@@ -74,6 +74,7 @@ pub(crate) async fn make_voter(
 }
 
 impl RoleChange {
+    /// Repeats the request until the change is complete, an error ends it, or the timeout passes.
     async fn run(self, command: RoleChangeCommand, output: CommandOutput) -> anyhow::Result<()> {
         let RoleChangeCommand { id, timeout, connect } = command;
         let client = connect.client()?;

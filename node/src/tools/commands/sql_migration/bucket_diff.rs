@@ -21,6 +21,8 @@ pub(super) struct BucketDiff {
     pub(super) warnings: Vec<String>,
 }
 
+/// Returns the SQL that turns the buckets of the project's migrations into those of the cluster. If
+/// they cannot be compared, the result has only a warning.
 pub(super) async fn compare_buckets(
     session: &MigrationSession<'_>,
     project: &MigrationProject,

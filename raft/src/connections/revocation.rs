@@ -54,6 +54,8 @@ async fn confirm_revocation(node: &RaftNode, message: Message) -> Option<()> {
     Some(())
 }
 
+/// Revokes the locks of earlier leaders at the start of each *epoch*, a period in which this node
+/// is the leader.
 async fn revoke_in_each_epoch(node: Arc<RaftNode>) {
     let mut epochs = node.consensus.proposer.host().current.subscribe();
     epochs.mark_changed();
@@ -88,6 +90,7 @@ async fn collect_confirmations(node: &RaftNode, term: u64) {
     let mut confirmed = BTreeSet::new();
     while let Some((id, response)) = responses.next().await {
         confirmed.insert(id);
+        // This is the previous leader's list of the nodes that had leases. Only those must confirm.
         if let Some(holders) = response.holders {
             required = holders.node_ids.into_iter().collect();
         }

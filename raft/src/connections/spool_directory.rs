@@ -87,6 +87,7 @@ impl SpoolDirectory {
         self.check_remainder(bytes, reserved * QUERY_RESERVE_FACTOR)
     }
 
+    /// Fails if writing `bytes` more would leave less than `reserved` bytes free.
     fn check_remainder(&self, bytes: usize, reserved: u64) -> SqlResult<()> {
         if self.machine.disk_free_bytes(&self.path).saturating_sub(bytes as u64) < reserved {
             return Err(report_io_error(io::ErrorKind::StorageFull.into()));
@@ -106,6 +107,7 @@ impl SpoolFile for UnlinkedFile {
     fn write(&self, offset: u64, bytes: &[u8]) -> SqlResult<()> {
         self.directory.check_space(bytes.len())?;
         self.file.write_all_at(bytes, offset).map_err(report_io_error)?;
+        // Flush if this write has reached the next multiple of the interval.
         if offset % FLUSH_INTERVAL_BYTES + bytes.len() as u64 >= FLUSH_INTERVAL_BYTES {
             self.file.sync_data().map_err(report_io_error)?;
         }

@@ -80,6 +80,8 @@ impl Handle {
         Err(if may_take_effect { unknown } else { error })
     }
 
+    /// Asks the leader once to remove a member. It returns `NoLeader` only if nothing has changed,
+    /// and `OutcomeUnknown` if the removal may have been recorded.
     async fn request_removal(&self, node_id: u64) -> Result<(), MembershipError> {
         if self.node.consensus.is_leader() {
             return self.node.remove_as_leader(node_id).await;

@@ -108,6 +108,8 @@ impl<Request: Clone, Response> CallStreams<Request, Response> {
         self.call_on_new_stream(peer, request).await
     }
 
+    /// Opens a stream for `request`, and keeps it for later calls. Falls back to a unary call if
+    /// the peer does not support streams.
     async fn call_on_new_stream(&self, peer: PeerLocation, request: Request) -> Option<Response> {
         let client = self.peers.client_at(peer.id, &peer.addr, Lane::Control);
         let (requests, queued) = mpsc::unbounded_channel();
@@ -126,6 +128,7 @@ impl<Request: Clone, Response> CallStreams<Request, Response> {
         Some(response)
     }
 
+    /// Makes a unary call, and records that `peer` gets unary calls until the time `until`.
     async fn call_unary(
         &self,
         peer: PeerLocation,

@@ -35,6 +35,8 @@ impl StartingNode {
         let storage = &self.storage;
         let marker = loss_marker::read(&*storage.log_db).map_err(|e| storage.data_error(e))?;
         let applied = storage.engine.membership().map_err(|e| storage.data_error(e))?;
+        // No check is needed if a loss marker says that the node has its vote, or if other voters
+        // are known. The applied membership is checked first, and then the newest one in the log.
         if marker.is_some_and(|marker| marker.has_vote) || self.lists_other_voters(&applied) {
             return Ok(());
         }
@@ -44,6 +46,8 @@ impl StartingNode {
         }
         let Some(change) = self.find_missed_change(&own, learned).await? else { return Ok(()) };
         let last = storage.log.last_log_id().as_ref().map(convert::log_id_proto);
+        // If this log has a later term than the missed change or reaches its index, the node has
+        // written entries on its own that the cluster does not have.
         if last.is_some_and(|last| last.term > change.term || last.index >= change.index) {
             return Err(StartError::Refused(DIVERGED.to_owned()));
         }
@@ -52,6 +56,7 @@ impl StartingNode {
         loss_marker::write(&*storage.log_db, marker).map_err(|e| storage.data_error(e))
     }
 
+    /// Whether `stored` has a set of voters that is not just this node.
     pub(super) fn lists_other_voters(&self, stored: &proto::StoredMembership) -> bool {
         let mut configs = stored.membership.iter().flat_map(|members| &members.configs);
         configs.any(|voters| voters.ids != [self.options.node_id])
@@ -74,6 +79,7 @@ impl StartingNode {
             let mut has_member_responded = false;
             for (addr, status) in contacts.iter().zip(join_all(probes).await) {
                 match status {
+                    // Ignore a node of another cluster.
                     Some(status) if *status.cluster_id != *self.identity.cluster_id() => {}
                     // The address leads back to this node.
                     Some(status) if status.node_id == self.options.node_id => {}

@@ -98,6 +98,7 @@ impl HostedConnection {
         let supported_term = 0;
         let prepared = self.prepare_commit(&preparation, supported_term, &interrupt).await;
         self.idle_since = Instant::now();
+        // `ticket` is set only if there are writes, and the caller must then submit the command.
         if self.ticket.is_some() { None } else { prepared.ok() }
     }
 

@@ -20,6 +20,7 @@ impl Epoch<'_> {
     /// construction must be submitted first.
     pub(super) fn decide(&mut self, task: PendingCommand) -> Result<Option<PendingCommand>, Error> {
         let attempt_id = task.attempt_id;
+        // The command was sent to the leader of another term, so its sender must send it again.
         if task.term != self.decider.term() {
             task.reply.send(ProposeResult::NotTaken { overloaded: false });
             return Ok(None);
@@ -30,6 +31,7 @@ impl Epoch<'_> {
             self.acknowledged.extend(
                 task.acknowledged.iter().map(|range| (ack_seq, attempt_id.session, *range)),
             );
+            // `seen` has the highest attempt number of each command. Reject an older attempt.
             let seen = self.seen.entry((attempt_id.session, attempt_id.number)).or_insert(0);
             if attempt_id.attempt < *seen {
                 task.reply.send(ProposeResult::Stale);
@@ -37,6 +39,7 @@ impl Epoch<'_> {
             }
             *seen = attempt_id.attempt;
         }
+        // If an earlier attempt is still queued, this one takes its place in that queue.
         let Some(task) = self.callers.replace_attempt(task) else { return Ok(None) };
         let Some(task) = self.lock_waiters.replace_attempt(task) else { return Ok(None) };
         if let Some(ticket) = find_commit_ticket(&task.command) {

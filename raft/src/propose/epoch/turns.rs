@@ -110,6 +110,8 @@ impl Epoch<'_> {
                 held.runs.kind = kind;
                 self.callers.defer(held);
             }
+            // This is not a failure. The run has succeeded, but its rows must first be written to
+            // the log in several entries (hidden steps), for which the command now waits.
             Err(CommandDeferral::Stepping { effect_bytes }) => {
                 self.callers.wait_for_steps(held, effect_bytes, self.decider.locks().clone());
             }

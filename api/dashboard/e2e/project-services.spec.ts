@@ -6,7 +6,6 @@ import { api, ask, cluster, expect, test } from './user';
 test('storage policies are edited as SQL', async ({ signedIn: page }) => {
   await runSql("create policy readers on storage.objects for select using (bucket_id = 'none')");
   await open(page, '/files?tab=policies');
-  await expect(page.getByRole('banner')).toContainText('Production');
   await expect(page.getByRole('row', { name: /^readers/ })).toContainText("bucket_id = 'none'");
   const name = 'Users manage their folder in pictures';
   await click(page, 'New policy');

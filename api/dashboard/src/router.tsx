@@ -42,6 +42,7 @@ const root = createRootRoute({
 const home = createRoute({
   getParentRoute: () => root,
   path: '/',
+  validateSearch: texts('show'),
   component: lazyRouteComponent(() => import('./home/HomePage'), 'HomePage'),
 });
 

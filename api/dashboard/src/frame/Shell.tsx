@@ -27,7 +27,8 @@ import { cluster } from '../api/queries';
 import { useIsAdmin, useOwner, useSignInState } from '../api/session';
 import { problems } from '../cluster/problems';
 import { AccountMenu } from './AccountMenu';
-import { DeploymentBadge, useDeployment } from './DeploymentBadge';
+import { DeploymentBadge } from './DeploymentBadge';
+import { useDeployment } from './deployment';
 import { FactorStep } from './LazyFactorStep';
 import { useLink } from './link';
 import { Mark } from './Mark';
@@ -154,7 +155,7 @@ const COLORS: Record<string, string> = {
 function ClusterName() {
   const [look, setLook] = useLook();
   const [name, setName] = useState<string | null>(null);
-  const deployment = useDeployment();
+  const { deployment } = useDeployment();
   const project = deployment?.kind === 'local' ? deployment.project : '';
   const shown = (
     <Text fw={600} className="cut" maw={220} title={look.name || project || undefined}>

@@ -3,6 +3,7 @@ import { useQueries, useQuery } from '@tanstack/react-query';
 import { lazy, Suspense } from 'react';
 import { useAccess } from '../api/account';
 import { collections, stats } from '../api/queries';
+import { useDeployment } from '../frame/deployment';
 import { useCollections } from '../frame/navigation';
 import { Problems } from '../frame/Problems';
 import { PeriodPicker } from '../telemetry/PeriodPicker';
@@ -12,9 +13,10 @@ import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { ActiveAlerts } from './ActiveAlerts';
 import { Load } from './Load';
+import { LocalStatus } from './LocalStatus';
 import { NewestFailures } from './NewestFailures';
 import { NewOperators } from './NewOperators';
-import { ProtectionList } from './ProtectionList';
+import { ProtectionList, useReadiness } from './ProtectionList';
 import { useTour } from './useTour';
 
 // Most clusters are past it.
@@ -28,6 +30,9 @@ export function HomePage() {
   const manages = useAccess('collections') !== 'none';
   const isEmpty = manages && data?.length === 0;
   const [hasTour, showTour] = useTour(isEmpty);
+  const { deployment, isLoading } = useDeployment();
+  const isLocal = deployment?.kind === 'local';
+  const readiness = useReadiness();
   return (
     <Stack maw={1200}>
       <PageHeader title="Overview">
@@ -43,12 +48,18 @@ export function HomePage() {
       <Problems />
       <ActiveAlerts />
       <NewOperators />
+      {isLocal && (
+        <LocalStatus
+          readiness={readiness}
+          onOpenTour={manages && !hasTour ? () => showTour(true) : undefined}
+        />
+      )}
       {manages && hasTour && (
         <Suspense>
           <Tour onHide={() => showTour(false)} />
         </Suspense>
       )}
-      <ProtectionList />
+      {!isLocal && !isLoading && <ProtectionList entries={readiness} />}
       {!isEmpty && (
         <>
           <Load />

@@ -3,6 +3,7 @@ import { useLocalStorage } from '@mantine/hooks';
 import { useQuery } from '@tanstack/react-query';
 import { useAccess, useAccount } from '../api/account';
 import { read, url } from '../api/request';
+import { useDeployment } from '../frame/deployment';
 import { time } from '../ui/format';
 import { PageLink } from '../ui/PageLink';
 import { CallerName } from '../users/CallerName';
@@ -11,6 +12,8 @@ import { CallerName } from '../users/CallerName';
 const SHOWN_MS = 7 * 86_400_000;
 const GRANTS_MAX = 10;
 const ACTION = 'operator_granted';
+/** The admin that a local cluster creates for itself when it first starts. */
+const FIRST_ADMIN = 'admin@localhost';
 
 interface Grant {
   id: string;
@@ -23,6 +26,7 @@ interface Grant {
 /** Users who recently got an operator role. Apps can grant `admin` by mistake. */
 export function NewOperators() {
   const account = useAccount();
+  const { deployment, isLoading } = useDeployment();
   const [dismissedUntil, dismiss] = useLocalStorage({
     key: 'aerodb.operators-seen',
     defaultValue: '',
@@ -36,11 +40,13 @@ export function NewOperators() {
     },
     enabled: useAccess('admins') !== 'none',
   });
+  const isExpected = ({ target, detail }: Grant) =>
+    target === account?.id || (deployment?.kind === 'local' && detail.email === FIRST_ADMIN);
   const grants = (data?.items ?? []).filter(
-    (grant) => grant.time > dismissedUntil && grant.target !== account?.id,
+    (grant) => grant.time > dismissedUntil && !isExpected(grant),
   );
   const [newest] = grants;
-  if (!newest) return null;
+  if (!newest || isLoading) return null;
   return (
     <Alert
       color="yellow"

@@ -6,7 +6,7 @@ import { useField, useOperation } from '../api/description';
 import { settings } from '../sign-in/settings';
 import { PageLink } from '../ui/PageLink';
 import { admins } from '../users/users';
-import { unprotected } from './unprotected';
+import { type ReadinessEntry, unprotected } from './unprotected';
 
 /** Changes made here are seen at once, those made elsewhere after this time. */
 const PAUSE_MS = 300_000;
@@ -15,8 +15,8 @@ const PAUSE_MS = 300_000;
 const formatCode = (text: string) =>
   text.split('`').map((part, index) => (index % 2 ? <code key={part}>{part}</code> : part));
 
-/** What the cluster still lacks for production. Hidden if nothing is missing. */
-export function ProtectionList() {
+/** What the cluster still lacks for production. */
+export function useReadiness(): ReadinessEntry[] {
   const self = useAccount()?.id;
   const readsUsers = useAccess('users') !== 'none';
   const readsSettings = useAccess('settings') !== 'none';
@@ -24,20 +24,24 @@ export function ProtectionList() {
   const listsAdmins = useField('Attributes', 'operator_role');
   const hasAdvisors = useOperation('get', '/admin/advisors');
   const rarely = { staleTime: PAUSE_MS, refetchInterval: PAUSE_MS };
-  const found = unprotected({
+  return unprotected({
     self,
     admins: useQuery({ ...admins, ...rarely, enabled: readsUsers && listsAdmins }).data,
     settings: useQuery({ ...settings, ...rarely, enabled: readsSettings }).data,
     report: useQuery({ ...advisors, refetchInterval: PAUSE_MS, enabled: hasAdvisors }).data,
   });
-  if (found.length === 0) return null;
+}
+
+/** The readiness list. Hidden if nothing is missing. */
+export function ProtectionList({ entries }: { entries: ReadinessEntry[] }) {
+  if (entries.length === 0) return null;
   return (
     <Stack className="card" p="sm" gap="xs" component="section" aria-labelledby="unprotected">
       <Title order={2} id="unprotected">
         Production readiness
       </Title>
       <Stack component="ul" gap="xs" m={0} p={0}>
-        {found.map(({ title, text, action, link }) => (
+        {entries.map(({ title, text, action, link }) => (
           <Group
             key={title}
             component="li"

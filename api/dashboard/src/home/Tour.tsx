@@ -1,35 +1,22 @@
 import { Accordion, Button, Group, Stack, Text, ThemeIcon, Title } from '@mantine/core';
 import { IconCheck } from '@tabler/icons-react';
-import { useQuery } from '@tanstack/react-query';
 import type { ReactNode } from 'react';
-import { useAccess } from '../api/account';
-import { collections } from '../api/queries';
-import { keys } from '../keys/keys';
-import { admins, users } from '../users/users';
 import { FirstCollection } from './FirstCollection';
 import { InviteColleague } from './InviteColleague';
 import { LetUsersIn } from './LetUsersIn';
-import { doneSteps, STEPS, type StepName } from './progress';
+import { STEP_TITLES, STEPS, type StepName, useDoneSteps } from './progress';
 import { StarterApp } from './StarterApp';
 
-const TITLES: Record<StepName, [string, ReactNode]> = {
-  collection: ['Create a collection, or import a file', <FirstCollection key="collection" />],
-  users: ['Set up authentication', <LetUsersIn key="users" />],
-  app: ['Build an app', <StarterApp key="app" />],
-  colleague: ['Invite a colleague', <InviteColleague key="colleague" />],
+const CONTENTS: Record<StepName, ReactNode> = {
+  collection: <FirstCollection />,
+  users: <LetUsersIn />,
+  app: <StarterApp />,
+  colleague: <InviteColleague />,
 };
 
 /** The first steps with a new cluster. Those that are done are ticked. */
 export default function Tour({ onHide }: { onHide: () => void }) {
-  const readsUsers = useAccess('users') !== 'none';
-  const readsKeys = useAccess('settings') !== 'none';
-  const found = {
-    collections: useQuery(collections).data,
-    users: useQuery({ ...users('', 1), enabled: readsUsers }).data?.users,
-    admins: useQuery({ ...admins, enabled: readsUsers }).data,
-    keys: useQuery({ ...keys, enabled: readsKeys }).data,
-  };
-  const done = doneSteps(found);
+  const done = useDoneSteps();
   return (
     <Stack className="card" p="md" gap="xs" component="section" aria-labelledby="tour">
       <Group justify="space-between" wrap="nowrap">
@@ -38,17 +25,16 @@ export default function Tour({ onHide }: { onHide: () => void }) {
         </Title>
         <Group gap="sm" wrap="nowrap">
           <Text size="sm" c="dimmed">
-            {done.length} of {STEPS.length} done
+            {done?.length ?? 0} of {STEPS.length} done
           </Text>
           <Button size="compact-xs" variant="default" onClick={onHide}>
             Hide
           </Button>
         </Group>
       </Group>
-      {found.collections && (
+      {done && (
         <Accordion defaultValue={STEPS.find((name) => !done.includes(name)) ?? null} order={3}>
           {STEPS.map((name) => {
-            const [title, content] = TITLES[name];
             const isDone = done.includes(name);
             return (
               <Accordion.Item key={name} value={name}>
@@ -66,10 +52,10 @@ export default function Tour({ onHide }: { onHide: () => void }) {
                   }
                 >
                   <Text size="sm" fw={500}>
-                    {title}
+                    {STEP_TITLES[name]}
                   </Text>
                 </Accordion.Control>
-                <Accordion.Panel>{content}</Accordion.Panel>
+                <Accordion.Panel>{CONTENTS[name]}</Accordion.Panel>
               </Accordion.Item>
             );
           })}

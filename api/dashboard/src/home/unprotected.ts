@@ -36,6 +36,8 @@ const PAGES = {
   development_build: NODES,
 } satisfies Record<Schemas['ReadinessKind'], unknown>;
 
+export type ReadinessEntry = ReturnType<typeof unprotected>[number];
+
 export function unprotected(facts: Facts) {
   // An older node has no list, and a newer one can report other kinds.
   const issues = (facts.report?.readiness ?? []).map(({ kind, title, detail }) => ({

@@ -1,4 +1,5 @@
 /** The mail server in fields, and as the URL in which the cluster stores it. */
+import { isLoopback } from '../api/loopback';
 import { type Schemas, write } from '../api/request';
 
 export type Encryption = 'tls' | 'starttls' | 'none';
@@ -18,8 +19,6 @@ export interface MailServer {
 const KEEP = 'keep:';
 /** What the mail server uses where no port is named. */
 export const PORTS: Record<Encryption, string> = { tls: '465', starttls: '587', none: '25' };
-
-const isLoopback = (host: string) => /^(localhost|127\.[\d.]+|\[::1\])$/i.test(host);
 
 function encryptionOf(url: URL): Encryption {
   if (url.protocol === 'smtps:') return 'tls';

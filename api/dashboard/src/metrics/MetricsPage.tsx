@@ -1,10 +1,11 @@
-import { Button, Group, Select, Stack } from '@mantine/core';
+import { Button, Group, Select, SimpleGrid, Stack, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { useState } from 'react';
 import { cluster } from '../api/queries';
-import { MetricChart, type MetricLine } from '../telemetry/MetricChart';
-import { APP_ROUTES, type Labels, type MetricQuestion } from '../telemetry/metrics';
+import { CHARTS } from '../telemetry/charts';
+import { type ChartDefinition, MetricChart } from '../telemetry/MetricChart';
+import type { Labels } from '../telemetry/metrics';
 import { PeriodPicker } from '../telemetry/PeriodPicker';
 import { Failure } from '../ui/Failure';
 import { FilterInput } from '../ui/FilterInput';
@@ -12,73 +13,64 @@ import { PageHeader } from '../ui/PageHeader';
 import { type MetricName, metricNames, unitOf } from './names';
 
 const route = getRouteApi('/metrics');
-const node = ({ node: id }: Labels) => `node ${id}`;
-const byNode = (question: MetricQuestion): MetricLine[] => [
-  { question: { ...question, by: ['node'] }, name: node },
-];
-const GB = 1e-9;
 
-/** What each node does, and charts of any metric. */
+/** The built-in charts by topic, and a chart of any metric. */
 export function MetricsPage() {
   const { data: topology } = useQuery(cluster);
+  const hasReplicas = (topology?.nodes.length ?? 0) > 1;
   return (
     <Stack maw={1200}>
-      <PageHeader
-        title="Metrics"
-        description="Load, memory, disk usage and replication lag of each node."
-      >
+      <PageHeader title="Metrics" description="The load and health of all nodes.">
         <PeriodPicker />
       </PageHeader>
       <OwnChart />
-      <MetricChart
-        title="Requests"
-        unit="/s"
-        lines={byNode({
-          metric: 'aerodb_http_request_duration_seconds_count',
-          function: 'rate',
-          labels: APP_ROUTES,
-        })}
+      <Section
+        title="HTTP API"
+        description="Requests to the data, auth, storage, function and realtime APIs"
+        charts={[CHARTS.requestsByNode, CHARTS.requestLatency, CHARTS.requestErrors]}
       />
-      <MetricChart
-        title="CPU"
-        unit="%"
-        scale={100}
-        lines={byNode({ metric: 'aerodb_processor_seconds_total', function: 'rate' })}
+      <Section
+        title="SQL"
+        description="Statements on PostgreSQL connections"
+        charts={[CHARTS.statements, CHARTS.statementLatency, CHARTS.statementErrors]}
       />
-      <MetricChart
-        title="Memory"
-        unit="GB"
-        scale={GB}
-        lines={byNode({ metric: 'process_resident_memory_bytes' })}
+      <Section
+        title="Locks"
+        description="Transactions on the leader, and the work that waits for their locks"
+        charts={[CHARTS.openTransactions, CHARTS.lockWaiters, CHARTS.lockWaitTime]}
       />
-      <MetricChart
-        title="Free disk space"
-        unit="GB"
-        scale={GB}
-        lines={byNode({ metric: 'aerodb_disk_free_bytes' })}
+      <Section
+        title="Replication"
+        description="How quickly writes reach the disk of each node"
+        charts={[
+          ...(hasReplicas ? [CHARTS.replicationLag, CHARTS.entriesBehind] : []),
+          CHARTS.diskSync,
+        ]}
       />
-      <MetricChart
-        title="p99 disk sync latency"
-        unit="ms"
-        scale={1000}
-        lines={byNode({ metric: 'aerodb_log_fsync_duration_seconds', function: 'quantile' })}
+      <Section
+        title="Resources"
+        description="What each node uses"
+        charts={[CHARTS.cpu, CHARTS.memory, CHARTS.freeDisk]}
       />
-      {(topology?.nodes.length ?? 0) > 1 && (
-        <MetricChart
-          title="Replication lag"
-          unit="s"
-          lines={[
-            {
-              question: {
-                metric: 'aerodb_replication_lag_seconds',
-                by: ['peer'],
-                combine: 'max',
-              },
-              name: ({ peer }) => `node ${peer}`,
-            },
-          ]}
-        />
-      )}
+    </Stack>
+  );
+}
+
+function Section(props: { title: string; description: string; charts: ChartDefinition[] }) {
+  const { title, description, charts } = props;
+  return (
+    <Stack gap="xs" component="section" aria-label={title}>
+      <Group gap="sm" align="baseline" style={{ rowGap: 0 }}>
+        <Title order={2}>{title}</Title>
+        <Text size="sm" c="dimmed">
+          {description}
+        </Text>
+      </Group>
+      <SimpleGrid cols={{ base: 1, sm: 2, lg: 3 }} spacing="sm">
+        {charts.map((chart) => (
+          <MetricChart key={chart.title} {...chart} headingOrder={3} />
+        ))}
+      </SimpleGrid>
     </Stack>
   );
 }

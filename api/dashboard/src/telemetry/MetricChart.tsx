@@ -25,15 +25,23 @@ export interface MetricLine {
 const isNotCountedYet = (error: Error) =>
   error instanceof ApiError && error.mistakes.some(({ path }) => path === 'metric');
 
-/** Metrics of all nodes over the chosen time. */
-export function MetricChart(props: {
+const hasValues = ({ values }: MetricAnswer['series'][number]) =>
+  values.some((value) => value != null);
+
+export interface ChartDefinition {
   title: string;
   lines: MetricLine[];
   unit: string;
   /** By what the values are multiplied to have this unit. */
   scale?: number;
-}) {
-  const { title, lines, unit, scale = 1 } = props;
+  /** Shown in place of a chart that has no values. */
+  emptyText?: string;
+}
+
+/** Metrics of all nodes over the chosen time. */
+export function MetricChart(props: ChartDefinition & { headingOrder?: 2 | 3 }) {
+  const { title, lines, unit, scale = 1, headingOrder = 2 } = props;
+  const { emptyText = 'No data for this period.' } = props;
   const [period] = usePeriod();
   const answers = useQueries({ queries: lines.map(({ question }) => metric(question, period)) });
   const { data: marks } = useQuery(leaderChanges(period));
@@ -49,12 +57,14 @@ export function MetricChart(props: {
       values: values.map((value) => (value == null ? null : value * scale)),
     })),
   );
-  const longest = shown.find((data) => data && data.series.length > 0);
+  const longest = shown.find((data) => data?.series.some(hasValues));
   const silent = [...new Set(shown.flatMap((data) => data?.unanswered ?? []))];
   return (
     <Stack className="card" p="sm" gap="xs" component="section" aria-label={title}>
       <Group justify="space-between">
-        <Title order={2}>{title}</Title>
+        <Title order={headingOrder} size={headingOrder === 2 ? 'h2' : 'h6'}>
+          {title}
+        </Title>
         {silent.length > 0 && (
           <Text size="xs" className="warning">
             excludes node {silent.join(', ')}, which is not responding
@@ -65,8 +75,8 @@ export function MetricChart(props: {
       {longest ? (
         <Chart times={times(longest)} series={series} marks={marks} unit={unit} label={title} />
       ) : failed ? null : (
-        <Text size="sm" c="dimmed">
-          {answers.some(({ isPending }) => isPending) ? 'Loading …' : 'No data for this period.'}
+        <Text size="sm" c="dimmed" ta="center" my="auto" py="lg">
+          {answers.some(({ isPending }) => isPending) ? 'Loading …' : emptyText}
         </Text>
       )}
     </Stack>

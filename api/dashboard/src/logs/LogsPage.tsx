@@ -1,34 +1,24 @@
-import { Button, Group, Loader, Select, Stack, Text } from '@mantine/core';
+import { Button, Group, Loader, Select, Stack } from '@mantine/core';
 import { useInfiniteQuery, useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { cluster } from '../api/queries';
 import { PeriodPicker } from '../telemetry/PeriodPicker';
 import { usePeriod } from '../telemetry/period';
-import { type LogRecord, records } from '../telemetry/records';
+import { records } from '../telemetry/records';
 import { SearchedTo } from '../telemetry/SearchedTo';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { FilterInput } from '../ui/FilterInput';
 import { PageHeader } from '../ui/PageHeader';
-import { PageLink } from '../ui/PageLink';
+import { describeSource, SOURCE_NAMES } from './entries';
+import { LogHistogram } from './LogHistogram';
 import { LogLevel } from './LogLevel';
+import { LogLine } from './LogLine';
+import { LEVELS } from './levels';
 
 const route = getRouteApi('/logs');
-const LEVELS = ['debug', 'info', 'warn', 'error'];
-const NAMES = [
-  'request',
-  'function',
-  'node_started',
-  'node_stopped',
-  'leader_elected',
-  'leader_promoted',
-  'members_changing',
-  'snapshot_built',
-  'snapshot_installed',
-  'aerodb_raft',
-  'aerodb_api',
-];
-const CLASSES: Record<string, string> = { warn: 'warning', error: 'failure' };
+/** The histogram counts the loaded entries, so a page is larger than the API's default. */
+const PAGE_ENTRIES = 500;
 
 /** What all nodes and functions say, the newest first. New records appear by themselves. */
 export function LogsPage() {
@@ -37,9 +27,11 @@ export function LogsPage() {
   const [period] = usePeriod();
   const { data: topology } = useQuery(cluster);
   const { data, error, hasNextPage, fetchNextPage, isFetchingNextPage } = useInfiniteQuery(
-    records({ level, name, node, text }, period),
+    records({ level, name, node, text, limit: PAGE_ENTRIES }, period),
   );
   const found = data?.pages.flatMap((page) => page.items) ?? [];
+  // The URL can name any other source.
+  const sources = name && !SOURCE_NAMES.includes(name) ? [name, ...SOURCE_NAMES] : SOURCE_NAMES;
   const set = (condition: string) => (value: string | null) =>
     void navigate({
       search: (before) => ({ ...before, [condition]: value || undefined }),
@@ -63,12 +55,21 @@ export function LogsPage() {
           w={110}
           label="Level"
           placeholder="all"
-          data={LEVELS}
+          data={LEVELS.map(({ level: value, label }) => ({ value, label }))}
           value={level ?? null}
           onChange={set('level')}
           clearable
         />
-        <FilterInput label="Name" value={name} data={NAMES} onChange={set('name')} />
+        <Select
+          size="xs"
+          w={180}
+          label="Source"
+          placeholder="all"
+          data={sources.map((value) => ({ value, label: describeSource(value) }))}
+          value={name ?? null}
+          onChange={set('name')}
+          clearable
+        />
         <Select
           size="xs"
           w={100}
@@ -88,20 +89,23 @@ export function LogsPage() {
           per node.
         </Empty>
       )}
-      {found.length > 0 && (
-        <pre
-          // biome-ignore lint/a11y/noNoninteractiveTabindex: long lines are scrolled with the keyboard
-          tabIndex={0}
-          role="log"
-          aria-live="off"
-          aria-label="Log entries"
-          className="card"
-          style={{ margin: 0, padding: 10, overflow: 'auto', maxHeight: '70vh' }}
-        >
-          {found.map((record) => (
-            <Line key={`${record.time} ${record.node}`} record={record} />
-          ))}
-        </pre>
+      {data && found.length > 0 && (
+        <>
+          <LogHistogram pages={data.pages} />
+          <div
+            // biome-ignore lint/a11y/noNoninteractiveTabindex: the list is scrolled with the keyboard
+            tabIndex={0}
+            role="log"
+            aria-live="off"
+            aria-label="Log entries"
+            className="card"
+            style={{ overflowY: 'auto', maxHeight: '70vh' }}
+          >
+            {found.map((record) => (
+              <LogLine key={`${record.time} ${record.node}`} record={record} />
+            ))}
+          </div>
+        </>
       )}
       <SearchedTo pages={data?.pages} />
       {hasNextPage && (
@@ -118,31 +122,5 @@ export function LogsPage() {
       )}
       {!data && !error && <Loader size="sm" />}
     </Stack>
-  );
-}
-
-function Line({ record }: { record: LogRecord }) {
-  const { time, level, name, node, text, request_id, fields } = record;
-  // What has parts of its own, such as the stages of a request, is on the request's page.
-  const figures = Object.entries((fields ?? {}) as Record<string, unknown>)
-    .filter(([, value]) => typeof value !== 'object' || value === null)
-    .map(([key, value]) => `${key}=${String(value)}`)
-    .join(' ');
-  return (
-    <div>
-      <Text span inherit c="dimmed">
-        {new Date(time).toLocaleString('sv-SE')} {node}{' '}
-      </Text>
-      <span className={CLASSES[level]}>{level.padEnd(5)} </span>
-      {name}: {text}{' '}
-      <Text span inherit c="dimmed">
-        {figures}{' '}
-      </Text>
-      {request_id && (
-        <PageLink inherit underline="always" to="/requests" search={{ request: request_id }}>
-          request
-        </PageLink>
-      )}
-    </div>
   );
 }

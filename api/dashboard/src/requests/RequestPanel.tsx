@@ -2,6 +2,7 @@ import { Drawer, Loader, Stack, Table, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { useAccess } from '../api/account';
 import { description } from '../api/description';
+import { describeSource } from '../logs/entries';
 import { fieldText, type LogRecord, recordsOf, requestText } from '../telemetry/records';
 import { SearchedTo } from '../telemetry/SearchedTo';
 import { Failure } from '../ui/Failure';
@@ -69,7 +70,7 @@ export function RequestPanel({ id, onClose }: { id: string; onClose: () => void 
                 <Text span inherit c="dimmed">
                   {time(record.time)} node {record.node}{' '}
                 </Text>
-                {record.name}: {record.text}
+                {describeSource(record.name)}: {record.text}
               </Text>
             ))}
           </Stack>

@@ -23,6 +23,8 @@ export interface RecordFilter {
   caller?: string;
   status?: string;
   text?: string;
+  /** The number of entries in a page. */
+  limit?: number;
 }
 
 /** Pages of records of the chosen time, the newest first. */

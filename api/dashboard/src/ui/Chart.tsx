@@ -30,9 +30,16 @@ const COLORS = [
   '#a16b3c',
   '#7c8b96',
 ];
-const HEIGHT = 180;
+const HEIGHTS = { lines: 180, histogram: 150 };
 /** Seconds that a chart shows at least. */
 const SPAN_MIN_S = 120;
+
+/** Significant digits. Counts are not rounded. */
+const VALUE_DIGITS = 3;
+const COUNT_DIGITS = 15;
+/** The distances between the ticks of an axis of counts. */
+const WHOLE_STEPS = [1, 10, 100, 1e3, 1e4, 1e5].flatMap((power) => [power, 2 * power, 5 * power]);
+const BAR_WIDTH_MAX = 40;
 
 /** Seconds beyond which a time has its day, too. */
 const DAY_S = 86_400;
@@ -55,7 +62,7 @@ function alone(plot: uPlot, series: number): number[] {
 }
 
 const figure = (value: number, digits: number, unit: string) =>
-  `${Number(value.toPrecision(digits)).toLocaleString('en-US')} ${unit}`;
+  `${Number(value.toPrecision(digits)).toLocaleString('en-US')} ${unit}`.trimEnd();
 
 const colorOf = (index: number, own: string | undefined): string =>
   own || (COLORS[index % COLORS.length] as string);
@@ -75,6 +82,22 @@ function drawMarks(plot: uPlot, marks: ChartMark[], color: string) {
   ctx.stroke();
   ctx.restore();
 }
+
+/** The time axis of a histogram, with space for its first and last bar. */
+function padForBars(plot: uPlot, min: number, max: number): uPlot.Range.MinMax {
+  const [first = 0, second = first + 1] = plot.data[0];
+  const half = (second - first) / 2;
+  return [min - half, max + half];
+}
+
+/** Adds the later series to each one. Drawn in order, their bars then appear stacked. */
+const stack = (series: Series[]): number[][] =>
+  series.map(({ values }, index) =>
+    values.map((_, at) => sum(series.slice(index).map((later) => later.values[at]))),
+  );
+
+const sum = (values: (number | null | undefined)[]) =>
+  values.reduce<number>((total, value) => total + (value ?? 0), 0);
 
 /** Series that a tooltip lists, highest value first. */
 const TOOLTIP_SERIES_MAX = 8;
@@ -101,6 +124,7 @@ function ChartTooltip(props: {
   mark: ChartMark | undefined;
   series: Series[];
   unit: string;
+  digits: number;
   width: number;
 }) {
   const { hover, width } = props;
@@ -120,7 +144,7 @@ function ChartTooltip(props: {
         <div key={index}>
           <i style={{ background: colorOf(index, color) }} />
           <span className="cut">{label}</span>
-          <b>{figure(value, 3, props.unit)}</b>
+          <b>{figure(value, props.digits, props.unit)}</b>
         </div>
       ))}
       {rows.length === 0 && <div>No data</div>}
@@ -129,15 +153,19 @@ function ChartTooltip(props: {
   );
 }
 
-/** Lines over time. Loaded when it is first needed: `LazyChart.tsx`. */
+/** Values over time. Loaded when it is first needed: `LazyChart.tsx`. */
 export default function Chart(props: {
+  /** A histogram shows counts as stacked bars, with the last series at the bottom. */
+  kind?: keyof typeof HEIGHTS;
   times: number[];
   marks?: ChartMark[] | undefined;
   series: Series[];
   unit: string;
   label: string;
 }) {
-  const { times, series, unit, label } = props;
+  const { times, series, unit, label, kind = 'lines' } = props;
+  const isHistogram = kind === 'histogram';
+  const height = HEIGHTS[kind];
   const marks = (props.marks ?? []).filter(
     ({ time }) => time >= (times[0] ?? 0) && time <= (times.at(-1) ?? 0),
   );
@@ -159,8 +187,8 @@ export default function Chart(props: {
     const made = new uPlot(
       {
         width,
-        height: HEIGHT,
-        cursor: { drag: { x: false, y: false } },
+        height,
+        cursor: { drag: { x: false, y: false }, ...(isHistogram && { points: { show: false } }) },
         legend: {
           live: false,
           markers: { width: 0, fill: (_, line) => colorOf(line - 1, colors.split('\n')[line - 1]) },
@@ -170,7 +198,11 @@ export default function Chart(props: {
           draw: [(plot) => drawMarks(plot, drawnMarks.current, stroke)],
         },
         scales: {
-          x: { range: (_, min, max) => [Math.min(min, max - SPAN_MIN_S), max] },
+          x: {
+            range: isHistogram
+              ? padForBars
+              : (_, min, max) => [Math.min(min, max - SPAN_MIN_S), max],
+          },
           y: { range: (_, __, max) => [0, max > 0 ? max * 1.1 : 1] },
         },
         axes: [
@@ -186,6 +218,7 @@ export default function Chart(props: {
             stroke,
             grid,
             ticks: grid,
+            ...(isHistogram && { incrs: WHOLE_STEPS, space: 20 }),
             // Long figures need more room.
             size: (_, all) =>
               AXIS_GAP + CHARACTER * Math.max(5, ...(all ?? []).map((label) => label.length)),
@@ -200,6 +233,12 @@ export default function Chart(props: {
             dash: index < COLORS.length ? [] : [6, 4],
             width: 2,
             points: { size: 4, filter: alone },
+            ...(isHistogram && {
+              paths: uPlot.paths.bars?.({ size: [0.8, BAR_WIDTH_MAX] }),
+              fill: colorOf(index, colors.split('\n')[index]),
+              width: 0,
+              points: { show: false },
+            }),
           })),
         ],
       },
@@ -211,17 +250,19 @@ export default function Chart(props: {
       made.destroy();
       plot.current = null;
     };
-  }, [width, dark, names, colors, unit, moment]);
+  }, [width, dark, names, colors, unit, moment, isHistogram, height]);
 
   // biome-ignore lint/correctness/useExhaustiveDependencies: a plot that was made anew needs its data again
   useEffect(() => {
     drawnMarks.current = marks;
-    plot.current?.setData([times, ...series.map((line) => line.values)]);
-  }, [times, series, props.marks, width, dark, names, colors, moment]);
+    const drawn = isHistogram ? stack(series) : series.map((line) => line.values);
+    plot.current?.setData([times, ...drawn]);
+  }, [times, series, props.marks, width, dark, names, colors, moment, isHistogram]);
 
-  const newest = series.map(({ label: name, values }) => {
-    const value = values.findLast((one) => one != null);
-    return `${name} ${value == null ? 'unknown' : figure(value, 3, unit)}`;
+  const digits = isHistogram ? COUNT_DIGITS : VALUE_DIGITS;
+  const summary = series.map(({ label: name, values }) => {
+    const value = isHistogram ? sum(values) : values.findLast((one) => one != null);
+    return `${name} ${value == null ? 'unknown' : figure(value, digits, unit)}`;
   });
   const lastMark = marks.at(-1);
   const hovered = hover ? times[hover.index] : undefined;
@@ -229,9 +270,10 @@ export default function Chart(props: {
     <div style={{ position: 'relative' }}>
       <div
         ref={ref}
+        className={`chart-${kind}`}
         role="img"
-        aria-label={`${label}: ${newest.join(', ')}`}
-        style={{ minHeight: HEIGHT + 30 }}
+        aria-label={`${label}: ${summary.join(', ')}`}
+        style={{ minHeight: height + 30 }}
       />
       {lastMark && (
         <div className="chart-marks quiet">
@@ -246,6 +288,7 @@ export default function Chart(props: {
           mark={marks.find(({ time }) => time === hovered)}
           series={series}
           unit={unit}
+          digits={digits}
           width={width}
         />
       )}

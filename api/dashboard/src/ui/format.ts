@@ -8,6 +8,12 @@ export function plural(value: number, one: string, many = `${one}s`): string {
   return `${count(value)} ${value === 1 ? one : many}`;
 }
 
+/** An identifier as words: `sql_upgrade_failed` becomes `SQL upgrade failed`. */
+export function humanize(identifier: string): string {
+  const words = identifier.replaceAll('_', ' ').replace(/\bsql\b/g, 'SQL');
+  return words.charAt(0).toUpperCase() + words.slice(1);
+}
+
 export function bytes(value: number | null | undefined): string {
   if (value == null) return '–';
   const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB'];

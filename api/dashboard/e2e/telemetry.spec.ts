@@ -119,10 +119,12 @@ test('an alert is set, and its mail arrives', async ({ signedIn: page }) => {
   await rule.getByLabel('for', { exact: true }).fill('0');
   await rule.getByLabel('Message').fill('{value} orders have failed.');
   await rule.getByRole('button', { name: 'Save' }).click();
-  await expect(page.getByRole('cell', { name: 'failed_orders', exact: true })).toBeVisible();
+  await expect(
+    page.getByRole('region', { name: 'Rules' }).getByText('Failed orders'),
+  ).toBeVisible();
   // A sample every ten seconds, and a look at the rules every fifteen.
   await expect.poll(mails, { timeout: 90_000 }).toContain('7 orders have failed.');
-  await expect(page.getByRole('region', { name: 'Active' })).toContainText('7 orders have failed.');
+  await expect(page.getByRole('region', { name: 'Firing' })).toContainText('7 orders have failed.');
   await ask('DELETE', '/admin/alerts/rules/failed_orders');
   await ask('DELETE', '/admin/alerts/receivers/ops');
   await ask('PATCH', '/admin/settings/auth', { smtp_url: null });

@@ -1,15 +1,24 @@
-import { Loader, Stack, Text, Title } from '@mantine/core';
+import { Badge, Group, Loader, Stack, Table, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { useEditable } from '../frame/settings';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
-import { time } from '../ui/format';
+import { humanize, time } from '../ui/format';
+import { ListTable } from '../ui/ListTable';
 import { PageHeader } from '../ui/PageHeader';
 import { type AlertOverview, alerts } from './alerts';
+import { nameRule } from './names';
 import { Receivers } from './Receivers';
 import { Rules } from './Rules';
+import { findSilenceEnd } from './states';
+
+type Alert = AlertOverview['active'][number];
 
 const ENDED_SHOWN = 20;
+
+const isCritical = ({ severity }: Alert) => severity === 'critical';
+const keyOf = ({ rule, began_at, labels }: Alert) =>
+  `${rule} ${began_at} ${JSON.stringify(labels)}`;
 
 /** Firing and resolved alerts, their receivers and their rules. */
 export function AlertsPage() {
@@ -28,8 +37,9 @@ export function AlertsPage() {
           {data.active.length === 0 ? (
             <Empty title="No active alerts">No rule is firing.</Empty>
           ) : (
-            <List title="Active" items={data.active} />
+            <FiringAlerts overview={data} />
           )}
+          {data.ended.length > 0 && <ResolvedAlerts items={data.ended.slice(0, ENDED_SHOWN)} />}
           <Receivers items={data.receivers} editable={editable} />
           {data.warnings?.map((warning) => (
             <Text key={warning} size="sm" role="status">
@@ -37,39 +47,58 @@ export function AlertsPage() {
             </Text>
           ))}
           <Rules overview={data} editable={editable} />
-          {data.ended.length > 0 && (
-            <List title="Resolved" items={data.ended.slice(0, ENDED_SHOWN)} />
-          )}
         </>
       )}
     </Stack>
   );
 }
 
-function List({ title, items }: { title: string; items: AlertOverview['active'] }) {
+/** Critical alerts come first. */
+function FiringAlerts({ overview }: { overview: AlertOverview }) {
+  const items = overview.active.toSorted((a, b) => Number(isCritical(b)) - Number(isCritical(a)));
   return (
-    <Stack gap="xs" component="section" aria-label={title}>
-      <Title order={2}>{title}</Title>
-      {items.map((alert) => (
-        <Stack
-          key={`${alert.rule} ${alert.began_at} ${JSON.stringify(alert.labels)}`}
-          className="card"
-          p="sm"
-          gap={4}
-        >
-          <Text fw={600}>
-            <span className={alert.severity === 'critical' ? 'failure' : 'warning'}>
-              {alert.severity}
-            </span>{' '}
-            {alert.summary}
-          </Text>
-          {!alert.ended_at && <Text size="sm">{alert.advice}</Text>}
-          <Text size="xs" c="dimmed">
-            since {time(alert.began_at)}
-            {alert.ended_at && `, until ${time(alert.ended_at)}`}
-          </Text>
-        </Stack>
-      ))}
+    <Stack gap="xs" component="section" aria-label="Firing">
+      <Title order={2}>Firing</Title>
+      {items.map((alert) => {
+        const silenceEnd = findSilenceEnd(overview.silences, alert.rule);
+        return (
+          <Stack key={keyOf(alert)} className="card" p="sm" gap={4}>
+            <Group gap="xs">
+              <Title order={3} size="h6" className="wrap">
+                {nameRule(alert.rule)}
+              </Title>
+              <Badge variant="light" tt="none" color={isCritical(alert) ? 'red' : 'orange'}>
+                {humanize(alert.severity)}
+              </Badge>
+            </Group>
+            <Text size="sm" className="wrap">
+              {alert.summary} {alert.advice}
+            </Text>
+            <Text size="xs" c="dimmed">
+              Since {time(alert.began_at)}
+              {silenceEnd && `, silenced until ${time(silenceEnd)}`}
+            </Text>
+          </Stack>
+        );
+      })}
+    </Stack>
+  );
+}
+
+function ResolvedAlerts({ items }: { items: Alert[] }) {
+  return (
+    <Stack gap="xs" component="section" aria-label="Resolved">
+      <Title order={2}>Resolved</Title>
+      <ListTable headers={['Alert', 'Summary', 'Fired', 'Resolved']} minWidth={720}>
+        {items.map((alert) => (
+          <Table.Tr key={keyOf(alert)}>
+            <Table.Td fw={500}>{nameRule(alert.rule)}</Table.Td>
+            <Table.Td>{alert.summary}</Table.Td>
+            <Table.Td>{time(alert.began_at)}</Table.Td>
+            <Table.Td>{time(alert.ended_at ?? undefined)}</Table.Td>
+          </Table.Tr>
+        ))}
+      </ListTable>
     </Stack>
   );
 }

@@ -1,10 +1,11 @@
-import { Button, Group, Stack, Switch, Table, Text, TextInput, Title } from '@mantine/core';
+import { Badge, Button, Group, Stack, Switch, Table, Text, TextInput, Title } from '@mantine/core';
 import { useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { attempt } from '../ui/confirm';
 import { FormModal } from '../ui/FormModal';
 import { duration, time } from '../ui/format';
 import { JsonEditor } from '../ui/LazyJsonEditor';
+import { ListTable } from '../ui/ListTable';
 import {
   type AlertOverview,
   type AlertRule,
@@ -16,10 +17,17 @@ import {
 } from './alerts';
 import { describeRule, findFreeName } from './presets';
 import { EMPTY_RULE, RuleForm, ruleOf } from './RuleForm';
+import { findSilenceEnd, listRules, type RuleState } from './states';
 
 const SILENCE_MINUTES = 60;
+const STATE_COLORS: Record<RuleState, string> = {
+  Firing: 'red',
+  Silenced: 'yellow',
+  OK: 'green',
+  Disabled: 'gray',
+};
 
-/** When somebody is told. */
+/** The alert rules, listed by state. */
 export function Rules({ overview, editable }: { overview: AlertOverview; editable: boolean }) {
   const client = useQueryClient();
   const [edited, setEdited] = useState<string>();
@@ -56,71 +64,75 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
           </Button>
         )}
       </Group>
-      <Table.ScrollContainer minWidth={720} className="card">
-        <Table>
-          <Table.Tbody>
-            {Object.entries(rules).map(([rule, value]) => (
-              <Table.Tr key={rule}>
-                <Table.Td>
-                  <Switch
-                    size="xs"
-                    aria-label={`Enable ${rule}`}
-                    checked={value.enabled !== false}
-                    disabled={!editable}
-                    onChange={(event) => {
-                      const enabled = event.currentTarget.checked;
-                      void change(
-                        () => putRule(rule, { ...value, enabled }),
-                        enabled ? `Enabled ${rule}` : `Disabled ${rule}`,
-                      );
-                    }}
-                  />
-                </Table.Td>
-                <Table.Td>{rule}</Table.Td>
-                <Table.Td>
-                  {describeRule(value)}
-                  {(value.for_seconds ?? 0) > 0 && (
-                    <Text size="xs" c="dimmed">
-                      after {duration((value.for_seconds ?? 0) * 1000)}
-                    </Text>
-                  )}
-                </Table.Td>
-                <Table.Td className="number">
-                  {editable && (
-                    <Group gap="xs" justify="flex-end" wrap="nowrap">
-                      {silences[rule] ? (
-                        <Button
-                          size="compact-xs"
-                          variant="default"
-                          onClick={() => change(() => endSilence(rule), `Unsilenced ${rule}`)}
-                        >
-                          Silenced until {time(silences[rule])}
-                        </Button>
-                      ) : (
-                        <Button
-                          size="compact-xs"
-                          variant="default"
-                          onClick={() =>
-                            change(
-                              () => silence(rule, SILENCE_MINUTES),
-                              `Silenced ${rule} for an hour`,
-                            )
-                          }
-                        >
-                          Silence for an hour
-                        </Button>
-                      )}
-                      <Button size="compact-xs" variant="default" onClick={() => open(rule, value)}>
-                        Edit
+      <ListTable headers={['State', 'Rule', 'Enabled', '']} minWidth={720}>
+        {listRules(overview).map(({ id, name: title, rule, state }) => {
+          const silenceEnd = findSilenceEnd(silences, id);
+          return (
+            <Table.Tr key={id}>
+              <Table.Td>
+                <Badge variant="dot" tt="none" fw={500} color={STATE_COLORS[state]}>
+                  {state}
+                </Badge>
+              </Table.Td>
+              <Table.Td>
+                <Text size="sm" fw={500} title={id}>
+                  {title}
+                </Text>
+                <Text size="xs" c="dimmed">
+                  {describeRule(rule)}
+                  {rule.for_seconds ? ` Fires after ${duration(rule.for_seconds * 1000)}.` : ''}
+                </Text>
+              </Table.Td>
+              <Table.Td>
+                <Switch
+                  size="xs"
+                  aria-label={`Enable ${title}`}
+                  checked={state !== 'Disabled'}
+                  disabled={!editable}
+                  onChange={(event) => {
+                    const enabled = event.currentTarget.checked;
+                    void change(
+                      () => putRule(id, { ...rule, enabled }),
+                      enabled ? `Enabled "${title}"` : `Disabled "${title}"`,
+                    );
+                  }}
+                />
+              </Table.Td>
+              <Table.Td className="number">
+                {editable && (
+                  <Group gap="xs" justify="flex-end" wrap="nowrap">
+                    {silenceEnd ? (
+                      <Button
+                        size="compact-xs"
+                        variant="default"
+                        onClick={() => change(() => endSilence(id), `Unsilenced "${title}"`)}
+                      >
+                        Silenced until {time(silenceEnd)}
                       </Button>
-                    </Group>
-                  )}
-                </Table.Td>
-              </Table.Tr>
-            ))}
-          </Table.Tbody>
-        </Table>
-      </Table.ScrollContainer>
+                    ) : (
+                      <Button
+                        size="compact-xs"
+                        variant="default"
+                        onClick={() =>
+                          change(
+                            () => silence(id, SILENCE_MINUTES),
+                            `Silenced "${title}" for an hour`,
+                          )
+                        }
+                      >
+                        Silence for an hour
+                      </Button>
+                    )}
+                    <Button size="compact-xs" variant="default" onClick={() => open(id, rule)}>
+                      Edit
+                    </Button>
+                  </Group>
+                )}
+              </Table.Td>
+            </Table.Tr>
+          );
+        })}
+      </ListTable>
       <FormModal
         opened={edited !== undefined}
         onClose={() => setEdited(undefined)}

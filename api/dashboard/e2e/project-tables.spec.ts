@@ -45,7 +45,7 @@ test('a table with a foreign key is created, altered and dropped by form', async
   await expect(page.getByRole('row', { name: /^tickets/ })).toContainText('RLS enabled');
   await expect(page.getByRole('group', { name: 'teams' })).toBeVisible();
   await page.getByLabel('Show fields').check();
-  await expect(page.getByRole('group', { name: 'teams' })).toContainText('idbigint');
+  await expect(page.getByRole('group', { name: 'teams' })).toContainText('idPKbigint');
   await checkAppearance(page, 'tables');
 
   await click(page, 'New table');

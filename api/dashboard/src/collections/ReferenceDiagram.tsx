@@ -84,13 +84,16 @@ function Diagram({ collections }: { collections: Collection[] }) {
 
   return (
     <>
-      <Group>
+      <Group justify="space-between">
         <Switch
           size="xs"
           label="Show fields"
           checked={detailed}
           onChange={(event) => setDetailed(event.currentTarget.checked)}
         />
+        <Group gap={6} fz="xs" className="quiet" aria-hidden>
+          <KeyMark kind="primary" /> Primary key <KeyMark kind="foreign" /> Foreign key
+        </Group>
       </Group>
       <div ref={place} style={{ height: Math.min(height + 2 * MARGIN + CONTROLS, HEIGHT_MAX) }}>
         <ReactFlow
@@ -137,10 +140,25 @@ function flow({ boxes, lines }: ReturnType<typeof diagram>): { nodes: BoxNode[];
       sourceHandle: field,
       target: to,
       label,
+      style: { stroke: 'var(--quiet)' },
       markerEnd: { type: MarkerType.ArrowClosed },
     }),
   );
   return { nodes, edges };
+}
+
+const KEY_MARKS = {
+  primary: { text: 'PK', title: 'Primary key' },
+  foreign: { text: 'FK', title: 'Foreign key' },
+};
+
+function KeyMark({ kind }: { kind: keyof typeof KEY_MARKS }) {
+  const { text, title } = KEY_MARKS[kind];
+  return (
+    <abbr className={`${classes.key} ${classes[kind]}`} title={title}>
+      {text}
+    </abbr>
+  );
 }
 
 /** A collection. The diagram moves to the one whose link has the focus. */
@@ -168,10 +186,12 @@ function CollectionBox({ data: { box } }: NodeProps<BoxNode>) {
       >
         <span title={box.name}>{box.name}</span>
       </PageLink>
-      {box.fields.map(({ name, type, target }) => (
+      {box.fields.map(({ name, type, isPrimaryKey, target }) => (
         <div key={name} className={classes.field} title={`${name}: ${target ?? type}`}>
-          <span>{name}</span>
-          <span className="quiet">{target ? `→ ${target}` : type}</span>
+          <span className="cut">{name}</span>
+          {isPrimaryKey && <KeyMark kind="primary" />}
+          {target && <KeyMark kind="foreign" />}
+          <span className={`quiet cut ${classes.type}`}>{target ? `→ ${target}` : type}</span>
           {target && (
             <Handle id={name} type="source" position={Position.Right} className={classes.handle} />
           )}

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import type { Collection } from '../api/queries';
-import { BOX_WIDTH, diagram, fieldsOf } from './diagram';
+import type { SqlTable } from '../tables/relations';
+import { BOX_WIDTH, diagram, fieldsOf, listColumns } from './diagram';
 
 const collection = (name: string, ...references: [string, string][]) =>
   ({
@@ -23,6 +24,33 @@ test('fields have the types of the schema, or of documents', () => {
     'author string',
   ]);
   expect(fields.at(-1)?.target).toBe('users');
+});
+
+test('keys come first, and remain when fields are hidden', () => {
+  const others = Array.from({ length: 12 }, (_, index) => `c${index}`);
+  const table = {
+    columns: [...others, 'owner', 'team', 'day'].map((name) => ({ name, type: 'text' })),
+    primary_key: ['team', 'day'],
+    outline: {
+      references: ['owner', 'team'].map((column) => ({
+        columns: [column],
+        referenced_schema: 'public',
+        referenced_table: `${column}s`,
+        referenced_columns: ['id'],
+      })),
+    },
+  } as unknown as SqlTable;
+  const listShown = (compact: boolean) =>
+    diagram([collection('shifts')], new Map([['shifts', listColumns(table, [])]]), compact)
+      .boxes.flatMap(({ fields }) => fields)
+      .map(({ name, isPrimaryKey, target }) => [name, isPrimaryKey, target]);
+  const keys = [
+    ['team', true, 'teams'],
+    ['day', true, undefined],
+    ['owner', false, 'owners'],
+  ];
+  expect(listShown(true)).toEqual(keys);
+  expect(listShown(false).slice(0, 4)).toEqual([...keys, ['c0', false, undefined]]);
 });
 
 test('thirty collections have places of their own', () => {

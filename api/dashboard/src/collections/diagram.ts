@@ -8,6 +8,8 @@ import { findByName, findReference, formatName, type SqlTable } from '../tables/
 export interface BoxField {
   name: string;
   type: string;
+  /** Whether it is the primary key, or a part of it. */
+  isPrimaryKey: boolean;
   /** The collection that it refers to. */
   target?: string | undefined;
   /** What deleting the target does. */
@@ -71,7 +73,12 @@ export function fieldsOf(
       types.set(name, typeOfValue(value));
   const targets = new Map((references ?? []).map(({ field, collection }) => [field, collection]));
   for (const field of targets.keys()) if (!types.has(field)) types.set(field, 'string');
-  return [...types].map(([name, type]) => ({ name, type, target: targets.get(name) }));
+  return [...types].map(([name, type]) => ({
+    name,
+    type,
+    isPrimaryKey: name === 'id',
+    target: targets.get(name),
+  }));
 }
 
 /** The columns of a SQL table. */
@@ -79,9 +86,12 @@ export function listColumns(table: SqlTable, all: SqlTable[]): BoxField[] {
   return table.columns.map(({ name, type }) => {
     const parent = findReference(table, name);
     const target = parent && (findByName(all, parent)?.collection ?? formatName(parent));
-    return { name, type: shortenType(type), target, onDelete: parent?.key.on_delete };
+    const isPrimaryKey = table.primary_key.includes(name);
+    return { name, type: shortenType(type), isPrimaryKey, target, onDelete: parent?.key.on_delete };
   });
 }
+
+const isKey = ({ isPrimaryKey, target }: BoxField) => isPrimaryKey || target !== undefined;
 
 /** Places collections: what is linked from left to right, the others in rows below. */
 export function diagram(
@@ -112,11 +122,10 @@ export function diagram(
   );
   const boxes = collections.map(({ name }): Box => {
     const all = fields.get(name) ?? [];
-    // References are shown first: lines begin there.
-    const shown = all
-      .toSorted((a, b) => Number(b.target !== undefined) - Number(a.target !== undefined))
-      .filter(({ target }) => !compact || target !== undefined)
-      .slice(0, FIELDS_MAX);
+    // Keys come first and are never left out, because lines begin at the foreign keys.
+    const keys = all.filter(isKey).sort((a, b) => Number(b.isPrimaryKey) - Number(a.isPrimaryKey));
+    const others = compact ? [] : all.filter((field) => !isKey(field));
+    const shown = [...keys, ...others].slice(0, Math.max(FIELDS_MAX, keys.length));
     const more = compact ? 0 : all.length - shown.length;
     const rows = shown.length + (more > 0 ? 1 : 0);
     const height = HEAD_HEIGHT + rows * ROW_HEIGHT + (rows > 0 ? 6 : 0);

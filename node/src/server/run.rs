@@ -375,6 +375,7 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
             Some(_) => vec!["*".to_owned()],
             None => config.cors_origins.clone(),
         },
+        is_dev_node: config.mode == NodeMode::Dev,
         local_mode: config.local_mode.clone(),
         migrations_dir: config.migrations_dir.clone(),
         spool_dir: config.data_dir.clone(),

@@ -75,6 +75,7 @@ async fn describe_deployment(
     let kind = match &state.options().local_mode {
         Some(mode) => DeploymentKind::Local { project: mode.project_name.clone() },
         None if state.options().is_fork => DeploymentKind::Fork,
+        None if state.options().is_dev_node => DeploymentKind::Local { project: String::new() },
         None => DeploymentKind::Production,
     };
     serialized(StatusCode::OK, &kind)

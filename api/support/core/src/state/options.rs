@@ -93,6 +93,8 @@ pub struct ApiOptions {
     pub backup_prover: Option<(PathBuf, Vec<String>)>,
     /// Private IP ranges that functions can connect to.
     pub private_networks: Vec<IpNetwork>,
+    /// Whether `aerodb dev` or a local project started the node.
+    pub is_dev_node: bool,
     /// Set for a local development node.
     pub local_mode: Option<LocalMode>,
     /// Where a development node saves the migrations that the dashboard creates.
@@ -165,6 +167,7 @@ impl Default for ApiOptions {
             history_seconds_max: 366 * 86_400,
             unused_content: Duration::from_secs(60),
             is_fork: false,
+            is_dev_node: false,
             slow_request: Duration::from_secs(1),
             telemetry: Telemetry::default(),
             node_settings: NodeSettings::default(),

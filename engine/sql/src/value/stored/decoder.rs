@@ -73,7 +73,7 @@ fn parse_number(text: &[u8]) -> Option<PlainNumber> {
     }
 }
 
-fn decode_number(text: &[u8], column: &SqlType) -> Option<SqlValue> {
+pub(in crate::value) fn decode_number(text: &[u8], column: &SqlType) -> Option<SqlValue> {
     let integer_max = match column {
         SqlType::Int2 => i16::MAX as i64,
         SqlType::Int4 => i32::MAX as i64,

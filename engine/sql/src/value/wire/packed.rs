@@ -57,6 +57,8 @@ mod value_tag {
     pub(super) const SMALL_NUMERIC: u8 = 14;
     /// A `char(n)` with its padding.
     pub(super) const PADDED_TEXT: u8 = 15;
+    /// A `jsonb` as text. Only the rows of `COPY` use it.
+    pub(super) const JSONB: u8 = 16;
 }
 
 mod type_tag {
@@ -385,6 +387,7 @@ impl<'a> ValueUnpacker<'a> {
             }),
             value_tag::TEXT => SqlValue::text(self.read_text()?),
             value_tag::PADDED_TEXT => StructuredType::Char(None).parse(self.read_text()?)?,
+            value_tag::JSONB => SqlValue::Json(JsonValue::parse_printed(self.read_text()?)?),
             value_tag::BYTES => SqlValue::Bytes(self.read_bytes()?.into()),
             value_tag::UUID => SqlValue::Uuid(self.reader.read_array()?),
             value_tag::ARRAY => {

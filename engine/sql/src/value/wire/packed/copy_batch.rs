@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{ValuePacker, ValueUnpacker, value_tag};
 use crate::base::{ConversionCharge, SqlResult};
+use crate::value::stored::decoder::decode_number;
 use crate::value::wire::reader::{ByteReader, report_invalid_format};
 use crate::value::wire::{ValueDecoder, WireFormat, decode_utf8};
 use crate::value::{JsonValue, RowType, SqlType, SqlValue, StructuredType};
@@ -11,11 +12,12 @@ use crate::value::{JsonValue, RowType, SqlType, SqlValue, StructuredType};
 /// Longer JSON is decoded, which checks its size in memory against the limit.
 const UNDECODED_JSON_BYTES_MAX: usize = 16 << 10;
 
-/// Reads an `integer` or a `bigint` in plain decimal form.
-fn parse_integer(bytes: &[u8], value_type: &SqlType) -> Option<i64> {
+/// Reads an integer or a short `numeric` in plain decimal form.
+fn parse_number(bytes: &[u8], value_type: &SqlType) -> Option<SqlValue> {
     match value_type {
-        SqlType::Int4 => str::from_utf8(bytes).ok()?.parse::<i32>().ok().map(i64::from),
-        SqlType::Int8 => str::from_utf8(bytes).ok()?.parse().ok(),
+        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Numeric(_) => {
+            decode_number(bytes, value_type)
+        }
         _ => None,
     }
 }
@@ -88,17 +90,16 @@ impl CopyBatch {
                 });
             }
             (Some(bytes), _, WireFormat::Text)
-                if let Some(number) = parse_integer(bytes, value_type) =>
+                if let Some(number) = parse_number(bytes, value_type) =>
             {
-                self.pack(|packer| packer.write_integer(value_tag::INT, number));
+                self.pack(|packer| packer.write_value(&number));
             }
             (Some(bytes), SqlType::Jsonb, WireFormat::Text)
                 if bytes.len() <= UNDECODED_JSON_BYTES_MAX
                     && str::from_utf8(bytes).is_ok_and(JsonValue::is_valid) =>
             {
                 self.pack(|packer| {
-                    packer.output.push(value_tag::LITERAL);
-                    packer.write_type(value_type);
+                    packer.output.push(value_tag::JSONB);
                     packer.write_bytes(bytes);
                 });
             }
@@ -144,12 +145,18 @@ mod tests {
     #[test]
     fn fields_and_errors_equal_those_of_the_decoder() {
         let decoder = ValueDecoder { zone: SessionZone::default(), now_micros: 0 };
-        let fields: [&[u8]; 12] = [
+        let fields: [&[u8]; 18] = [
             "ä ".as_bytes(),
             b"-2147483649",
             b"+1     ",
             b"",
             b"7",
+            b"007.50",
+            b"-.5",
+            b"-0.0",
+            b"1.005",
+            b"100",
+            b".",
             b"\xff",
             b"\"a\0\"",
             br#" {"b": [1.50, null, true], "a": "\u00e4", "b": {}} "#,
@@ -163,6 +170,8 @@ mod tests {
             SqlType::Jsonb,
             SqlType::Int4,
             SqlType::Int8,
+            SqlType::Numeric(None),
+            SqlType::Numeric(Some((4, 2))),
             SqlType::Varchar(4),
             SqlType::Structured(StructuredType::Char(Some(4))),
         ] {

@@ -10,6 +10,8 @@ use prometheus::{
 /// `RAISE` can invent classes, so only these get a time series of their own.
 const ERROR_CLASSES: [&str; 14] =
     ["08", "0A", "22", "23", "25", "28", "40", "42", "53", "54", "55", "57", "P0", "XX"];
+/// The label of all other classes.
+const OTHER_CLASS: &str = "other";
 
 pub(crate) struct ConnectionMetrics {
     pub(crate) connections: IntGaugeVec,
@@ -42,11 +44,14 @@ impl ConnectionMetrics {
             "Duration of statements on connections, including lock waits.",
         )
         .buckets(exponential_buckets(0.000_25, 4.0, 10)?);
+        let errors = IntCounterVec::new(errors, &["class"])?;
+        // Without any series, the metric would be unknown to charts until the first error.
+        errors.with_label_values(&[OTHER_CLASS]).inc_by(0);
         Ok(Self {
             connections: register(registry, IntGaugeVec::new(connections, &["state"]))?,
             logins: register(registry, IntCounterVec::new(logins, &["outcome"]))?,
             statement_seconds: register(registry, Histogram::with_opts(statements))?,
-            errors: register(registry, IntCounterVec::new(errors, &["class"]))?,
+            errors: register(registry, Ok(errors))?,
             memory_bytes: register(registry, IntGauge::with_opts(memory))?,
             spool_bytes: register(registry, IntGauge::with_opts(spools))?,
         })
@@ -54,6 +59,6 @@ impl ConnectionMetrics {
 
     pub(crate) fn count_error(&self, error: &SqlError) {
         let class = ERROR_CLASSES.into_iter().find(|class| error.code.as_str().starts_with(*class));
-        self.errors.with_label_values(&[class.unwrap_or("other")]).inc();
+        self.errors.with_label_values(&[class.unwrap_or(OTHER_CLASS)]).inc();
     }
 }

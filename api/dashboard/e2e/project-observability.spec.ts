@@ -38,8 +38,6 @@ test('metrics show requests, latency, errors, SQL, locks and replication', async
     ['Resources', /^Memory: node 1 \d/],
   ] as const)
     await expect(findChart(section, name)).toBeVisible(SAMPLED);
-  // This metric exists only after the first error on a connection.
-  unknownMetrics.delete('aerodb_postgres_errors_total');
   expect([...unknownMetrics]).toEqual([]);
   await checkAppearance(page, 'metrics');
 });

@@ -18,7 +18,7 @@ use aerodb_sql::{CodeFacts, FullName, SqlError, SqlResult};
 use super::reader::DefinitionReader;
 use crate::model::{DefinitionModel, describe_key};
 use crate::syntax::cursor::StatementCursor;
-use crate::syntax::tokens::tokenize;
+use crate::syntax::tokens::{TokenKind, tokenize};
 use changes::LoginChange;
 
 /// The keywords that stand for the current role where a statement expects a role's name.
@@ -120,10 +120,13 @@ fn is_open_to_logins(text: &str) -> bool {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     if cursor.eat("comment on") {
-        // Refuse a parenthesis in the comment's value. The planner evaluates that value with the
-        // rights of `postgres`, so it must not contain a call or a subquery.
+        // The planner evaluates the comment's value with the rights of `postgres`, so accept only
+        // `NULL` and the tokens of string constants, such as `U&'d!0061ta' UESCAPE '!'`.
         cursor.take_until(&["is"]);
-        return !cursor.tokens.0.iter().any(|token| token.is("("));
+        return cursor.tokens.0.iter().all(|token| {
+            token.kind == TokenKind::Literal
+                || ["is", "null", "u", "&", "uescape", ";"].iter().any(|word| token.is(word))
+        });
     }
     cursor.eat_any(&OTHER_STATEMENTS).is_some()
         || (cursor.eat_any(&["create or replace", "create", "alter", "drop"]).is_some()
@@ -211,5 +214,26 @@ impl DefinitionReader {
     pub(super) fn authorize_reading(&self, key: &FullName) -> SqlResult<()> {
         let Some(login) = self.author.login() else { return Ok(()) };
         stored_code::require_select(&self.model, &self.model.list_grantees(login), key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_open_to_logins;
+
+    #[test]
+    fn a_login_role_can_comment_only_with_a_constant() {
+        for (value, is_allowed) in [
+            ("null", true),
+            ("'plain'", true),
+            (r"E'two\nlines'", true),
+            ("$$quoted (text)$$", true),
+            ("U&'d!0061ta' uescape '!'", true),
+            ("lower('a') || 'b'", false),
+            ("select secret from settings where 'a' = 'a'", false),
+        ] {
+            let statement = format!("comment on table notes is {value}");
+            assert_eq!(is_open_to_logins(&statement), is_allowed, "{value}");
+        }
     }
 }

@@ -21,6 +21,8 @@ pub(super) fn choose_encoding(collection: &Collection, index: &Index) -> Option<
         if functions.contains(&KeyFunction::Substrings) {
             return None;
         }
+        // A function such as `lower` changes the value, so the column's form no longer applies.
+        // `Nulls`, which stands for `NULLS NOT DISTINCT`, leaves it alone.
         let keeps_values = functions.iter().all(|it| *it == KeyFunction::Nulls);
         let form = if keeps_values { choose_form(collection, index, path) } else { None };
         encoding.field_forms.push(form.unwrap_or(KeyForm::Plain).into());
@@ -35,6 +37,7 @@ pub(super) fn choose_encoding(collection: &Collection, index: &Index) -> Option<
 fn choose_form(collection: &Collection, index: &Index, field: &str) -> Option<KeyForm> {
     let table = collection.sql_table.as_deref()?;
     let column = table.columns.iter().find(|column| match &table.primary_key[..] {
+        // A primary key of one column is stored as the row ID, not in a field of its own.
         [key] if *key == column.name => field == ID_FIELD,
         _ => name_field(column) == field,
     })?;
@@ -44,6 +47,7 @@ fn choose_form(collection: &Collection, index: &Index, field: &str) -> Option<Ke
     match column.sql_type.split(['(', '[']).next()? {
         "uuid" => Some(KeyForm::Uuid),
         "smallint" | "integer" | "bigint" => {
+            // Row IDs, and foreign keys to them, store an integer as a string.
             let holds_ids = field == ID_FIELD
                 || column.stores_integer_id
                 || reference.is_some_and(|it| it.integer_ids);

@@ -17,40 +17,40 @@ use crate::value::SqlType;
 use crate::value::types::TypeCategory;
 
 /// Returns the type to which each literal must be converted, or `None` if the plan could depend on
-/// a value. In `program`, the literals are already replaced by parameters. `written` has the type
-/// of each original literal, which is `Unknown` for a string.
+/// a value. In `program`, the literals are already replaced by parameters. `literal_types` has the
+/// type of each original literal, which is `Unknown` for a string.
 pub(crate) fn infer_literal_types(
     catalog: &SqlCatalog,
     path: SearchPath<'_>,
     program: &ProgramSyntax,
-    written: &[SqlType],
+    literal_types: &[SqlType],
 ) -> Option<Vec<SqlType>> {
     let (query, _scope) = program.queries.first()?;
-    let mut safe = SafeParameters { written, numbers: BTreeSet::new() };
+    let mut safe = SafeParameters { literal_types, numbers: BTreeSet::new() };
     safe.add_statement(query);
     // Every parameter must stand for one literal, and must be in a safe position.
-    if program.positional.len() != written.len() || safe.numbers.len() != written.len() {
-        return None;
-    }
-
-    let mut binder = QueryBinder::new(catalog, path, program, written);
-    binder.inferred_parameters = vec![None; written.len()];
-    let output = binder.bind_statement(query, true).ok()?;
-    // Give up in four cases. A string can act as a `name`, or its declared type can decide an
-    // overload or a collation, and the plan then depends on the literal, for example on its length.
-    // A view can rename `ctid`, which `is_column` would miss. A partition adds a condition that
-    // `SafeParameters` has not seen. A schemaless field reads a parameter differently from a
-    // literal.
-    let depends_on_string_types =
-        binder.needs_declared_types || !binder.inferred_strings.is_empty();
-    if depends_on_string_types
-        || !binder.views.is_empty()
-        || !binder.partition_parents.is_empty()
-        || casts_to_dynamic(&output.plan)
+    if program.positional.len() != literal_types.len() || safe.numbers.len() != literal_types.len()
     {
         return None;
     }
-    let types = written.iter().zip(&binder.inferred_parameters).map(|(own, inferred)| {
+
+    let mut binder = QueryBinder::new(catalog, path, program, literal_types);
+    binder.inferred_parameters = vec![None; literal_types.len()];
+    let output = binder.bind_statement(query, true).ok()?;
+    // The length of a string matters if it is compared with a `name`, and its declared type can
+    // select an overload or a collation.
+    if binder.needs_declared_types || !binder.inferred_strings.is_empty() {
+        return None;
+    }
+    // `SafeParameters` has seen only the statement's own text. A view can expose `ctid` under
+    // another name, and a partition adds a condition.
+    if !binder.views.is_empty() || !binder.partition_parents.is_empty() {
+        return None;
+    }
+    if casts_to_dynamic(&output.plan) {
+        return None;
+    }
+    let types = literal_types.iter().zip(&binder.inferred_parameters).map(|(own, inferred)| {
         if *own != SqlType::Unknown {
             return Some(own.clone());
         }
@@ -91,7 +91,7 @@ fn is_column(expr: &SyntaxExpr) -> bool {
 /// Collects the parameters in positions where they mean the same as a literal.
 struct SafeParameters<'a> {
     /// The type of the literal that each parameter replaces.
-    written: &'a [SqlType],
+    literal_types: &'a [SqlType],
     /// The safe parameters so far, numbered from 1.
     numbers: BTreeSet<usize>,
 }
@@ -184,6 +184,6 @@ impl SafeParameters<'_> {
     /// Whether `expr` is a parameter that replaces a string literal.
     fn is_string(&self, expr: &SyntaxExpr) -> bool {
         let SyntaxExpr::Parameter(number) = expr else { return false };
-        self.written.get(number - 1) == Some(&SqlType::Unknown)
+        self.literal_types.get(number - 1) == Some(&SqlType::Unknown)
     }
 }

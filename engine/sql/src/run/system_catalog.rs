@@ -38,6 +38,8 @@ impl SystemContext for CatalogReader<'_, '_> {
         } else if self.session.confinement.login.is_some()
             && self.session.confinement.authors.is_empty()
         {
+            // A login role sees the source of its own objects, but not while it runs stored code
+            // that a login role has written, which could pass that source on.
             SourceAccess::Owned
         } else if self.session.host.can_list_definitions() {
             SourceAccess::Redacted
@@ -121,7 +123,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<ScanPage> {
         let catalog = self.host.open_system_catalog()?;
         // `pg_sleep` takes effect only after the statement has run, so these relations would show
-        // the state before the sleep. Other reads after a sleep are only recorded.
+        // the state before the sleep. Other catalogs can be read, and `late_reads` notes that.
         if matches!(request.table.definition.name.as_str(), "pg_locks" | "pg_stat_activity") {
             self.refuse_after_sleep("reading locks or sessions")?;
         }
@@ -137,6 +139,7 @@ impl SqlSession<'_> {
         result: &SqlType,
         path: SearchPath<'_>,
     ) -> SqlResult<SqlValue> {
+        // DDL in a function runs after the statement, so refuse a lookup that it could affect.
         self.check_postponed_lookup(name, arguments)?;
         // Temporary tables belong to the session, so look for one before asking the catalog.
         if let ("to_regclass" | "regclass", [SqlValue::Text(relation)]) = (name, arguments)

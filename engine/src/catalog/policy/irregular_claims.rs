@@ -48,7 +48,7 @@ pub(super) struct ClaimReads {
 }
 
 /// Lists the ways of reading the claims for which a filter could give another result than SQL.
-/// `user` is the user of the caller `who`.
+/// `user` is the user of the caller `who`, and `checks_types` is set under `postgres_rules`.
 fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool) -> Vec<ClaimRead> {
     let mut reads = Vec::new();
     // Only AeroDB's own access tokens have a session, and their claims are regular.
@@ -56,6 +56,8 @@ fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool)
         return reads;
     }
     let variables = PolicyVariables::of(who, 0);
+    // After `SET ROLE`, `assumed` has the claims that the connection has set. Otherwise they come
+    // from a third-party token.
     let claims = match &user.assumed {
         Some(assumed) => assumed.claims.clone().unwrap_or(JsonValue::Null),
         None => to_sql_json(&Value::Object(variables.list_claims())),

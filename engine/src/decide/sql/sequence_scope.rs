@@ -58,12 +58,15 @@ impl OverlayHost<'_, '_> {
         sequence: &SqlSequence,
         operation: RowOperation,
     ) -> bool {
-        let is_draw = operation == RowOperation::Insert;
+        let is_nextval = operation == RowOperation::Insert;
         let is_same = |declared: &&SqlSequenceDeclaration| {
             let name = declared.name.as_ref();
             name.is_some_and(|it| it.schema == sequence.schema && it.name == sequence.name)
         };
         let catalog = self.writer.overlay.catalog();
+        // The sequence's declaration has its grants. It is stored with the table that owns the
+        // sequence, or else with the shared definitions. The loop that looks for it also collects
+        // the tables that the key can write, because their owned sequences are always in scope.
         let shared = catalog.sql_definitions().and_then(|all| all.declaration.as_ref());
         let mut declared = shared.and_then(|it| it.sequences.iter().find(is_same));
         let mut writable_tables = Vec::new();
@@ -71,7 +74,7 @@ impl OverlayHost<'_, '_> {
             let Some(table) = &collection.sql_table else { continue };
             let owned = table.declaration.iter().flat_map(|it| &it.sequences).find(is_same);
             if key.may(AccessOperation::Update, &collection.name)
-                || (is_draw && key.may(AccessOperation::Insert, &collection.name))
+                || (is_nextval && key.may(AccessOperation::Insert, &collection.name))
             {
                 if owned.is_some() {
                     return true;
@@ -82,13 +85,15 @@ impl OverlayHost<'_, '_> {
         }
         // Below feature level 10, sequences have no declarations and thus no grants. `nextval` is
         // then allowed, and `setval` is not.
-        if declared.map_or(is_draw, |it| is_granted(it, operation)) {
+        if declared.map_or(is_nextval, |it| is_granted(it, operation)) {
             return true;
         }
-        if !is_draw {
+        if !is_nextval {
             return false;
         }
 
+        // Allow `nextval` if a column default of a writable table calls it,
+        // directly or through a function.
         let mut defaults = CodeFacts::default();
         let columns = writable_tables.iter().flat_map(|table| &table.columns);
         for column in columns.filter(|column| !column.expression.is_empty()) {

@@ -1,15 +1,20 @@
 //! Lets a statement continue while its latest [hidden steps](crate::decide::hidden) are applied.
 //!
-//! A load reads its table only to look up new primary keys, and an update scans the snapshot of its
-//! start. Neither needs the rows that have just left memory. Any read that may need them waits.
+//! A load reads its table only to look up new primary keys and unique values, and an update scans
+//! the snapshot of its start. Neither needs the rows that have just left memory. Any read that may
+//! need them waits.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use aerodb_proto::Effect;
+use aerodb_proto::effect::Kind;
 use hashbrown::HashSet;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Overlay;
 use crate::base::hash_maps::{DocKey, DocRef};
+use crate::catalog::Catalog;
 use crate::decide::base::error::{DecideError, refuse_lost_transaction};
 use crate::decide::detached::RecordingSnapshot;
 use crate::decide::locks::StepWatch;
@@ -38,6 +43,57 @@ impl StepWaiter {
             return Err(refuse_lost_transaction().into());
         }
         Ok(latest)
+    }
+}
+
+/// What the steps of one spill change.
+#[derive(Default)]
+pub(in crate::decide) struct SpilledKeys {
+    rows: Vec<DocKey>,
+    /// The hashes of the values whose entries they add to unique indexes, or remove from them. A
+    /// collision only causes a needless wait.
+    unique_values: HashSet<u64>,
+}
+
+fn hash_value(index_prefix: [u8; 8], value: &[u8]) -> u64 {
+    xxh3_64_with_seed(value, u64::from_be_bytes(index_prefix))
+}
+
+impl SpilledKeys {
+    /// Adds the unique values that the `effect` of a row in `table` changes.
+    pub(super) fn add_values(&mut self, catalog: &Catalog, table: u32, effect: Option<&Effect>) {
+        let changes = match effect.and_then(|effect| effect.kind.as_ref()) {
+            Some(Kind::PutDoc(put)) => &put.indexes,
+            Some(Kind::DeleteDoc(delete)) => &delete.indexes,
+            _ => return,
+        };
+        for index in catalog.indexes(table).iter().filter(|index| index.definition.unique) {
+            let prefix = keys::encode_index_prefix(table, index.definition.id);
+            for change in changes.iter().filter(|change| change.index_id == index.definition.id) {
+                // An entry starts with its role.
+                let entries = change.removed.iter().chain(&change.added);
+                self.unique_values.extend(entries.map(|entry| hash_value(prefix, &entry[1..])));
+            }
+        }
+    }
+
+    pub(super) fn add_row(&mut self, key: DocKey) {
+        self.rows.push(key);
+    }
+}
+
+/// The unique indexes before the steps in flight.
+pub(super) struct AwaitedValues {
+    before: Arc<RecordingSnapshot>,
+    /// See [`SpilledKeys::unique_values`].
+    changed: HashSet<u64>,
+}
+
+impl AwaitedValues {
+    /// The state before the steps, unless they may change the entries of the unique value at `key`.
+    pub(super) fn find_unaffected(&self, key: &[u8]) -> Option<&RecordingSnapshot> {
+        let (prefix, value) = key.split_first_chunk::<8>()?;
+        if self.changed.contains(&hash_value(*prefix, value)) { None } else { Some(&*self.before) }
     }
 }
 
@@ -109,11 +165,11 @@ impl Overlay {
     }
 
     /// Like [`Self::read_own_steps`], but leaves the waiting to the first read that needs it. The
-    /// view must lack only the steps that write `rows`. Call that function before further rows are
+    /// view must lack only the steps of `spilled`. Call that function before further rows are
     /// queued or rolled back, and before a statement or cursor keeps the view.
     pub(in crate::decide) fn await_own_steps(
         &mut self,
-        rows: Vec<DocKey>,
+        spilled: SpilledKeys,
     ) -> Result<(), DecideError> {
         if !self.spill.is_view_outdated {
             return Ok(());
@@ -121,6 +177,9 @@ impl Overlay {
         let waiter = self.create_step_waiter()?;
         let state = self.detached.as_mut().ok_or_else(refuse_lost_transaction)?;
         let revision = self.spill.last_revision.ok_or_else(refuse_lost_transaction)?;
+        let SpilledKeys { rows, unique_values } = spilled;
+        self.spill.awaited_values =
+            Some(AwaitedValues { before: state.snapshot.clone(), changed: unique_values });
         let tables: BTreeSet<u32> = rows.iter().map(|(table, _)| *table).collect();
         let awaited: Arc<dyn KvSnapshot> = Arc::new(AwaitedSnapshot {
             before: state.view.share_state().2,

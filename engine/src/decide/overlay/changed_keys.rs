@@ -13,6 +13,7 @@ use crate::base::hash_maps::{DocRef, HashMap};
 use crate::decide::base::stored::parse_members;
 use crate::document::index::{CompiledIndex, EntryRole};
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
@@ -76,6 +77,12 @@ pub(super) fn compute_keys(
     let Some(index) = index else {
         return Ok(vec![(keys::doc(collection, id.as_bytes()), EntryRole::WHOLE)]);
     };
+    let mut values = Vec::new();
+    if let BodyView::Packed(packed) = document.body.view()
+        && let Some(role) = index.encode_packed_entry(&packed, &mut values)
+    {
+        return Ok(vec![(index.entry_key(collection, &values, id.as_bytes()), role)]);
+    }
     // Ignore an indexing error here. The document is refused when its command ends.
     let entries = index.entries(&parse_members(document, &index.members)?).unwrap_or_default();
     let key = |values: Vec<u8>| index.entry_key(collection, &values, id.as_bytes());

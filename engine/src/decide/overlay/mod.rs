@@ -316,7 +316,11 @@ impl Overlay {
         // value is a prefix of another.
         let end = [key, &[u8::MAX]].concat();
         let id = |found: &[u8]| decode_id(&found[key.len()..]);
-        if let Some(state) = &self.detached
+        if let Some(awaited) = &self.spill.awaited_values
+            && let Some(before) = awaited.find_unaffected(key)
+        {
+            before.find_index_key(key, &end)?.as_deref().map(id).transpose()
+        } else if let Some(state) = &self.detached
             && self.staged.len() >= BULK_DOCUMENTS_MIN
         {
             state.snapshot.find_index_key(key, &end)?.as_deref().map(id).transpose()

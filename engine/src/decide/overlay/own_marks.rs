@@ -352,6 +352,7 @@ impl Overlay {
         if !self.spill.is_view_outdated {
             return Ok(());
         }
+        self.spill.awaited_values = None;
         if self.spill.can_plan_clears {
             self.read_planned_clears();
             return Ok(());

@@ -14,6 +14,7 @@ use aerodb_proto::{Effect, StateMeta};
 use aerodb_sql::{SpoolDisk, SpoolTarget};
 use prost::Message;
 
+use super::awaited_steps::{AwaitedValues, SpilledKeys};
 use super::checkpoint::RECORD_BYTES;
 use super::effects::describe_write;
 use super::own_marks::StepSummary;
@@ -53,6 +54,8 @@ pub(in crate::decide) struct SpillState {
     pub(super) committed_view: Option<Arc<StateView>>,
     /// Whether steps have been queued or rolled back since the snapshot was taken.
     pub(in crate::decide) is_view_outdated: bool,
+    /// Present while a statement runs ahead of its steps.
+    pub(super) awaited_values: Option<AwaitedValues>,
     /// No step has a higher revision. `None` if there has never been one.
     pub(in crate::decide) last_revision: Option<u64>,
     /// The number of rows that have left memory.
@@ -202,8 +205,8 @@ impl Overlay {
     }
 
     /// Queues the rows of marked tables that were first written after the position `protected`. No
-    /// row may be read until [`Self::read_own_steps`]. Returns the rows that have left memory.
-    pub(in crate::decide) fn spill_after(&mut self, protected: usize) -> Vec<DocKey> {
+    /// row may be read until [`Self::read_own_steps`]. Returns the keys that have left memory.
+    pub(in crate::decide) fn spill_after(&mut self, protected: usize) -> SpilledKeys {
         self.spill_rows(protected, SpilledRows::ExceptLoaded)
     }
 
@@ -220,7 +223,7 @@ impl Overlay {
         Ok(())
     }
 
-    fn spill_rows(&mut self, protected: usize, selection: SpilledRows) -> Vec<DocKey> {
+    fn spill_rows(&mut self, protected: usize, selection: SpilledRows) -> SpilledKeys {
         self.log.earlier_keys.get_mut().clear();
         self.spill.change_count += 1;
         let writes = self.log.writes.split_off(protected);
@@ -231,7 +234,7 @@ impl Overlay {
         let mut later = self.staged.split_off(kept_count).into_iter();
         let mut steps = BTreeMap::<u32, StepBuilder>::new();
         let mut reader = IndexFieldReader::default();
-        let mut spilled = Vec::with_capacity(later.len());
+        let mut spilled = SpilledKeys::default();
         for write in writes {
             self.release_body(write.after.as_ref());
             let document = match write.previous {
@@ -244,8 +247,9 @@ impl Overlay {
                     // A row that cannot be indexed stays, so that the commit reports it.
                     if is_selected && let Ok(effect) = self.describe_row(&key, &staged, &mut reader)
                     {
+                        spilled.add_values(self.catalog(), key.0, effect.as_ref());
                         self.add_to_step(steps.entry(key.0).or_default(), &key, &staged, effect);
-                        spilled.push(key);
+                        spilled.add_row(key);
                         continue;
                     }
                     self.staged.insert_full(key, staged).0

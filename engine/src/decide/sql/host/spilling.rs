@@ -71,11 +71,11 @@ impl OverlayHost<'_, '_> {
             self.read_own_steps()?;
             self.pin_statement_views();
         }
-        let rows = self.writer.overlay.spill_after(protected);
+        let spilled = self.writer.overlay.spill_after(protected);
         if self.outer_statements.is_empty() {
             return self.read_own_steps();
         }
-        self.writer.overlay.await_own_steps(rows)
+        self.writer.overlay.await_own_steps(spilled)
     }
 
     /// Keeps the running statements on the current snapshot, which lacks the rows to be spilled.

@@ -127,13 +127,33 @@ fn a_load_finds_the_keys_of_steps_in_flight() {
 }
 
 #[test]
+fn a_load_finds_the_unique_values_of_steps_in_flight() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play(LOAD);
+    clients.play("a savepoint");
+    for count in 1..=8 {
+        // The last row repeats the value of its predecessor, or one from an earlier statement.
+        for repeated in [100 + count, 12] {
+            clients.play(&format!(
+                "a insert into c select 'x' || g, g, case when g <= {count} then 100 + g \
+                 else {repeated} end from generate_series(1, {count} + 1) g => error 23505
+                 a undo"
+            ));
+        }
+    }
+    clients.play("a commit \n b select count(*) from c => [[12]]");
+    clients.finish();
+}
+
+#[test]
 fn a_read_that_waits_for_a_refused_step_reports_the_refusal() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play(LOAD);
     clients.disk_space = DiskSpace::Low;
-    // Each check of the unique index needs the earlier steps.
+    // Each unique value occurs twice, so its second check can need the steps in flight.
     clients.play(
-        "a insert into c select 'x' || g, g, g from generate_series(101, 120) g => error 53100",
+        "a insert into c select 'x' || g, g, g / 2 from generate_series(202, 241) g \
+         on conflict do nothing => error 53100",
     );
     apply_hidden_steps(&mut clients.leader, DiskSpace::Low);
     assert!(!clients.leader.node.engine().has_hidden_writes());

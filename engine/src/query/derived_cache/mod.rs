@@ -203,6 +203,13 @@ impl DerivedCache {
     pub(crate) fn record(&self, batch: &WriteBatch, revision: u64) -> Result<(), Error> {
         let mut table = self.table.lock();
         table.revision = revision;
+        let mut last_collection = None;
+        for (key, _) in batch.single_writes(DOC) {
+            let collection = keys::doc_collection(key);
+            if last_collection.replace(collection) != Some(collection) {
+                table.note_row_write(collection);
+            }
+        }
         if table.is_empty() {
             return Ok(());
         }
@@ -243,13 +250,16 @@ impl DerivedCache {
     /// Frees the segments of a collection whose hidden writes a batch reverts, which a tail cannot
     /// express. Must be called after [`Self::record`] and before the batch is written.
     pub(crate) fn evict_collection(&self, collection: u32) {
-        self.table.lock().retain(|prefix| keys::doc_collection(prefix) != collection);
+        let mut table = self.table.lock();
+        table.note_row_write(collection);
+        table.retain(|prefix| keys::doc_collection(prefix) != collection);
     }
 
     /// Frees the segments of indexes that are not in `catalog`, and those of all rows, whose
     /// columns may have changed.
     pub(crate) fn retain_indexes(&self, catalog: &Catalog) {
         let mut table = self.table.lock();
+        table.note_catalog_change();
         table.missed_scans.retain(|collection, _| catalog.by_id(*collection).is_some());
         table.retain(|prefix| {
             let Some(collection) = prefix.first_chunk::<4>() else { return false };

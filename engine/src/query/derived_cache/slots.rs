@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::EntryChange;
 use super::memory::MemoryCharge;
+use super::{EntryChange, encode_rows_prefix};
 use crate::document::index::EntryRole;
 use crate::storage::state::keys;
 
@@ -39,7 +39,8 @@ pub(super) struct TailEvent {
 pub(super) struct SegmentSlot {
     /// Distinguishes this slot from an evicted one with the same prefix.
     pub(super) serial: u64,
-    /// The revision of `base`. The tail has all events after it.
+    /// The revision of `base`, or the oldest that a first `base` can have. The tail has all events
+    /// after it.
     pub(super) since: u64,
     /// The segment, once it is built.
     pub(super) base: Option<AnySegment>,
@@ -111,6 +112,10 @@ pub(super) fn net_changes(mut events: Vec<TailEvent>) -> Vec<EntryChange> {
 pub(super) struct SlotTable {
     /// The revision up to which apply has recorded changes.
     pub(super) revision: u64,
+    /// The revision of the last catalog change, or the one at which the table was created.
+    catalog_revision: u64,
+    /// By collection, the last revision after `catalog_revision` that wrote one of its rows.
+    row_revisions: BTreeMap<u32, u64>,
     pub(super) hits: u64,
     pub(super) builds: u64,
     /// By collection, the full scans since its cached columns were last found. It outlives slots.
@@ -126,7 +131,28 @@ pub(super) struct SlotTable {
 
 impl SlotTable {
     pub(super) fn new(revision: u64) -> Self {
-        Self { revision, ..Self::default() }
+        Self { revision, catalog_revision: revision, ..Self::default() }
+    }
+
+    /// Records that the batch which ends at `self.revision` writes rows of `collection`.
+    pub(super) fn note_row_write(&mut self, collection: u32) {
+        self.row_revisions.insert(collection, self.revision);
+    }
+
+    /// Records that the batch which ends at `self.revision` changes the catalog.
+    pub(super) fn note_catalog_change(&mut self) {
+        self.catalog_revision = self.revision;
+        self.row_revisions.clear();
+    }
+
+    /// A revision after which the entries with `prefix` have not changed. For the rows of a table
+    /// it ignores writes to other tables, so that those cannot make a scan too old to be cached.
+    fn find_unchanged_since(&self, prefix: &[u8]) -> u64 {
+        let collection = keys::doc_collection(prefix);
+        if prefix != encode_rows_prefix(collection) {
+            return self.revision;
+        }
+        self.row_revisions.get(&collection).copied().unwrap_or(self.catalog_revision)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -146,7 +172,7 @@ impl SlotTable {
         self.clock += 1;
         let slot = SegmentSlot {
             serial: self.clock,
-            since: self.revision,
+            since: self.find_unchanged_since(prefix),
             base: None,
             entries: 0,
             changes_read: 0,

@@ -181,3 +181,19 @@ fn a_row_that_is_written_during_a_build_is_changed_for_later_views() {
     });
     assert_eq!(counts, [None, Some(0), Some(1)]);
 }
+
+#[test]
+fn only_writes_to_the_same_table_make_a_scan_too_old_to_cache() {
+    let cache = DerivedCache::new(1 << 20, 1);
+    let mut batch = WriteBatch::new();
+    batch.delete(DOC, keys::doc(8, b"a"));
+    cache.record(&batch, 2).unwrap();
+    assert!(cache.begin_rows_build::<u8>(7, 1).is_some());
+    assert!(cache.begin_rows_build::<u8>(8, 1).is_none());
+    assert!(cache.begin_rows_build::<u8>(8, 2).is_some());
+
+    // A rollback changes the rows too.
+    cache.record(&WriteBatch::new(), 3).unwrap();
+    cache.evict_collection(9);
+    assert!(cache.begin_rows_build::<u8>(9, 2).is_none());
+}

@@ -197,7 +197,7 @@ impl TableScan {
         let ordered_by_id_len = if access.is_ordered() { query.order.keys().len() } else { 0 };
         let (residual, ordered_keys) = match &access {
             PlannedAccess::Index(scan) => (scan.find_residual(&filter), scan.sequence.sorted_keys),
-            PlannedAccess::Ids(_) => (remove_id_lookups(&filter), ordered_by_id_len),
+            PlannedAccess::Ids(_) => (remove_id_bounds(&filter, policies), ordered_by_id_len),
             PlannedAccess::Merged(_) => (filter.clone(), ordered_by_id_len),
         };
         if matches!(policies, DocumentAccess::Open)
@@ -429,14 +429,21 @@ fn cap_threshold(scanned: ScannedTable<'_>, rows: usize) -> usize {
     scanned.source.as_view().map_or(rows, |view| rows.min(view.query_memory_rows_max()))
 }
 
-/// `filter` without its `id = value` conditions, which the ranges of a scan by ID already
-/// guarantee.
-fn remove_id_lookups(filter: &Filter) -> Filter {
-    let is_lookup = |condition: &FilterCondition| match condition {
-        FilterCondition::Field { path, tests } => {
-            matches!(tests[..], [FieldTest::Eq(Value::String(_))]) && path == FieldPath::shared_id()
+/// `filter` without the conditions on the ID that the ranges of a scan by ID already enforce.
+///
+/// The ranges of a comparison can include IDs that fail it. The interpreter rejects those rows if
+/// the comparison is the query's, but not if it is a policy's.
+fn remove_id_bounds(filter: &Filter, policies: &DocumentAccess) -> Filter {
+    let is_comparison = |test: &FieldTest| {
+        use FieldTest::{Gt, Gte, Lt, Lte};
+        matches!(test, Gt(it) | Gte(it) | Lt(it) | Lte(it) if it.as_str().is_some())
+    };
+    let is_bound = |condition: &FilterCondition| match condition {
+        FilterCondition::Field { path, tests } if path == FieldPath::shared_id() => {
+            matches!(tests[..], [FieldTest::Eq(Value::String(_))])
+                || (matches!(policies, DocumentAccess::Open) && tests.iter().all(is_comparison))
         }
         _ => false,
     };
-    Filter { conditions: filter.conditions.iter().filter(|it| !is_lookup(it)).cloned().collect() }
+    Filter { conditions: filter.conditions.iter().filter(|it| !is_bound(it)).cloned().collect() }
 }

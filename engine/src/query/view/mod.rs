@@ -415,8 +415,14 @@ impl StateView {
         let stored = Bytes::from(stored);
         // Decoded first: damaged data must not enter the cache.
         let document = DocumentRecord::decode(keys::doc_id(key), stored.clone())?;
-        if !self.is_marked_document(key) {
-            self.document_cache.fill(key, &stored, self.meta.revision);
+        match self.find_marked_read(keys::doc_collection(key)) {
+            None => self.document_cache.fill(key, &stored, self.meta.revision),
+            // The owner of a mark reads the store itself. If it changes the row, decide and apply
+            // need this version too.
+            Some(MarkedRead::OwnWrites(revision)) => {
+                self.document_cache.fill(key, &stored, revision);
+            }
+            Some(MarkedRead::Before(_)) => {}
         }
         Ok(document)
     }

@@ -1,13 +1,28 @@
 //! Shared rounds: tasks that need the same result wait for one run. A task only gets a run that
 //! started after it joined, because a ReadIndex that started before a read arrived proves nothing
 //! for that read.
+//!
+//! A run briefly waits for the tasks of the previous one to resume. That takes no time on an idle
+//! node. On a busy one, the new tasks would wait for a core anyway, and more of them share the run.
+
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// How long a run waits at most for the tasks of the previous one to resume.
+const RESUME_WAIT_MAX: Duration = Duration::from_millis(1);
+
+/// What a waiting task receives.
+struct RoundResult<T> {
+    value: T,
+    /// The task drops this when it resumes.
+    _unresumed: watch::Receiver<()>,
+}
 
 /// Shares the runs of one piece of work. Cheap to clone.
 pub(crate) struct SharedRounds<T> {
-    waiting: mpsc::UnboundedSender<oneshot::Sender<T>>,
+    waiting: mpsc::UnboundedSender<oneshot::Sender<RoundResult<T>>>,
 }
 
 impl<T> Clone for SharedRounds<T> {
@@ -19,15 +34,24 @@ impl<T> Clone for SharedRounds<T> {
 impl<T: Clone + Send + 'static> SharedRounds<T> {
     /// Runs `round` whenever a task waits, one run at a time, until every handle is dropped.
     pub(crate) fn start(round: impl Fn() -> BoxFuture<'static, T> + Send + 'static) -> Self {
-        let (waiting, mut arrivals) = mpsc::unbounded_channel::<oneshot::Sender<T>>();
+        let (waiting, mut arrivals) = mpsc::unbounded_channel::<oneshot::Sender<RoundResult<T>>>();
         tokio::spawn(async move {
             let mut joined = Vec::new();
-            while arrivals.recv_many(&mut joined, usize::MAX).await > 0 {
+            let mut unresumed = watch::Sender::new(());
+            while let Some(first) = arrivals.recv().await {
+                if tokio::time::timeout(RESUME_WAIT_MAX, unresumed.closed()).await.is_err() {
+                    // A task that is never polled again must not delay later runs too.
+                    unresumed = watch::Sender::new(());
+                }
+                joined.push(first);
+                joined.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
                 let run = round();
-                let result = run.await;
+                let value = run.await;
                 for reply in joined.drain(..) {
+                    let result =
+                        RoundResult { value: value.clone(), _unresumed: unresumed.subscribe() };
                     // The waiting task may have given up.
-                    drop(reply.send(result.clone()));
+                    drop(reply.send(result));
                 }
             }
         });
@@ -38,7 +62,7 @@ impl<T: Clone + Send + 'static> SharedRounds<T> {
     pub(crate) async fn join(&self) -> Option<T> {
         let (tx, rx) = oneshot::channel();
         self.waiting.send(tx).ok()?;
-        rx.await.ok()
+        rx.await.ok().map(|result| result.value)
     }
 }
 
@@ -86,6 +110,16 @@ mod tests {
             );
         }
         assert!(begun.load(Ordering::SeqCst) <= 51);
+    }
+
+    #[tokio::test]
+    async fn task_that_never_resumes_does_not_block_later_rounds() {
+        let rounds = SharedRounds::start(|| Box::pin(async {}));
+        let mut abandoned = Box::pin(rounds.join());
+        assert!(futures::poll!(&mut abandoned).is_pending());
+        for _ in 0..3 {
+            assert_eq!(rounds.join().await, Some(()));
+        }
     }
 
     #[tokio::test]

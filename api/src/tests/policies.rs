@@ -109,6 +109,24 @@ async fn policies_hide_documents_on_every_route() {
     notes.api.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn write_by_filter_on_one_id_treats_a_forbidden_document_as_missing() {
+    let notes = NotesFixture::new().await;
+    notes.done(&notes.bob, "POST", "/api/c", json!({ "id": "o", "open": true })).await;
+    for (method, body) in [("PATCH", r#"{"n":0}"#), ("DELETE", "")] {
+        // Ann cannot see `b`, can only read `o`, and owns `a`.
+        for (id, expected) in [("missing", 0), ("b", 0), ("o", 0), ("a", 1)] {
+            let path = format!("/api/c?filter=%7B%22id%22:%22{id}%22%7D");
+            let response = notes.api.ask(method, &path, Some(&notes.ann), body).await;
+            let result: Value = serde_json::from_slice(&response.body).unwrap();
+            assert_eq!(result["matched"], expected, "{method} {id}: {result}");
+        }
+    }
+    assert_eq!(notes.done(&notes.bob, "GET", "/api/c/b", Value::Null).await["n"], 8);
+    assert_eq!(notes.done(&notes.bob, "GET", "/api/c/o", Value::Null).await["n"], Value::Null);
+    notes.api.end().await;
+}
+
 /// A document that became private is hidden in every earlier revision. One that was deleted counts
 /// as it last was.
 #[tokio::test(flavor = "multi_thread")]

@@ -26,12 +26,9 @@ use crate::sql_queries::{
     QueryBuilder, QueryRoute, check_readable, choose_route, render_empty_write,
 };
 use crate::written_rows::WrittenRows;
-use aerodb_api_core::access::{
-    BulkOutcome, BulkSelection, CallerWriter, DocumentReader, WriteScope,
-};
+use aerodb_api_core::access::{BulkOutcome, BulkSelection, CallerWriter, WriteScope, WriteTarget};
 use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
-use aerodb_api_core::state::{Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::ReadRevision;
 
@@ -223,15 +220,13 @@ impl<'a> RowWrite<'a> {
         Err(Problem::internal("the retry loop of a write exited unexpectedly").into())
     }
 
-    async fn build_filter(&self) -> Result<Filter, RestFailure> {
-        let documents = self.open(None).await?;
+    async fn build_filter(&self, target: &WriteTarget<'_>) -> Result<Filter, RestFailure> {
         let types = TableSchema::for_filters(
             &self.state.catalog(),
-            documents.collection(),
+            target.collection(),
             Some(self.state.now_ms()),
         );
-        let revision = documents.at().revision;
-        let mut embedder = Embedder::new(self.state, self.caller, revision, &self.query);
+        let mut embedder = Embedder::new(self.state, self.caller, target.revision(), &self.query);
         let joined = embedder.inner_join_filters(self.collection, &self.query.items, "").await?;
         Ok(query(&self.query.rows.conditions, None, &types, joined)?.filter.unwrap_or_default())
     }
@@ -242,7 +237,8 @@ impl<'a> RowWrite<'a> {
         listed: Option<ListedRows>,
     ) -> Result<BulkOutcome, RestFailure> {
         let has_query = listed.as_ref().is_some_and(|listed| !listed.query.is_empty());
-        let filter = if has_query { Filter::default() } else { self.build_filter().await? };
+        let target = self.open_target(None).await?;
+        let filter = if has_query { Filter::default() } else { self.build_filter(&target).await? };
         let text = filter.to_value().to_bytes().into();
         let max_affected = self.preferences.affected_max.unwrap_or(0);
         let which = BulkSelection { filter, text, max_affected, part: None, listed };
@@ -252,7 +248,7 @@ impl<'a> RowWrite<'a> {
             key: self.key.clone(),
             minimal: which.listed.is_none(),
         };
-        let done = writer.bulk(self.collection, &which, action).await;
+        let done = writer.bulk(target, &which, action).await;
         done.map_err(|problem| match problem.code() {
             Code::TooManyAffected => too_many_affected().details(problem.detail()).into(),
             Code::TooLarge if has_query => {
@@ -268,11 +264,9 @@ impl<'a> RowWrite<'a> {
         })
     }
 
-    /// The documents that the caller may read and change in this way, now or at a former revision.
-    async fn open(&self, as_of: Option<u64>) -> Result<DocumentReader<'a>, Problem> {
-        let freshness = Freshness { mode: FreshnessMode::Linearizable, as_of };
-        DocumentReader::open_for(self.state, self.caller, freshness, self.collection, self.action)
-            .await
+    /// Opens the table for this write, at the latest revision or at `as_of`.
+    async fn open_target(&self, as_of: Option<u64>) -> Result<WriteTarget<'a>, Problem> {
+        WriteTarget::open(self.state, self.caller, self.collection, self.action, as_of).await
     }
 
     /// The rows that the filters select, and the revision that they were read at.
@@ -280,7 +274,7 @@ impl<'a> RowWrite<'a> {
         &self,
         as_of: Option<u64>,
     ) -> Result<(u64, Vec<DocumentRow>), RestFailure> {
-        let documents = self.open(as_of).await?;
+        let documents = self.open_target(as_of).await?.apply_policies(self.caller).await?;
         let types = TableSchema::for_filters(
             &self.state.catalog(),
             documents.collection(),

@@ -168,7 +168,13 @@ async fn write(
     which: &BulkSelection,
     action: Action,
 ) -> Result<Response, Problem> {
-    let done = writer(state, caller, parts, body)?.bulk(name, which, action).await;
+    let writer = writer(state, caller, parts, body)?;
+    let operation = match action {
+        Action::Patch(_) => AccessOperation::Update,
+        Action::Delete(_) => AccessOperation::Delete,
+    };
+    let target = access::WriteTarget::open(state, caller, name, operation, None).await?;
+    let done = writer.bulk(target, which, action).await;
     let access::BulkOutcome { matched, modified, revision, next_cursor, .. } =
         done.map_err(|problem| match problem.code() {
             Code::TooLarge => problem.advising(in_parts(which)),

@@ -387,6 +387,13 @@ impl CollectionPolicies {
         self.all.iter().any(|policy| policy.has_predicates)
     }
 
+    /// Whether [`Self::rules`] gives [`DocumentAccess::Closed`]. That depends only on which
+    /// policies apply, so none is evaluated.
+    pub(crate) fn is_closed(&self, principal: &Principal, operation: AccessOperation) -> bool {
+        !self.has_permissive_policy(principal, operation)
+            || self.all.iter().any(|it| it.hides_schema() && it.applies_to(operation, principal))
+    }
+
     /// Whether a permissive policy applies to `principal` and `operation`.
     pub(crate) fn has_permissive_policy(
         &self,

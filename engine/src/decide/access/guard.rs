@@ -476,9 +476,9 @@ impl OverlayWriter<'_> {
         Ok(Filter { conditions })
     }
 
-    /// Keeps the `ids` on which the policies allow `operation`. They must be rechecked here,
-    /// because the node that prepared the bulk write may have used older policies or lookup
-    /// results.
+    /// Keeps the `ids` on which the policies allow `operation`. This check enforces them: the node
+    /// that prepared the bulk write may have used older policies, and uses none for a single ID,
+    /// so its candidates can be hidden from the caller.
     pub(in crate::decide) fn keep_permitted(
         &self,
         target: &TargetCollection,

@@ -25,6 +25,13 @@ use crate::document::filter::{FILTER_LIST_LEN_MAX, MembershipQuery, PredicateOut
 use crate::document::json::{FieldPath, Value};
 use crate::document::projection::Projection;
 
+/// What determines a caller's access to a collection.
+enum AccessSource {
+    /// The access does not depend on the documents.
+    Fixed(DocumentAccess),
+    Policies(Arc<CollectionPolicies>),
+}
+
 impl StateView {
     /// The access of `who` to the documents of `collection`. Operators have full access, scoped
     /// keys have their scope, and policies decide for all others. `now_ms` is the node's clock.
@@ -43,11 +50,35 @@ impl StateView {
         side: PolicySide,
         now_ms: u64,
     ) -> Result<DocumentAccess, QueryError> {
-        // A stream holds the collection definition from when it started.
-        if self.catalog.by_id(collection.id).is_some_and(|current| is_key_hidden(current, who)) {
+        if self.hides_key(collection, who) {
             return Ok(DocumentAccess::Closed);
         }
         self.resolve_access(AccessPath::Direct, collection, who, (operation, side), now_ms)
+    }
+
+    /// Whether [`StateView::access`] is [`DocumentAccess::Closed`]. Unlike that call, this runs no
+    /// lookup and no SQL, so it never blocks.
+    ///
+    /// # Errors
+    /// If the table is not available to `who`.
+    pub fn is_closed(
+        &self,
+        collection: &Collection,
+        who: &Principal,
+        operation: AccessOperation,
+    ) -> Result<bool, QueryError> {
+        if self.hides_key(collection, who) {
+            return Ok(true);
+        }
+        Ok(match self.find_access_source(collection, who, operation)? {
+            AccessSource::Fixed(access) => access.is_closed(),
+            AccessSource::Policies(policies) => policies.is_closed(who, operation),
+        })
+    }
+
+    fn hides_key(&self, collection: &Collection, who: &Principal) -> bool {
+        // A stream holds the collection definition from when it started.
+        self.catalog.by_id(collection.id).is_some_and(|current| is_key_hidden(current, who))
     }
 
     pub(super) fn resolve_access(
@@ -58,23 +89,33 @@ impl StateView {
         (operation, side): (AccessOperation, PolicySide),
         now_ms: u64,
     ) -> Result<DocumentAccess, QueryError> {
+        Ok(match self.find_access_source(collection, who, operation)? {
+            AccessSource::Fixed(access) => access,
+            AccessSource::Policies(policies) => {
+                policies.resolve(path, who, (operation, side), now_ms, self)?.access()
+            }
+        })
+    }
+
+    fn find_access_source(
+        &self,
+        collection: &Collection,
+        who: &Principal,
+        operation: AccessOperation,
+    ) -> Result<AccessSource, QueryError> {
         if !who.is_bound_by_policies() {
             // Operators, and scoped keys that name no collections, can access all user collections.
             // System collections contain credentials, so only owners can read them.
             let is_accessible = who.is_owner() || !is_system(&collection.name);
-            return Ok(if is_accessible && who.may(operation, &collection.name) {
-                DocumentAccess::Open
-            } else {
-                DocumentAccess::Closed
-            });
+            let is_open = is_accessible && who.may(operation, &collection.name);
+            let access = if is_open { DocumentAccess::Open } else { DocumentAccess::Closed };
+            return Ok(AccessSource::Fixed(access));
         }
         crate::query::sql::check_available(&self.catalog, &collection.name, who).map_err(
             |error| QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))),
         )?;
-        let Some(policies) = self.catalog.find_policies(collection.id, who) else {
-            return Ok(DocumentAccess::Closed);
-        };
-        Ok(policies.resolve(path, who, (operation, side), now_ms, self)?.access())
+        let policies = self.catalog.find_policies(collection.id, who);
+        Ok(policies.map_or(AccessSource::Fixed(DocumentAccess::Closed), AccessSource::Policies))
     }
 
     /// Explains why the documents of `collection` are closed to `who`, if that is for their IDs.

@@ -1,6 +1,6 @@
 //! Bulk writes: updates and deletes by filter.
 
-use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::RecordBody;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::view::ListQuery;
 use aerodb_proto as proto;
@@ -11,8 +11,8 @@ use proto::outcome;
 
 use super::bulk_part::{BulkPart, BulkPartEnd};
 use super::write::unexpected_result_error;
-use super::{CallerWriter, DocumentReader, refuse_field};
-use crate::state::{Freshness, FreshnessMode, keep_priority};
+use super::{CallerWriter, DocumentReader, WriteTarget, refuse_field};
+use crate::state::{CollectionView, keep_priority};
 use aerodb_api_http::error::{Code, Problem};
 
 /// Maximum attempts to find the matching documents when concurrent writes invalidate the search.
@@ -48,41 +48,27 @@ pub struct BulkOutcome {
 }
 
 impl CallerWriter<'_> {
-    /// Atomically updates or deletes all matching documents at one revision.
+    /// Atomically updates or deletes all matching documents at one revision. `target` must have
+    /// been opened for the operation of `action`.
     pub async fn bulk(
         &self,
-        collection: &str,
+        target: WriteTarget<'_>,
         which: &BulkSelection,
         action: Action,
     ) -> Result<BulkOutcome, Problem> {
-        let freshness = Freshness { mode: FreshnessMode::Linearizable, as_of: None };
-        let operation = match action {
-            Action::Patch(_) => AccessOperation::Update,
-            Action::Delete(_) => AccessOperation::Delete,
-        };
+        let name = target.collection().name.clone();
+        let operation = target.operation;
+        let mut opened = Some(target);
         for look in 1.. {
-            let documents =
-                DocumentReader::open_for(self.state, self.caller, freshness, collection, operation)
-                    .await?;
-            documents
-                .fields
-                .check_filter(documents.collection(), &which.filter)
-                .map_err(refuse_field)?;
-            let (filter, text, end) = match &which.part {
-                None => (which.filter.clone(), which.text.clone(), None),
-                Some(part) => {
-                    let end = match self.find_part_end(part, &documents, &which.filter).await {
-                        Err(problem) if problem.code() == Code::NotFound && look < LOOKS_MAX => {
-                            continue;
-                        }
-                        end => end?,
-                    };
-                    let filter = part.restrict_filter(&which.filter, &end)?;
-                    let text = filter.to_value().to_bytes().into();
-                    (filter, text, Some(end))
-                }
+            let target = match opened.take() {
+                Some(target) => target,
+                None => WriteTarget::open(self.state, self.caller, &name, operation, None).await?,
             };
-            let op = documents.build_bulk_op(filter, text, which, action.clone()).await?;
+            let (op, end) = match self.prepare_bulk(target, which, action.clone()).await {
+                // Only a batched write fails this way, if its last document was deleted meanwhile.
+                Err(problem) if problem.code() == Code::NotFound && look < LOOKS_MAX => continue,
+                prepared => prepared?,
+            };
             let outcome = match self.submit(op).await {
                 Err(problem) if problem.code() == Code::PreparedTooEarly && look < LOOKS_MAX => {
                     continue;
@@ -108,59 +94,75 @@ impl CallerWriter<'_> {
         Err(Problem::internal("the retry loop of a bulk write exited unexpectedly"))
     }
 
-    async fn find_part_end(
+    /// Finds the documents of `target` that match, and builds the command that changes them. For a
+    /// batched write, also returns the end of the batch.
+    async fn prepare_bulk(
         &self,
-        part: &BulkPart,
-        documents: &DocumentReader<'_>,
-        filter: &Filter,
-    ) -> Result<BulkPartEnd, Problem> {
-        part.find_end(documents, filter)
-            .await?
-            .pin_for_retries(self, &documents.reading.collection.name)
-            .await
+        target: WriteTarget<'_>,
+        which: &BulkSelection,
+        action: Action,
+    ) -> Result<(Op, Option<BulkPartEnd>), Problem> {
+        let DocumentReader { fields, reading, .. } = &target.documents;
+        let CollectionView { view, collection, .. } = reading;
+        fields.check_filter(collection, &which.filter).map_err(refuse_field)?;
+        which
+            .filter
+            .check_bulk_level(collection, view.feature_level())
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+        let mut write = proto::BulkWrite {
+            collection: collection.name.clone(),
+            collection_id: collection.id,
+            filter: which.text.clone(),
+            read_revision: view.revision(),
+            candidates: Vec::new(),
+            more: false,
+            search_indexes: which.filter.search_indexes(collection),
+            max_affected: which.max_affected,
+            action: Some(action),
+            listed: which.listed.clone(),
+        };
+        // The leader runs a query itself.
+        if which.listed.as_ref().is_some_and(|listed| !listed.query.is_empty()) {
+            return Ok((Op::Bulk(write), None));
+        }
+        // Policies only narrow a search, and one ID needs none. The leader enforces them.
+        if which.part.is_none()
+            && let Some(id) = which.filter.only_id()
+        {
+            let found = target.documents.find::<RecordBody>(id).await?;
+            let to_candidate = |revision| proto::Candidate { id: id.to_owned(), revision };
+            write.candidates.extend(found.map(|document| to_candidate(document.revision)));
+            return Ok((Op::Bulk(write), None));
+        }
+        let documents = target.apply_policies(self.caller).await?;
+        let mut filter = which.filter.clone();
+        let mut end = None;
+        if let Some(part) = &which.part {
+            let found = part.find_end(&documents, &filter).await?;
+            let pinned = found.pin_for_retries(self, &write.collection).await?;
+            filter = part.restrict_filter(&filter, &pinned)?;
+            write.filter = filter.to_value().to_bytes().into();
+            end = Some(pinned);
+        }
+        (write.candidates, write.more) = documents.search_candidates(filter).await?;
+        Ok((Op::Bulk(write), end))
     }
 }
 
 impl DocumentReader<'_> {
-    /// Builds the bulk write command for the documents that match in this snapshot.
-    async fn build_bulk_op(
+    /// The accessible documents that match `filter`, and whether the search stopped at its limit.
+    async fn search_candidates(
         &self,
         filter: Filter,
-        text: Bytes,
-        which: &BulkSelection,
-        action: Action,
-    ) -> Result<Op, Problem> {
+    ) -> Result<(Vec<proto::Candidate>, bool), Problem> {
         let (view, collection) = (self.reading.view.clone(), self.reading.collection.clone());
-        filter
-            .check_bulk_level(&collection, view.feature_level())
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-        let search_indexes = filter.search_indexes(&collection);
-        // Search only accessible documents. The leader evaluates the policies again when it
-        // decides.
         let wanted = ListQuery { filter: Some(filter), ..ListQuery::of(1) };
         let filter = self.restrict_query(&wanted).into_owned().filter.unwrap_or_default();
-        let has_query = which.listed.as_ref().is_some_and(|listed| !listed.query.is_empty());
-        let (candidates, more) = if has_query {
-            (Vec::new(), false)
-        } else {
-            let found = self.state.blocking_of(self.caller.as_ref(), move |expired| {
-                // Run at full priority: too many concurrent writes would invalidate the search.
-                keep_priority();
-                view.matching(&collection, filter, expired)
-            });
-            found.await.map_err(|problem| problem.at(self.at()))?
-        };
-        Ok(Op::Bulk(proto::BulkWrite {
-            collection: self.reading.collection.name.clone(),
-            collection_id: self.reading.collection.id,
-            filter: text,
-            read_revision: self.reading.view.revision(),
-            candidates,
-            more,
-            search_indexes,
-            max_affected: which.max_affected,
-            action: Some(action),
-            listed: which.listed.clone(),
-        }))
+        let found = self.state.blocking_of(self.caller.as_ref(), move |expired| {
+            // Run at full priority: too many concurrent writes would invalidate the search.
+            keep_priority();
+            view.matching(&collection, filter, expired)
+        });
+        found.await.map_err(|problem| problem.at(self.at()))
     }
 }

@@ -31,6 +31,7 @@ mod privileges;
 mod revisions;
 mod system;
 mod write;
+mod write_target;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -77,6 +78,7 @@ pub use privileges::{WriteScope, authorize_table_write, find_granted_fields};
 pub use revisions::{check_revision_tests, refuse_revision_test};
 pub use system::{SystemDocuments, TypedCollection, write_and_respond};
 pub use write::{CallerWriter, WriteResult, new_id};
+pub use write_target::WriteTarget;
 
 /// Larger pages can take milliseconds to render, so they are isolated from other requests.
 const ISOLATED_PAGE_BYTES_MIN: usize = 1 << 20;
@@ -103,20 +105,19 @@ pub async fn check_open(
     if !caller.is_bound_by_policies() {
         return Ok(());
     }
-    match is_open(state, caller, &state.local()?, collection, operations).await {
+    match is_open(caller, &*state.local()?, collection, operations) {
         Ok(()) => Ok(()),
         // This node may not have applied a new policy yet.
         Err(_) => {
             let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
-            is_open(state, caller, &view, collection, operations).await
+            is_open(caller, &view, collection, operations)
         }
     }
 }
 
-async fn is_open(
-    state: &ApiState,
+fn is_open(
     caller: &Caller,
-    view: &Arc<StateView>,
+    view: &StateView,
     collection: &str,
     operations: &[AccessOperation],
 ) -> Result<(), Problem> {
@@ -124,7 +125,7 @@ async fn is_open(
     let who = caller.who(view)?;
     view.check_key_visible(collection, &who)?;
     for operation in operations {
-        if !state.access((caller, who.clone()), view, &found, *operation).await?.is_closed() {
+        if !view.is_closed(&found, &who, *operation)? {
             return Ok(());
         }
     }
@@ -225,30 +226,6 @@ impl<'a> DocumentReader<'a> {
         let reading = state.read_table(caller, freshness, collection).await?;
         let reading = CollectionView { access: reading.access.or_match_nothing(), ..reading };
         Self::new(state, caller, freshness, reading)
-    }
-
-    /// Opens the documents that the caller can both read and apply `operation` to. Fails if no
-    /// policy allows the operation.
-    pub async fn open_for(
-        state: &'a ApiState,
-        caller: &Caller,
-        freshness: Freshness,
-        collection: &str,
-        operation: AccessOperation,
-    ) -> Result<Self, Problem> {
-        let mut documents = Self::open_table(state, caller, freshness, collection).await?;
-        let reading = &mut documents.reading;
-        if reading.is_bound {
-            let who = caller.who(&reading.view)?;
-            let access =
-                state.access((caller, who), &reading.view, &reading.collection, operation).await?;
-            if access.is_closed() {
-                return Err(caller.operation_denied(operation, collection).at(reading.at));
-            }
-            reading.access =
-                std::mem::replace(&mut reading.access, DocumentAccess::Closed).and(access);
-        }
-        Ok(documents)
     }
 
     /// Bypasses the caller's policies. The results may be used to decide a write, but must never

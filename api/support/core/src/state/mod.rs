@@ -573,6 +573,24 @@ impl ApiState {
         freshness: Freshness,
         name: &str,
     ) -> Result<CollectionView, Problem> {
+        let (mut reading, bound) = self.find_table(caller, freshness, name).await?;
+        if let Some(who) = bound {
+            let CollectionView { view, collection, .. } = &reading;
+            // Boxed to keep the future small for service keys, which send most requests.
+            let access = self.access((caller, who), view, collection, AccessOperation::Select);
+            reading.access = Box::pin(access).await?;
+        }
+        Ok(reading)
+    }
+
+    /// Like [`Self::read_table`], without evaluating policies. If they bind the caller, the access
+    /// is `Closed`, and the second result is the caller as resolved in the view.
+    pub(crate) async fn find_table(
+        &self,
+        caller: &Caller,
+        freshness: Freshness,
+        name: &str,
+    ) -> Result<(CollectionView, Option<Principal>), Problem> {
         caller.meter().count_read(Some(name))?;
         let (mut view, age) = self.read(caller, freshness.consistency()).await?;
         if caller.is_bound_by_policies() && freshness.reads_back() {
@@ -596,16 +614,10 @@ impl ApiState {
             Some(_) => at,
             None => ReadRevision { revision: view.settled_revision(&collection), ..at },
         };
-        let is_bound = who.as_ref().is_some_and(Principal::is_bound_by_policies);
-        let access = match who.filter(|_| is_bound) {
-            // Boxed to keep the future small for service keys, which send most requests.
-            Some(who) => {
-                let select = AccessOperation::Select;
-                Box::pin(self.access((caller, who), &view, &collection, select)).await?
-            }
-            None => DocumentAccess::Open,
-        };
-        Ok(CollectionView { view, collection, at, access, is_bound })
+        let bound = who.filter(Principal::is_bound_by_policies);
+        let is_bound = bound.is_some();
+        let access = if is_bound { DocumentAccess::Closed } else { DocumentAccess::Open };
+        Ok((CollectionView { view, collection, at, access, is_bound }, bound))
     }
 
     /// Evaluates which existing documents `caller` can apply `operation` to. `who` is the caller as

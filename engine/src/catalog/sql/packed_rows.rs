@@ -8,14 +8,16 @@ use aerodb_proto::NewDocument;
 use aerodb_sql::{
     ConversionCharge, JsonValue, SqlResult, SqlType, SqlValue, StoredRow, ValueDecoder,
 };
+use smallvec::SmallVec;
 
+use super::rows::is_header;
 use super::tables::{ID_FIELD, MappedTable, TableKind};
 use crate::base::json_string::{needs_escapes, write_string};
 use crate::base::limits::Limits;
 use crate::document::input::{check_field, check_key};
 use crate::document::json::{self, Value, convert_cell};
 use crate::document::sql_values::{StoredForm, is_short_decimal, read_value_within};
-use crate::storage::state::body::{BodyView, PackedView, RecordBody};
+use crate::storage::state::body::{BodyView, RecordBody};
 use crate::storage::state::packed_row::{PackedRow, RowPacker};
 use crate::storage::state::row_cell::{CELL_DAYS, CELL_MICROS, RowCell, write_decimal};
 
@@ -25,6 +27,43 @@ const PREPAID_VALUE_BYTES_MAX: usize = 64;
 /// The most decimal places that the fast path for decimals handles. With more, the JSON of a small
 /// float has an exponent.
 const PLAIN_SCALE_MAX: i64 = 4;
+
+/// The ID and the fields of a stored row in either format.
+struct StoredCells<'a> {
+    id: &'a [u8],
+    fields: SmallVec<[(&'a [u8], RowCell<'a>); 16]>,
+}
+
+impl<'a> StoredCells<'a> {
+    /// Splits `body` without parsing its values. Returns `None` for JSON that needs the parser,
+    /// such as a name or an ID with escapes.
+    #[inline]
+    fn split(body: BodyView<'a>) -> Option<Self> {
+        match body {
+            BodyView::Packed(packed) => {
+                Some(Self { id: packed.id, fields: packed.row.fields().collect() })
+            }
+            BodyView::Json(json) => Self::split_json(json),
+        }
+    }
+
+    fn split_json(document: &'a [u8]) -> Option<Self> {
+        let mut id = None;
+        let mut fields = SmallVec::new();
+        for (name, json) in json::members_as_text(document)? {
+            if name == ID_FIELD {
+                id = json.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
+            } else if !is_header(name) {
+                fields.push((name.as_bytes(), RowCell::Json(json)));
+            }
+        }
+        Some(Self { id: id.filter(|id| !needs_escapes(id))?, fields })
+    }
+
+    fn has_field(&self, field: &str) -> bool {
+        self.fields.iter().any(|(name, _)| *name == field.as_bytes())
+    }
+}
 
 impl MappedTable {
     /// Whether this is a stored table with declared columns. Only such tables use packed rows.
@@ -43,7 +82,7 @@ impl MappedTable {
 
     /// Packs the fields that [`Self::write_fields`] would return, and rounds `values` as it does.
     /// Returns `None` if the row needs that function and [`Self::prepare_document`], for example
-    /// because it is near a limit, or because `old` is JSON or has fields that are not columns.
+    /// because it is near a limit, or because `old` has fields that are not columns.
     ///
     /// # Errors
     /// When a value cannot be stored.
@@ -54,11 +93,6 @@ impl MappedTable {
         old: Option<&RecordBody>,
         limits: &Limits,
     ) -> SqlResult<Option<PackedRow>> {
-        let old = match old.map(RecordBody::view) {
-            Some(BodyView::Json(_)) => return Ok(None),
-            Some(BodyView::Packed(old)) => Some(old.row),
-            None => None,
-        };
         let string_bytes: usize = values.iter().map(count_string_bytes).sum();
         if !self.has_typed_rows()
             || string_bytes > limits.document_bytes_max
@@ -66,13 +100,19 @@ impl MappedTable {
         {
             return Ok(None);
         }
+        let old = old.map(|old| StoredCells::split(old.view()));
+        let old = match &old {
+            Some(None) => return Ok(None),
+            Some(Some(cells)) => Some(cells),
+            None => None,
+        };
         let columns = &self.columns;
         let mut packer = RowPacker::new(id.as_bytes(), columns.len(), string_bytes);
 
         // Write the fields of the old row first, in their existing order. All columns before
         // `first_missing` are known to be among them, so the second loop can start there.
         let mut first_missing = 0;
-        for (slot, (name, cell)) in old.iter().flat_map(|old| old.fields()).enumerate() {
+        for (slot, &(name, cell)) in old.iter().flat_map(|old| &old.fields).enumerate() {
             let Some(at) = self.find_stored_column(name, slot) else { return Ok(None) };
             if !self.pack_column(&mut packer, at, &mut values[at], Some(cell), limits)? {
                 return Ok(None);
@@ -87,7 +127,7 @@ impl MappedTable {
         for (at, (storage, value)) in columns.iter().zip(values).enumerate().skip(first_missing) {
             // An absent field stays absent while it is `NULL`.
             let is_skipped = storage.field == ID_FIELD
-                || old.is_some_and(|old| value.is_null() || old.find(&storage.field).is_some());
+                || old.is_some_and(|old| value.is_null() || old.has_field(&storage.field));
             if !is_skipped && !self.pack_column(&mut packer, at, value, None, limits)? {
                 return Ok(None);
             }
@@ -227,24 +267,24 @@ impl MappedTable {
         body: BodyView<'_>,
         charge: ConversionCharge<'_>,
     ) -> SqlResult<StoredRow> {
-        if let BodyView::Packed(packed) = body
-            && self.has_typed_rows()
-            && let Some(row) = self.unpack_row(packed, charge)
+        if self.has_typed_rows()
+            && let Some(row) = self.decode_cells(body, charge)
         {
             return Ok(row);
         }
         self.read_row_within(&body.to_json(), charge)
     }
 
-    /// Decodes all columns of a packed row. An absent field becomes `NULL`. Returns `None` if the
-    /// caller must convert the row through JSON instead.
-    fn unpack_row(&self, body: PackedView<'_>, charge: ConversionCharge<'_>) -> Option<StoredRow> {
+    /// Decodes all columns, one field at a time. An absent field becomes `NULL`. Returns `None` if
+    /// the caller must parse the row as a document instead.
+    fn decode_cells(&self, body: BodyView<'_>, charge: ConversionCharge<'_>) -> Option<StoredRow> {
+        let body = StoredCells::split(body)?;
         let mut decoder = CellDecoder::new();
         let mut values = vec![SqlValue::Null; self.columns.len()];
         if let Some(at) = self.id_column() {
             decoder.decode(self, at, RowCell::Text(body.id), &mut values[at], charge)?;
         }
-        for (slot, (name, cell)) in body.row.fields().enumerate() {
+        for (slot, &(name, cell)) in body.fields.iter().enumerate() {
             if let Some(at) = self.find_stored_column(name, slot) {
                 decoder.decode(self, at, cell, &mut values[at], charge)?;
             }

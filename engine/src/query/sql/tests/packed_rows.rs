@@ -114,8 +114,10 @@ fn pack_fields(table: &MappedTable, fields: &'static str) -> RecordBody {
 fn assert_reads_as(table: &MappedTable, packed: &RecordBody, json: &[u8]) {
     assert_eq!(String::from_utf8_lossy(packed), String::from_utf8_lossy(json));
     assert_eq!(packed.len(), json.len());
-    let row = table.read_body_within(packed.view(), &mut |_| Ok(())).unwrap();
-    assert_eq!(row, table.read_row(json).unwrap());
+    for body in [packed.view(), BodyView::Json(json)] {
+        let row = table.read_body_within(body, &mut |_| Ok(())).unwrap();
+        assert_eq!(row, table.read_row(json).unwrap());
+    }
     for names in [&["a"][..], &["id", "_revision", "_created_at", "_updated_at", "a", "c"]] {
         let mut wanted = MemberNames::default();
         names.iter().for_each(|name| wanted.add_name(name));
@@ -147,6 +149,11 @@ fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>)
     assert_eq!(rounded, expected);
     let packed = RecordBody::packed(ID, STAMP, row);
     assert_reads_as(table, &packed, &render(&document));
+
+    // The format of the old version makes no difference.
+    let old = old.map(|old| RecordBody::from(old.to_vec()));
+    let row = table.pack_row(ID, &mut values.to_vec(), old.as_ref(), &limits).unwrap().unwrap();
+    assert_reads_as(table, &RecordBody::packed(ID, STAMP, row), &render(&document));
     packed
 }
 

@@ -279,6 +279,11 @@ impl Decider {
             WorkGrant::Whole => false,
             WorkGrant::Minimal | WorkGrant::Small | WorkGrant::Large => true,
         };
+        // Only a command that can be deferred gets a reduced budget.
+        if steps < steps_max && work_shares::estimate_steps(self.overlay.catalog(), command) > steps
+        {
+            return Ok(Err(work_shares::defer_as_expensive(command, principal)));
+        }
         let meter = WorkMeter::with_limit(steps);
         let decided = self.evaluate(command, principal, &meter, (time_ms, now_ms));
         // Defer a command that exceeded a reduced budget or the limits of an ordinary write, if it
@@ -298,10 +303,7 @@ impl Decider {
             _ if is_deferred && locks::can_use_transaction(command) => {
                 return Ok(Ok(self.refuse(locks::require_transaction())));
             }
-            _ if is_deferred => {
-                let account = work_shares::name_account(command, principal);
-                CommandDeferral::Expensive(account, work_shares::classify_caller(principal))
-            }
+            _ if is_deferred => work_shares::defer_as_expensive(command, principal),
             Err(DecideError::Refused(refusal)) => return Ok(self.refuse_or_wait(command, refusal)),
             Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,
             Ok(decision) => {

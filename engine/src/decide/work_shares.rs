@@ -1,17 +1,19 @@
 //! Keeps expensive commands from blocking the decide task, on which all writes are serialized.
 //!
-//! Every command is first tried on that task with a *grant*, which is a work limit. Callers that
-//! are subject to row-level security get only a fraction of the full limit. A command that exceeds
-//! its grant or the limits of an ordinary write is discarded and *deferred*: it is retried on a
-//! worker thread, as a [detached run](super::detached).
+//! A command is first tried on that task with a *grant*, which is a work limit. Callers that are
+//! subject to row-level security get only a fraction of the full limit. A command that exceeds its
+//! grant or the limits of an ordinary write is discarded and *deferred*: it is retried on a worker
+//! thread, as a [detached run](super::detached). One that is expected to exceed such a fraction is
+//! deferred without an attempt.
 //!
 //! The proposer in `raft` chooses the grants. It tracks each caller's time under an *account* name
 //! (also called the holder), and throttles callers that exceed their share.
 
+use aerodb_proto::bulk_write::Action;
 use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
-use aerodb_sql::SqlState;
 use aerodb_sql::base::sqlstate;
+use aerodb_sql::{RowOperation, SqlState};
 
 use super::admission::caller;
 use super::base::detachable::{can_detach, may_write_large};
@@ -20,6 +22,7 @@ use super::base::{CommandNumber, CommandVerdict, OperationDecision, refusal};
 use super::detached::{DetachedRun, PreparedCommit, WriteHold};
 use super::locks::LockWait;
 use super::{Decider, sql};
+use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_ERROR;
 use crate::storage::error::Error;
@@ -164,6 +167,23 @@ impl WorkGrant {
     }
 }
 
+/// The steps that `command` is expected to take, or 0 if only an attempt can tell. There is an
+/// estimate for a write by filter that fires triggers, because its search has counted the rows.
+pub(super) fn estimate_steps(catalog: &Catalog, command: &Command) -> u64 {
+    let Some(Op::Bulk(bulk)) = &command.op else { return 0 };
+    let operation = match bulk.action {
+        Some(Action::Delete(_)) => RowOperation::Delete,
+        Some(Action::Patch(_)) | None => RowOperation::Update,
+    };
+    let schema = catalog.sql();
+    let is_table = schema.table(bulk.collection_id).is_some();
+    if is_table && schema.has_triggers(bulk.collection_id, operation) {
+        bulk.candidates.len() as u64 * sql::TRIGGER_ROW_WORK_STEPS
+    } else {
+        0
+    }
+}
+
 /// Whether a failed command could succeed on the worker, whose limits are higher.
 pub(super) fn exceeds_ordinary_limits(
     decided: &Result<OperationDecision, DecideError>,
@@ -189,9 +209,17 @@ pub(super) fn can_defer(command: &Command, feature_level: u32) -> bool {
 }
 
 /// The account of a command: the name under which its caller's use of the leader's time is tracked.
-pub(super) fn name_account(command: &Command, principal: Option<&Principal>) -> String {
+fn name_account(command: &Command, principal: Option<&Principal>) -> String {
     let is_request = matches!(command.op, Some(Op::RunSql(_)));
     sql::rate_limit_key(principal, command.caller.as_ref(), is_request).to_owned()
+}
+
+/// The deferral of a command that needs a detached run.
+pub(super) fn defer_as_expensive(
+    command: &Command,
+    principal: Option<&Principal>,
+) -> CommandDeferral {
+    CommandDeferral::Expensive(name_account(command, principal), classify_caller(principal))
 }
 
 /// The account to charge for time on the decide task. Only deferrable commands of callers to whom
@@ -205,7 +233,7 @@ pub(super) fn find_charged_account(
     (is_bound && can_defer(command, feature_level)).then(|| name_account(command, principal))
 }
 
-pub(super) fn classify_caller(principal: Option<&Principal>) -> CallerKind {
+fn classify_caller(principal: Option<&Principal>) -> CallerKind {
     match principal {
         Some(Principal::Anonymous) => CallerKind::Anonymous,
         Some(principal) if principal.is_bound_by_policies() => CallerKind::User,

@@ -62,6 +62,8 @@ pub(super) use steps::{StatementSteps, run_last_step, run_step};
 
 /// One SQL step takes as long as this many steps of the command's `WorkMeter`.
 const WORK_STEPS_PER_SQL_STEP: u64 = 12;
+/// What a request may spend on the triggers of one row, in steps of the `WorkMeter`.
+pub(super) const TRIGGER_ROW_WORK_STEPS: u64 = shares::ROW_STEPS * WORK_STEPS_PER_SQL_STEP;
 
 type LazyRandom = LazyCell<RefCell<SqlRandom>, Box<dyn FnOnce() -> RefCell<SqlRandom> + Send>>;
 

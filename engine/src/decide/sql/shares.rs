@@ -28,7 +28,7 @@ use crate::catalog::credential::Principal;
 /// The base budget of a command: about 10 ms.
 const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
 /// The extra budget for each request row.
-const ROW_STEPS: u64 = 2_000;
+pub(super) const ROW_STEPS: u64 = 2_000;
 /// The extra budget for each row that SQL writes, and the cap on the extra budget for one scan.
 /// Unlike `ROW_STEPS`, these steps are charged to the bucket when spent.
 pub(super) const ACCESS_STEPS_MAX: u64 = 1_000;

@@ -178,6 +178,27 @@ fn every_write_path_fires_triggers() {
 }
 
 #[test]
+fn write_by_filter_with_many_triggers_is_deferred_without_an_attempt() {
+    // An attempt would end with this error at the first row.
+    let mut leader = start_with_trigger("before update", "raise exception 'attempted';");
+    accept(&mut leader, &sign_in("ann", "authenticated", "{}"));
+    accept(&mut leader, &policy("c", r#"{"name":"all","operation":"all","using":{}}"#));
+    for number in 0..30 {
+        accept(&mut leader, &put("c", &format!("row{number}"), "{}"));
+    }
+    let update = by_user("ann", leader.bulk("c", "{}", Some(r#"{"n":1}"#)));
+    let delete = by_user("ann", leader.bulk("c", "{}", None));
+    for (command, grant, is_deferred) in [
+        (&update, WorkGrant::Minimal, true),
+        (&update, WorkGrant::Small, false),
+        (&delete, WorkGrant::Minimal, false),
+    ] {
+        let decided = leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap();
+        assert_eq!(decided.verdict.is_err(), is_deferred, "{:?}", decided.verdict);
+    }
+}
+
+#[test]
 fn cascades_from_a_plain_collection_fire_triggers() {
     let mut leader = start();
     let references = r#"[{"field":"owner","collection":"c","on_delete":"cascade"},

@@ -32,7 +32,7 @@ use crate::storage::error::Error;
 use crate::storage::event_revisions::EventRevisions;
 use crate::storage::kv::{KvStore, StoreEnv};
 use crate::storage::shared_dir::SharedDir;
-use crate::storage::state::{DOC, META, SPEC, keys};
+use crate::storage::state::{DOC, INDEX, META, SPEC, keys};
 use crate::storage::state_dir::{self, StateDir};
 pub use state_pairs::{PairVisitor, StateLoader};
 pub use vacuum::OpenViews;
@@ -327,6 +327,15 @@ impl Engine {
     /// The number of background storage errors. If there are any, the node must stop.
     pub fn background_errors(&self) -> u64 {
         self.current().store.background_errors()
+    }
+
+    /// Keeps rows and index entries cached across compactions, if they fit in the block cache.
+    /// Call it periodically.
+    ///
+    /// # Errors
+    /// As [`KvStore::adjust_cache_warming`].
+    pub fn adjust_cache_warming(&self) -> Result<(), Error> {
+        Ok(self.current().store.adjust_cache_warming(&[DOC, INDEX])?)
     }
 
     /// The keys that scans have skipped since the last call: [`KvStore::take_skipped_keys`].

@@ -379,6 +379,9 @@ fn maintain_state(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engin
         metrics.storage.with_label_values(&["state", name]).set(value);
     }
     metrics.skipped_keys.inc_by(engine.take_skipped_keys());
+    if let Err(error) = engine.adjust_cache_warming() {
+        tracing::debug!(%error, "cannot adjust the block cache; retrying at the next maintenance");
+    }
     let backup = engine.last_backup()?;
     metrics.backup_time.set(backup.map_or(0.0, |backup| backup.time_ms as f64 / 1e3));
     export_build_progress(engine, metrics);

@@ -85,6 +85,10 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
         report_failure(self.inner.compact(cf, from, to), &self.on_error)
     }
 
+    fn adjust_cache_warming(&self, families: &[Cf]) -> Result<()> {
+        self.inner.adjust_cache_warming(families)
+    }
+
     fn take_skipped_keys(&self) -> u64 {
         self.inner.take_skipped_keys()
     }

@@ -171,6 +171,15 @@ pub trait KvStore: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Decides whether flushes and compactions cache the data that they write to `families`. The
+    /// decision depends on the size of that data, so repeat the call with the same families.
+    ///
+    /// # Errors
+    /// If the setting cannot be saved. The stored data is unaffected.
+    fn adjust_cache_warming(&self, _families: &[Cf]) -> Result<()> {
+        Ok(())
+    }
+
     /// The number of tombstones and old versions that scans have stepped over since the last call.
     fn take_skipped_keys(&self) -> u64 {
         0

@@ -4,6 +4,7 @@
 //! A node has two stores, which are tuned differently: the Raft *log* (`WalMode::WriteAhead`) and
 //! the *state* (`WalMode::None`).
 
+mod cache_warming;
 mod empty_ranges;
 mod framing;
 mod integrity;
@@ -31,6 +32,7 @@ use rocksdb::{
 };
 use self_cell::self_cell;
 
+use self::cache_warming::{CacheWarming, UNCACHE_DELETED_TABLES};
 use self::range_tracker::{RangeTracker, SnapshotRanges};
 use self::scan::{RangeScan, ScanOrder};
 use self::skipped_keys::SkippedKeys;
@@ -112,6 +114,7 @@ impl UpperLevels {
 /// Opens RocksDB stores that share one block cache.
 pub struct RocksEnv {
     cache: Cache,
+    cache_bytes: usize,
     /// The cache of read-only stores.
     copies_cache: Cache,
     /// Overrides the write buffer size of a writable state.
@@ -123,6 +126,7 @@ impl RocksEnv {
     pub fn new(cache_bytes: usize) -> Self {
         Self {
             cache: Cache::new_hyper_clock_cache(cache_bytes, 0),
+            cache_bytes,
             copies_cache: Cache::new_lru_cache(COPIES_CACHE_BYTES),
             state_memtable_bytes: None,
         }
@@ -163,7 +167,7 @@ impl RocksEnv {
         block.set_format_version(5);
         let mut settings = vec![LAST_LEVEL_DELAY, LAST_LEVEL_ZSTD];
         if spec.logging == WalMode::None {
-            settings.push(LOOKUP_HINTS);
+            settings.extend([LOOKUP_HINTS, UNCACHE_DELETED_TABLES]);
         }
         let parsed = Options::default().get_options_from_string(settings.join(";"));
         let mut options = parsed.expect("the column family options must be valid");
@@ -234,6 +238,7 @@ impl StoreEnv for RocksEnv {
         let mut store = RocksStore::new(db, spec);
         if is_state {
             store.skipped_keys = skipped_keys;
+            store.cache_warming = Some(CacheWarming::new(self.cache_bytes));
             store.empty_ranges = Some(RangeTracker::new(spec.families.len()));
         } else {
             store.synced = Some(SyncedMarker::open(dir)?);
@@ -269,6 +274,8 @@ struct RocksStore {
     empty_ranges: Option<Arc<RangeTracker>>,
     /// Present in a writable state.
     skipped_keys: Option<SkippedKeys>,
+    /// Present in a writable state.
+    cache_warming: Option<CacheWarming>,
 }
 
 impl RocksStore {
@@ -280,6 +287,7 @@ impl RocksStore {
             synced: None,
             empty_ranges: None,
             skipped_keys: None,
+            cache_warming: None,
         }
     }
 
@@ -429,6 +437,12 @@ impl KvStore for RocksStore {
             return Err(Error::new(StoreErrorKind::Io, "compacting", detail));
         }
         manifest::replace_manifest(&self.db)
+    }
+
+    fn adjust_cache_warming(&self, families: &[Cf]) -> Result<()> {
+        let Some(warming) = &self.cache_warming else { return Ok(()) };
+        let families = families.iter().map(|cf| self.family(*cf)).collect::<Result<Vec<_>>>()?;
+        warming.adjust(&self.db, &families)
     }
 
     fn take_skipped_keys(&self) -> u64 {

@@ -15,7 +15,7 @@ use crate::testing::copy_dir;
 pub(super) const A: Cf = Cf(0);
 pub(super) const B: Cf = Cf(1);
 
-fn spec(logging: WalMode) -> StoreOptions {
+pub(super) fn spec(logging: WalMode) -> StoreOptions {
     StoreOptions { families: &["a", "b"], logging, write_buffer_bytes: 1 << 20 }
 }
 
@@ -445,6 +445,7 @@ fn compaction_backlog_counts_flushed_tables_beyond_the_usual() {
         synced: None,
         empty_ranges: None,
         skipped_keys: None,
+        cache_warming: None,
     };
     let set_paused = |paused| {
         let option = [("disable_auto_compactions", paused)];

@@ -100,6 +100,13 @@ fn render(document: &NewDocument) -> bytes::Bytes {
     body::render(document, STAMP.created_ms, STAMP.updated_ms, STAMP.revision)
 }
 
+/// Replaces [`ID`], whose escape keeps a JSON row from being read field by field.
+fn use_plain_id(json: &[u8]) -> Vec<u8> {
+    let json = std::str::from_utf8(json).unwrap();
+    let rest = json.strip_prefix(r#"{"id":"a\"b""#).unwrap();
+    format!(r#"{{"id":"plain"{rest}"#).into_bytes()
+}
+
 /// Packs a document with the JSON `fields`, and checks that it reads like the original.
 fn pack_fields(table: &MappedTable, fields: &'static str) -> RecordBody {
     let document = NewDocument { id: ID.to_owned(), fields: fields.into() };
@@ -114,9 +121,9 @@ fn pack_fields(table: &MappedTable, fields: &'static str) -> RecordBody {
 fn assert_reads_as(table: &MappedTable, packed: &RecordBody, json: &[u8]) {
     assert_eq!(String::from_utf8_lossy(packed), String::from_utf8_lossy(json));
     assert_eq!(packed.len(), json.len());
-    for body in [packed.view(), BodyView::Json(json)] {
+    for body in [packed.view(), BodyView::Json(json), BodyView::Json(&use_plain_id(json))] {
         let row = table.read_body_within(body, &mut |_| Ok(())).unwrap();
-        assert_eq!(row, table.read_row(json).unwrap());
+        assert_eq!(row, table.read_row(&body.to_json()).unwrap());
     }
     for names in [&["a"][..], &["id", "_revision", "_created_at", "_updated_at", "a", "c"]] {
         let mut wanted = MemberNames::default();
@@ -151,7 +158,7 @@ fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>)
     assert_reads_as(table, &packed, &render(&document));
 
     // The format of the old version makes no difference.
-    let old = old.map(|old| RecordBody::from(old.to_vec()));
+    let old = old.map(|old| RecordBody::from(use_plain_id(old)));
     let row = table.pack_row(ID, &mut values.to_vec(), old.as_ref(), &limits).unwrap().unwrap();
     assert_reads_as(table, &RecordBody::packed(ID, STAMP, row), &render(&document));
     packed

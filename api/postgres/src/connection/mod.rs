@@ -22,6 +22,8 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult, SqlValue};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use pgwire::messages::extendedquery::CloseComplete;
 use pgwire::messages::response::{
     NotificationResponse, ReadyForQuery, TransactionStatus as ReadyStatus,
@@ -162,11 +164,11 @@ impl<'a> ClientConnection<'a> {
         self.send_changed_parameters();
         self.transport.send(&BackendKeyData::new(shared.process_id, SecretKey::I32(shared.secret)));
         self.send_ready();
+        // This polls its future only when that is woken, instead of for every message.
+        let mut termination = FuturesUnordered::from_iter([self.watch_termination()]);
         let reason = tokio::select! {
             biased;
-            () = shared.terminated.cancelled() => build_shutdown_error("administrator command"),
-            error = self.session.watch_locks() => ConnectionError::Fatal(error),
-            error = self.session.watch_login() => ConnectionError::Fatal(error),
+            Some(reason) = termination.next() => reason,
             Err(reason) = self.handle_messages() => reason,
         };
         if let ConnectionError::Fatal(error) = &reason {
@@ -175,6 +177,21 @@ impl<'a> ClientConnection<'a> {
             tracing::info!(pid = shared.process_id, %code, "closed a PostgreSQL connection");
         }
         self.transport.report_end(&reason).await;
+    }
+
+    /// Completes when the connection must close, whatever it is doing.
+    fn watch_termination(&self) -> impl Future<Output = ConnectionError> + use<> {
+        let terminated = self.entry.shared.terminated.clone();
+        let lock_loss = self.session.watch_locks();
+        let login_end = self.session.watch_login();
+        async move {
+            tokio::select! {
+                biased;
+                () = terminated.cancelled() => build_shutdown_error("administrator command"),
+                error = lock_loss => ConnectionError::Fatal(error),
+                error = login_end => ConnectionError::Fatal(error),
+            }
+        }
     }
 
     async fn handle_messages(&mut self) -> ConnectionResult<()> {

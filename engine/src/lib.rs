@@ -39,7 +39,9 @@ pub use document::body::BodyHeader;
 pub use document::date_time::InCollection;
 pub use document::matcher::FilterMatcher;
 pub use document::{audit_chain, filter, ids, index, json, order, patch, projection, update};
-pub use engine::{CheckpointContents, Engine, OpenViews, PairVisitor, StateLoader};
+pub use engine::{
+    CheckpointContents, CollectionVersion, Engine, OpenViews, PairVisitor, StateLoader,
+};
 pub use query::scan_threads::{begin_helper_thread, is_helper_thread};
 pub use query::view::StateView;
 pub use query::{sql, view};

@@ -74,4 +74,5 @@ pub use read::fresh_view::{FreshView, ReadConsistency};
 pub use start::disaster_recovery::{RecoveryError, SurvivingState, recover};
 pub use start::readdress::{AddressChange, readdress};
 pub use start::{Services, start};
+pub use storage::collection_watches::CollectionWatch;
 pub use storage::log::LogOptions;

@@ -69,6 +69,15 @@ pub struct CheckpointContents {
     pub cluster_id: String,
 }
 
+/// Changes with every write to one collection, and with every change of the catalog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CollectionVersion {
+    /// Restores and large transactions make their writes visible through the catalog.
+    catalog_version: u64,
+    /// `None` if the collection does not exist.
+    last_write: Option<u64>,
+}
+
 impl Engine {
     /// Opens the state in `dir`, creating it when missing.
     ///
@@ -124,6 +133,17 @@ impl Engine {
     /// The collections, as of the last entry applied.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.current.load().catalog.clone()
+    }
+
+    /// The version of the collection `name`. This reads no storage. While a batch is being applied,
+    /// the version can include writes that readers do not see yet.
+    pub fn find_collection_version(&self, name: &str) -> CollectionVersion {
+        let current = self.current.load();
+        let collection = current.catalog.get(name);
+        CollectionVersion {
+            catalog_version: current.meta.catalog_version(),
+            last_write: collection.map(|found| current.event_revisions.find_last(found.id)),
+        }
     }
 
     /// A consistent view of the state as it is now.

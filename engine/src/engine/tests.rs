@@ -363,3 +363,22 @@ fn new_cluster_starts_from_an_existing_state() {
     node.crash();
     assert!(!node.engine().lacks_members().unwrap());
 }
+
+#[test]
+fn collection_version_ignores_writes_to_other_collections() {
+    let mut leader = TestLeader::new();
+    let mut known = leader.node.engine().find_collection_version("queue");
+    for (change, is_new) in [
+        (create("other"), true),
+        (put("other", "a", "{}"), false),
+        (create("queue"), true),
+        (put("queue", "a", "{}"), true),
+        (put("other", "b", "{}"), false),
+        (put("queue", "a", r#"{"n":1}"#), true),
+    ] {
+        leader.submit(&change);
+        let version = leader.node.engine().find_collection_version("queue");
+        assert_eq!(version != known, is_new, "{change:?}");
+        known = version;
+    }
+}

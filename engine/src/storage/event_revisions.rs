@@ -26,12 +26,14 @@ impl EventRevisions {
         last.extend(collections.map(|collection| (collection, revision)));
     }
 
+    /// A revision after which `collection` has had no events.
+    pub(crate) fn find_last(&self, collection: u32) -> u64 {
+        self.last.lock().get(&collection).copied().unwrap_or(self.opened)
+    }
+
     /// Whether a collection may have had events after `revision`.
     pub(crate) fn has_events_after(&self, collection: u32, revision: u64) -> bool {
-        match self.last.lock().get(&collection) {
-            Some(last) => *last > revision,
-            None => revision < self.opened,
-        }
+        self.find_last(collection) > revision
     }
 }
 

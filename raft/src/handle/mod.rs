@@ -32,6 +32,7 @@ use crate::messages::Messages;
 use crate::node::RaftNode;
 use crate::propose::{CommandObserver, LeaderStages};
 use crate::read::fresh_view::{FreshView, ReadConsistency};
+use crate::storage::collection_watches::CollectionWatch;
 
 /// A running node. Cheap to clone.
 #[derive(Clone)]
@@ -318,6 +319,11 @@ impl Handle {
         let mut revision = self.node.storage.revision.clone();
         revision.mark_unchanged();
         revision
+    }
+
+    /// Watches the writes that this node applies to the collection `name`.
+    pub fn watch_collection(&self, name: &'static str) -> CollectionWatch {
+        self.node.storage.collections.subscribe(name)
     }
 
     /// Whether this node can serve.

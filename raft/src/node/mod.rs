@@ -40,6 +40,7 @@ use crate::read::lease::LeaderLease;
 use crate::read::read_index::{LeaderReads, ReadIndexClient};
 use crate::read::voter_check::Voter;
 use crate::storage::Raft;
+use crate::storage::collection_watches::CollectionWatches;
 use crate::storage::log::LogStore;
 use crate::storage::snapshot::transfer::{OutgoingTransfers, SnapshotReceiver};
 use crate::submit::Submitter;
@@ -81,6 +82,8 @@ pub(crate) struct NodeStorage {
     /// The version of the applied catalog, published by the state machine. Index builds and
     /// document expiry wait on it, so that they sleep while idle.
     pub(crate) catalog: watch::Receiver<u64>,
+    /// The collections that tasks follow, notified by the state machine.
+    pub(crate) collections: Arc<CollectionWatches>,
     /// Whether this node has the files that documents refer to. Set through `Handle::note_files`.
     /// The leader checks it before it makes a node a voter or removes another one.
     pub(crate) files: Mutex<FileStatus>,

@@ -64,6 +64,7 @@ use crate::read::read_index::{LeaderReads, ReadIndexClient};
 use crate::read::sole_voter::SoleVoter;
 use crate::read::voter_check::{Voter, VoterCheck};
 use crate::storage::Raft;
+use crate::storage::collection_watches::CollectionWatches;
 use crate::storage::state_machine::StateMachine;
 use crate::submit::{SubmitWindow, Submitter};
 use crate::{leadership, upkeep};
@@ -171,6 +172,7 @@ struct RunningRaft {
     applied: watch::Receiver<AppliedPosition>,
     revision: watch::Receiver<u64>,
     catalog: watch::Receiver<u64>,
+    collections: Arc<CollectionWatches>,
 }
 
 impl StartingNode {
@@ -386,12 +388,14 @@ impl StartingNode {
         let (applied_tx, applied) = watch::channel(AppliedPosition::from_meta(&engine.meta()));
         let (revision_tx, revision) = watch::channel(engine.meta().revision);
         let (catalog_tx, catalog) = watch::channel(engine.meta().catalog_version());
+        let collections = Arc::new(CollectionWatches::default());
         let machine = StateMachine {
             engine: engine.clone(),
             snapshots: snapshots.clone(),
             applied: Arc::new(applied_tx),
             revision: Arc::new(revision_tx),
             catalog: Arc::new(catalog_tx),
+            collections: collections.clone(),
             spawner: spawner.clone(),
             clock: clock.clone(),
             metrics: metrics.clone(),
@@ -426,7 +430,7 @@ impl StartingNode {
         peers.attach(raft.clone());
         fence_when_raft_stops(&raft, fence.clone(), port.stop.clone());
         port.consensus.set(raft.clone());
-        Ok(RunningRaft { raft, applied, revision, catalog })
+        Ok(RunningRaft { raft, applied, revision, catalog, collections })
     }
 
     /// Starts the tasks that confirm reads, decide commands and forward them to the leader.
@@ -527,7 +531,7 @@ impl StartingNode {
         let Self { identity, peers, network, messages, .. } = self;
         let Services { clock, random, connector, spawner, fence, .. } = services;
         let OpenStorage { engine, log, log_db, incoming, integrity, .. } = storage;
-        let RunningRaft { applied, revision, catalog, .. } = running;
+        let RunningRaft { applied, revision, catalog, collections, .. } = running;
         let transfers = network.transfers().clone();
         let names = CertificateNames::new(&options, connector.is_ca_shared());
         RaftNode {
@@ -539,6 +543,7 @@ impl StartingNode {
                 applied,
                 revision,
                 catalog,
+                collections,
                 files: Mutex::default(),
                 incarnation: own.incarnation(),
                 spawner,

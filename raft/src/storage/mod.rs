@@ -1,5 +1,6 @@
 //! Raft's persistent storage: the log, snapshots and the state machine.
 
+pub(crate) mod collection_watches;
 pub(crate) mod log;
 pub(crate) mod loss_marker;
 pub(crate) mod snapshot;

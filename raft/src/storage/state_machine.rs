@@ -20,6 +20,7 @@ use crate::base::time::clock::Clock;
 use crate::base::types::{
     EntryResult, LogId, Payload, ReplicatedEntry, SnapshotMeta, StoredMembership, TypeConfig,
 };
+use crate::storage::collection_watches::CollectionWatches;
 use crate::storage::snapshot::{Snapshot, SnapshotDir, SnapshotStore, manifest};
 
 /// The maximum number of entries applied in one batch.
@@ -42,6 +43,7 @@ pub(crate) struct StateMachine {
     /// The version of the catalog: wakes tasks that depend on collections and indexes, but not on
     /// other writes.
     pub(crate) catalog: Arc<watch::Sender<u64>>,
+    pub(crate) collections: Arc<CollectionWatches>,
     pub(crate) spawner: Arc<dyn Spawner>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
@@ -63,6 +65,7 @@ impl StateMachine {
         send_if_changed(&self.revision, meta.revision);
         self.applied.send_replace(AppliedPosition::from_meta(meta));
         send_if_changed(&self.catalog, meta.catalog_version());
+        self.collections.publish(&self.engine);
     }
 
     fn apply_batch(&self, entries: &[ReplicatedEntry]) -> io::Result<Vec<EntryResult>> {
@@ -311,6 +314,7 @@ mod tests {
             applied: Arc::new(watch::Sender::new(AppliedPosition::from_meta(&engine.meta()))),
             revision: Arc::default(),
             catalog: Arc::default(),
+            collections: Arc::default(),
             engine,
             snapshots: Arc::new(snapshots),
             spawner: Arc::new(TaskSpawner),
@@ -346,6 +350,19 @@ mod tests {
         {
             let entries: Vec<_> = sizes.iter().map(entry).collect();
             assert_eq!(super::batch_length(entries.iter()), expected, "{sizes:?}");
+        }
+    }
+
+    #[test]
+    fn collection_watch_sleeps_while_its_collection_is_unchanged() {
+        use futures::FutureExt;
+        let dir = tempfile::tempdir().unwrap();
+        let machine = machine(dir.path());
+        let mut watch = machine.collections.subscribe("_queue");
+        for (index, is_notified) in [(0, true), (1, false), (2, false)] {
+            let log_id = LogId::new(crate::base::types::CommittedLeaderId::new(1), index);
+            machine.apply_batch(&[ReplicatedEntry { log_id, payload: Payload::Blank }]).unwrap();
+            assert_eq!(watch.wait_for_write().now_or_never().is_some(), is_notified, "{index}");
         }
     }
 

@@ -35,6 +35,7 @@ use super::limits::{
 };
 use super::{ChannelHub, ReplayRange, check_length};
 use aerodb_api_core::access::SystemDocuments;
+use aerodb_api_core::outbox::QueueWatch;
 use aerodb_api_http::budget::BacklogItem;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -55,8 +56,8 @@ pub(crate) const MESSAGES: SystemCollection = SystemCollection {
 
 /// How long the delivery task waits to batch new messages.
 const GATHER: Duration = Duration::from_millis(2);
-/// The batching delay while there are no persistent topics.
-const GATHER_IDLE: Duration = Duration::from_millis(20);
+/// The delay while there are no persistent topics. Creating one ends it.
+const GATHER_IDLE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The configuration of a persistent topic.
@@ -214,6 +215,7 @@ pub(super) async fn follow(hub: ChannelHub) {
     loop {
         // Mark before reading, so that no later write is missed.
         changed.mark_unchanged();
+        let topics = QueueWatch::begin(&hub.0.state, &TOPICS);
         if let Err(problem) = poll_changes(&hub, &mut marks).await {
             tracing::warn!(
                 error = problem.cause().unwrap_or(problem.detail()),
@@ -225,12 +227,11 @@ pub(super) async fn follow(hub: ChannelHub) {
         if changed.changed().await.is_err() {
             return;
         }
-        sleep(if hub.0.persistent_topics.configured.read().is_empty() {
-            GATHER_IDLE
+        if hub.0.persistent_topics.configured.read().is_empty() {
+            topics.wait(GATHER_IDLE).await;
         } else {
-            GATHER
-        })
-        .await;
+            sleep(GATHER).await;
+        }
     }
 }
 

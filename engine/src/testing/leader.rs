@@ -157,8 +157,8 @@ impl TestLeader {
         }))
     }
 
-    /// Proposes the next step of the build that is under way, of up to `limit` documents; `None`
-    /// when there is none.
+    /// Proposes the next step of the build that is under way, of up to `limit` documents, or in
+    /// key order four times as many entries. Returns `None` if there is none.
     pub(crate) fn build_step(&mut self, limit: usize) -> Option<CommandVerdict> {
         let step = self.builder.prepare_next(&self.node.view(), limit).unwrap()?;
         Some(self.decide(&super::command(proto::command::Op::BuildIndex(step))))

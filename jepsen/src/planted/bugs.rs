@@ -128,11 +128,7 @@ pub const BUGS: &[PlantedBug] = &[
         "a document that is deleted keeps its entries in indexes",
         300,
     ),
-    simulated(
-        "build-loses-a-document",
-        "a step of an index's build passes over the document that it begins with",
-        300,
-    ),
+    simulated("build-loses-a-document", "an index build skips a document", 300),
     simulated(
         "former-entries-forgotten",
         "reads of an earlier revision look at the entries that indexes have now",

@@ -34,7 +34,7 @@ fn date_times_are_compared_as_texts_until_their_indexes_are_ready() {
     view::CHEAP.set(view::TestCosts::Fetches);
     check(
         r#"
-        insert c [{"id":"a","at":"2026-03-01T13:00:00+02:00"},{"id":"b","at":"2026-03-01T11:30:00Z"}] => changed 3 a@3 b@3 created
+        insert c [{"id":"a","at":"2026-03-01T13:00:00+02:00"},{"id":"b","at":"2026-03-01T11:30:00Z"},{"id":"x"},{"id":"y"},{"id":"z"}] => changed 3 a@3 b@3 x@3 y@3 z@3 created
         index c {"name":"by_at","fields":["at"]}    => changed 4 collection 2
         index c {"name":"by_n","fields":["n"]}      => changed 5 collection 2
         append                                      => seq 3
@@ -48,7 +48,7 @@ fn date_times_are_compared_as_texts_until_their_indexes_are_ready() {
         schema c {"properties":{"at":{"format":"date-time"}}} off => changed 8 collection 2
         append                                      => seq 6
         apply                                       => [Effective]
-        indexes c                                   => by_at ready 2, then building 0; by_n ready 2
+        indexes c                                   => by_at ready 5, then building 0; by_n ready 5
         list c {"at":{"$lte":"2026-03-01T12:00Z"}} at => b by by_at
         insert c {"id":"d","at":"2026-03-01T12:00:00+01:00"} => changed 9 d@9 created
         append                                      => seq 7
@@ -60,7 +60,7 @@ fn date_times_are_compared_as_texts_until_their_indexes_are_ready() {
         build                                       => changed 10 collection 2
         append                                      => seq 9
         apply                                       => [Effective]
-        indexes c                                   => by_at ready 3; by_n ready 3
+        indexes c                                   => by_at ready 6; by_n ready 6
         list c {"at":{"$lte":"2026-03-01T12:00Z"}} at => a d b by by_at
         list c {"at":"2026-03-01T11:00:00Z"}        => a d by by_at
         index c {"name":"by_at","fields":["at"]}    => index_exists after 9

@@ -8,7 +8,7 @@ fn index_build_runs_in_steps_while_writes_go_on() {
     view::CHEAP.set(view::TestCosts::Fetches);
     check(
         r#"
-        insert c [{"id":"a","n":3},{"id":"b","n":1},{"id":"d","n":2}] => changed 3 a@3 b@3 d@3 created
+        insert c [{"id":"a","n":3},{"id":"b","n":1},{"id":"d","n":2},{"id":"x","n":0},{"id":"y","n":-1}] => changed 3 a@3 b@3 d@3 x@3 y@3 created
         index c {"name":"by_n","fields":["n"]}  => changed 4 collection 2
         index c {"name":"by_n","fields":["m"]}  => index_exists after 3
         index d {"name":"by_n","fields":["m"]}  => collection_not_found after 3
@@ -19,17 +19,17 @@ fn index_build_runs_in_steps_while_writes_go_on() {
         put c b {"n":5}                         => changed 5 b@5
         delete c d                              => changed 6
         insert c {"id":"e","n":4}               => changed 7 e@7 created
-        build 2                                 => unchanged 7
+        build 1                                 => unchanged 7
         append                                  => seq 4
         apply                                   => [Effective]
-        indexes c                               => by_n building 3
-        build 2                                 => changed 8 collection 2
+        indexes c                               => by_n building 4
+        build 1                                 => changed 8 collection 2
         append                                  => seq 5
         apply                                   => [Effective]
         build                                   => nothing
-        indexes c                               => by_n ready 3
+        indexes c                               => by_n ready 5
         list c {"n":{"$gte":4}} n               => e b by by_n
-        list c {} n.desc                        => b e a by by_n
+        list c {} n.desc                        => b e a x y by by_n
         patch c a {"n":9}                       => changed 9 a@9
         append                                  => seq 6
         apply                                   => [Effective]
@@ -121,15 +121,15 @@ fn unique_index_build_fails_on_duplicates() {
     view::CHEAP.set(view::TestCosts::Fetches);
     check(
         r#"
-        insert c [{"id":"a","n":1},{"id":"b","n":2},{"id":"d","n":1}] => changed 3 a@3 b@3 d@3 created
+        insert c [{"id":"a","n":9},{"id":"b","n":2},{"id":"d","n":9},{"id":"x","n":[3,4,5]}] => changed 3 a@3 b@3 d@3 x@3 created
         index c {"name":"u","fields":["n"],"unique":true} => changed 4 collection 2
         append                                  => seq 3
         apply                                   => [Effective]
-        build 2                                 => unchanged 4
+        build 1                                 => unchanged 4
         insert c {"id":"e","n":2}               => unique_violation [0] e after 4
         append                                  => seq 4
         apply                                   => [Effective]
-        build 2                                 => changed 5 collection 2
+        build 1                                 => changed 5 collection 2
         insert c {"id":"e","n":2}               => changed 6 e@6 created
         append                                  => seq 5
         apply                                   => [Effective]
@@ -148,7 +148,7 @@ fn index_build_continues_under_a_new_leader() {
     view::CHEAP.set(view::TestCosts::Fetches);
     check(
         r#"
-        insert c [{"id":"a","n":3},{"id":"b","n":1},{"id":"d","n":2}] => changed 3 a@3 b@3 d@3 created
+        insert c [{"id":"a","n":3},{"id":"b","n":1},{"id":"d","n":2},{"id":"e","n":4},{"id":"f","n":5},{"id":"g","n":6},{"id":"h","n":7},{"id":"i","n":8},{"id":"j","n":9}] => changed 3 a@3 b@3 d@3 e@3 f@3 g@3 h@3 i@3 j@3 created
         index c {"name":"by_n","fields":["n.desc"]} => changed 4 collection 2
         append                                  => seq 3
         apply                                   => [Effective]
@@ -158,14 +158,14 @@ fn index_build_continues_under_a_new_leader() {
         build 1                                 => unchanged 4
         lose                                    => lost
         term                                    => begun
-        indexes c                               => by_n building 1
+        indexes c                               => by_n building 4
         build 1                                 => unchanged 4
         append                                  => seq 5
         apply                                   => [Effective]
         build                                   => changed 5 collection 2
         append                                  => seq 6
         apply                                   => [Effective]
-        list c {} n                             => b d a by by_n
+        list c {} n                             => b d a e f g h i j by by_n
         list c {"n":{"$lte":2}} n.desc          => d b by by_n
         "#,
     );

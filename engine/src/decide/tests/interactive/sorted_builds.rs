@@ -269,6 +269,31 @@ fn a_search_index_loses_the_entries_of_a_partly_indexed_row() {
 }
 
 #[test]
+fn a_collection_is_indexed_in_key_order_while_its_arrays_change() {
+    for definition in [PLAIN, UNIQUE] {
+        let mut leader = crate::testing::TestLeader::new();
+        leader.submit(&crate::testing::create("lists"));
+        let put = |id: &str, json: &str| crate::testing::put("lists", id, json);
+        leader.submit(&put("a", r#"{"n":[1,4,7,10,10]}"#));
+        leader.submit(&put("b", r#"{"n":[2,5,8,11]}"#));
+        leader.submit(&put("c", r#"{"n":[3,6,9,12]}"#));
+        leader.submit(&create_index("lists", definition));
+        let step = leader.builder.prepare_next(&leader.node.view(), 1).unwrap().unwrap();
+        assert!(step.sorted.as_ref().is_some_and(|range| range.entry_count > 0) && !step.last);
+        leader.submit(&command(Op::BuildIndex(step)));
+
+        // The index has only some entries of each document.
+        leader.submit(&put("b", r#"{"n":[2,11,13]}"#));
+        leader.submit(&delete("lists", "c"));
+        leader.build(1);
+        let view = leader.node.view();
+        let collection = view.collection("lists").unwrap();
+        assert_eq!(collection.indexes[0].state(), IndexState::Ready);
+        assert_eq!(view.index_problems(&collection).unwrap(), [""; 0]);
+    }
+}
+
+#[test]
 fn a_build_skips_changed_rows_whose_events_have_expired() {
     let mut clients = start_with_rows();
     clients.leader.submit(&create_index("c", PLAIN));

@@ -59,15 +59,17 @@ impl BuildPosition {
     }
 
     /// Whether the build adds its entries in key order. A build that has added entries keeps its
-    /// order. A new one uses key order for a SQL table with columns, from feature level 11.
-    fn is_in_key_order(&self, view: &StateView) -> bool {
+    /// order. A new one uses key order from feature level 11, except for a reference of a
+    /// collection: that is checked once for each document, which can have many entries or none.
+    fn is_in_key_order(&self, view: &StateView, index: &CompiledIndex) -> bool {
         if !self.after_entry.is_empty() {
             return true;
         }
         let table = view.catalog.by_id(self.build.collection).and_then(|it| it.sql_table.as_ref());
+        let has_columns = table.is_some_and(|table| !table.columns.is_empty());
         self.after_id.is_empty()
             && view.feature_level() >= FEATURE_LEVEL_11
-            && table.is_some_and(|table| !table.columns.is_empty())
+            && (has_columns || index.reference().is_none())
     }
 }
 
@@ -146,7 +148,7 @@ impl IndexBuilder {
             after: position.after_id.clone(),
             ..BuildIndex::default()
         };
-        if !position.is_in_key_order(view) {
+        if !position.is_in_key_order(view, index) {
             return view.read_build_documents(index, start, limit).map(Some);
         }
         // Take the sort out of the map, so that it is dropped if the step fails.

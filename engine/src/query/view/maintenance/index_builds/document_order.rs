@@ -1,8 +1,8 @@
 //! Prepares the steps of an index build that visits documents in ID order. Each step is one
 //! `BuildIndex` command, with the entries for the IDs in `(after, up_to]`.
 //!
-//! Document collections use this order. A SQL table uses it only if the build started below feature
-//! level 11, and otherwise uses `key_order.rs`.
+//! The references of collections use this order, and so does a build that started below feature
+//! level 11. All others use `key_order.rs`.
 
 use aerodb_proto::{BuildIndex, IndexableDocument};
 use bytes::Bytes;

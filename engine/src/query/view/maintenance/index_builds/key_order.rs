@@ -20,6 +20,7 @@ use super::changed_rows::ChangedRows;
 use crate::document::body::BodyReader;
 use crate::document::index::CompiledIndex;
 use crate::document::query_error::QueryError;
+use crate::planted;
 use crate::query::entry_sorter::{EntrySorter, SORT_MEMORY_BYTES, SortError, SortedEntries};
 use crate::query::view::StateView;
 use crate::storage::error::Error;
@@ -77,7 +78,8 @@ impl TableScan {
             if count >= rows_max || bytes >= SCANNED_BYTES_MAX {
                 return Ok(ScanStop::StepFull);
             }
-            if row.revision < index.definition.created_revision {
+            let is_lost = planted!("build-loses-a-document") && self.row_count == 1;
+            if row.revision < index.definition.created_revision && !is_lost {
                 match self.sorter.add_row(index, &mut reader, row.id, row.body) {
                     Ok(Ok(())) => {}
                     Ok(Err(unfit)) => {

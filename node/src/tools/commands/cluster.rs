@@ -7,8 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::{items, members, node_settings, readdress, role_changes, scrub, status, wait_ready};
-use crate::shared::client::{ApiRequest, ConnectArgs, Problem};
-use crate::shared::exit::UserError;
+use crate::shared::client::{ApiRequest, ConnectArgs, Error, Problem};
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
 use crate::tools::backup::{self, RecoverCommand};
@@ -116,21 +115,8 @@ async fn promote(command: PromoteCommand, output: CommandOutput) -> anyhow::Resu
     let call =
         ApiRequest::post(format!("/cluster/nodes/{}/promote", command.id)).timeout(PROMOTE_TIMEOUT);
     let begun = Instant::now();
-    let answer: Value = match command.connect.client()?.send(&call).await {
-        Ok(answer) => answer.json()?,
-        Err(error) => {
-            // The reason in full; the answer itself stays the cause, so that JSON output has it
-            // too.
-            let reason = error
-                .problem()
-                .filter(|problem| problem.status == 409)
-                .map(|p| refusal(command.id, p));
-            return Err(match reason {
-                Some(reason) => anyhow::Error::from(error).context(reason),
-                None => members::explain_failure(error),
-            });
-        }
-    };
+    let response = command.connect.client()?.send(&call).await;
+    let answer: Value = response.map_err(explain_failed_promotion)?.json()?;
     Ok(output.result(&answer, || promoted(&answer, begun.elapsed()))?)
 }
 
@@ -145,21 +131,18 @@ fn promoted(answer: &Value, waited: Duration) -> String {
     }
 }
 
-/// Which checks failed, with their figures.
-fn refusal(id: u64, problem: &Problem) -> UserError {
+/// Adds to the node's reasons whether the leader is still the same, if that is known.
+fn explain_failed_promotion(error: Error) -> anyhow::Error {
+    if error.problem().is_some_and(is_refused_before_transfer) {
+        return anyhow::Error::from(error).context("the leader is unchanged");
+    }
+    members::explain_failure(error)
+}
+
+/// A transfer that fails ends in an election, whereas the checks before it change nothing.
+fn is_refused_before_transfer(problem: &Problem) -> bool {
     let checks = items(&problem.body["checks"], "checks");
-    let mut text = format!("cannot promote node {id}");
-    // A failed transfer ends in an election.
-    if checks.iter().all(|check| check["name"] != "transfer") {
-        text.push_str("; the leader is unchanged");
-    }
-    for check in checks {
-        let ok = check["ok"].as_bool().or(check["passed"].as_bool()).unwrap_or(false);
-        let name = crate::shared::output::cell(check.get("name").or(check.get("check")));
-        let detail = crate::shared::output::cell(check.get("detail").or(check.get("message")));
-        text.push_str(&format!("\n  {} {name}: {detail}", if ok { "ok    " } else { "FAILED" }));
-    }
-    UserError::failed(text)
+    problem.status == 409 && checks.iter().all(|check| check["name"] != "transfer")
 }
 
 #[cfg(test)]
@@ -176,14 +159,20 @@ mod tests {
     }
 
     #[test]
-    fn promotion_refusal_names_the_checks() {
-        let body = br#"{"title":"Not eligible","code":"not_eligible","checks":[
-            {"name":"reachable","ok":true,"detail":"12 ms ago"},{"name":"caught_up","ok":false,"detail":"812 entries behind"}]}"#;
-        let text = refusal(3, &Problem::from_answer(409, None, body)).to_string();
-        assert!(
-            text.contains("FAILED caught_up: 812 entries behind")
-                && text.contains("ok     reachable"),
-            "{text}"
-        );
+    fn failed_promotion_gives_its_reason_once() {
+        let explain = |check: &str| {
+            let body = serde_json::json!({
+                "code": "not_eligible",
+                "detail": format!("cannot promote node 3: {check}: too slow"),
+                "checks": [{ "name": check, "detail": "too slow" }],
+            });
+            let problem = Problem::from_answer(409, None, body.to_string().as_bytes());
+            format!("{:#}", explain_failed_promotion(Error::Problem(problem.into())))
+        };
+        for (check, is_unchanged) in [("caught_up", true), ("transfer", false)] {
+            let text = explain(check);
+            assert_eq!(text.matches("too slow").count(), 1, "{text}");
+            assert_eq!(text.contains("the leader is unchanged"), is_unchanged, "{text}");
+        }
     }
 }

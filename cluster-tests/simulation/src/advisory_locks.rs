@@ -70,7 +70,7 @@ fn require_success(outcome: proto::Outcome) -> Option<()> {
 impl SimLockCall {
     /// Makes the call. Returns `None` if any request fails.
     pub(crate) async fn run(&self, world: &SimWorld, handle: &Handle) -> Option<()> {
-        let after_id = world.advisory_locks.lock().last_id();
+        let last_prior_id = world.advisory_locks.lock().last_id();
         match self.taker {
             SimLockTaker::Command => {
                 let command = proto::Command {
@@ -90,7 +90,7 @@ impl SimLockCall {
                 return self.hold(world, handle, state, time).await;
             }
         }
-        self.record_grant(world, after_id);
+        self.record_grant(world, last_prior_id);
         Some(())
     }
 
@@ -135,11 +135,11 @@ impl SimLockCall {
     }
 
     /// Records that the lock was granted, and reports a violation if the ledger has a conflicting
-    /// holder. `after_id` is the ID of the last holder that was added before the call began.
-    fn record_grant(&self, world: &SimWorld, after_id: u64) {
+    /// holder. `last_prior_id` is the ID of the last holder that was added before the call began.
+    fn record_grant(&self, world: &SimWorld, last_prior_id: u64) {
         let mut checker = world.checker.lock();
         checker.coverage.advisory_grants += 1;
-        if !world.advisory_locks.lock().record_grant(self.lock, after_id) {
+        if !world.advisory_locks.lock().record_grant(self.lock, last_prior_id) {
             checker.violate(format!("{self:?} was granted while a client relied on that lock"));
         }
     }

@@ -28,7 +28,7 @@ impl Catalog {
     /// Whether the revision `expected` of a precondition refers to the version that is stored with
     /// `revision`. Clients send either the document's own revision or the one in their write's
     /// response, which for a large transaction is that of the commit.
-    pub fn names_version(&self, collection: u32, expected: u64, revision: u64) -> bool {
+    pub fn matches_expected_revision(&self, collection: u32, expected: u64, revision: u64) -> bool {
         expected == revision || expected == self.commit_revision(collection, revision)
     }
 
@@ -39,7 +39,8 @@ impl Catalog {
     }
 
     /// Returns `revision` or, if it is within an open or committed transaction, the revision before
-    /// its mark. The result refers to the same rows whether that transaction commits or rolls back.
+    /// that transaction's first hidden step. The result refers to the same rows whether the
+    /// transaction commits or rolls back.
     pub(crate) fn stable_revision(&self, collection: u32, revision: u64) -> u64 {
         match self.find_committed_range(collection, revision) {
             Some(range) => range.before,
@@ -48,9 +49,9 @@ impl Catalog {
     }
 
     /// Returns the commit revisions of the ranges that can be forgotten, because no read can fall
-    /// within them any more. The history `watermark` must have reached the commit, and no pinned
-    /// revision may come from inside the range. The `pins` are results of `stable_revision`, so
-    /// such a pin equals the range's `before`.
+    /// within them any more. A range expires once the history `watermark` has reached its commit
+    /// and no reader pins a revision inside it. `stable_revision` has rounded such `pins` down to
+    /// `range.before`, so only that value is checked.
     pub(crate) fn list_expired_ranges(
         &self,
         collection: u32,

@@ -13,7 +13,8 @@ use super::statement::StatementAction;
 
 impl DatabaseSession {
     /// Runs a statement in the leader's transaction, and then the statements that it has postponed,
-    /// each under the settings that the leader has returned with it.
+    /// each under the settings that the leader has returned with it. `is_point` says that the query
+    /// is expected to be short, so the leader first tries it without a worker thread.
     pub(super) async fn run_with_postponed(
         &mut self,
         query: &BoundQuery<'_>,

@@ -39,10 +39,12 @@ impl AdvisoryLedger {
     }
 
     /// Records a grant of `lock`, and marks conflicting frozen holders as superseded. Returns false
-    /// if a running holder still relies on a conflicting lock. Only holders with IDs up to
-    /// `after_id` count, because later ones may have got their lock after this one was released.
-    pub fn record_grant(&mut self, lock: SimAdvisoryLock, after_id: u64) -> bool {
-        for (_, (held, state)) in self.holders.range_mut(..=after_id) {
+    /// if a running holder still relies on a conflicting lock.
+    ///
+    /// Only holders up to `last_prior_id`, the latest when the request began, count. A short-lived
+    /// lock may already be released when its grant is recorded, so later holders prove no conflict.
+    pub fn record_grant(&mut self, lock: SimAdvisoryLock, last_prior_id: u64) -> bool {
+        for (_, (held, state)) in self.holders.range_mut(..=last_prior_id) {
             if held.key != lock.key || (held.is_shared && lock.is_shared) {
                 continue;
             }

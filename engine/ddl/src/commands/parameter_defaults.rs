@@ -1,9 +1,9 @@
 //! Stores the defaults of configuration parameters that `ALTER DATABASE` and `ALTER ROLE` set. A
 //! `role` of `None` stands for the database.
 //!
-//! The defaults of the database and of logins apply to new PostgreSQL connections. Of the defaults
-//! of an API role, such as `anon`, only `statement_timeout` is stored. It takes effect only with
-//! `aerodb.postgres_rules`, so an invalid value for such a role is an error only then.
+//! The defaults of the database and of logins apply to new PostgreSQL connections. An API role,
+//! such as `anon`, stores only `statement_timeout`. That is enforced, and an invalid value is
+//! rejected, only if `aerodb.postgres_rules` is on.
 
 use aerodb_proto::SqlParameterDefault;
 use aerodb_sql::{
@@ -91,21 +91,21 @@ impl DefinitionReader {
             return Ok(());
         }
 
-        // Scripts and HTTP requests never use these defaults. `ignored` is `Ok` if that makes no
+        // Scripts and HTTP requests never use these defaults. This check passes if that makes no
         // difference, because the parameter has no effect or the value is its built-in default.
-        let ignored = accept_setting(&mut { assignment });
-        let is_of_connections = role.is_none_or(can_be_login);
+        let no_effect_check = accept_setting(&mut { assignment });
+        let applies_to_connections = role.is_none_or(can_be_login);
         // An API role stores only its timeout. An invalid one is an error only if it would apply.
-        if !is_of_connections && name == STATEMENT_TIMEOUT {
+        if !applies_to_connections && name == STATEMENT_TIMEOUT {
             let stored = self.store_default(role, assignment);
             return if self.model.behavior().applies_role_timeouts { stored } else { Ok(()) };
         }
-        if !is_of_connections || !ConnectionSettings::can_have_default(&name) {
-            return ignored;
+        if !applies_to_connections || !ConnectionSettings::can_have_default(&name) {
+            return no_effect_check;
         }
         // If the default cannot be stored, only warn. Earlier releases accepted these statements,
         // so they must not start to fail during a rolling upgrade.
-        let was_accepted = ignored.is_ok() || name == "default_transaction_read_only";
+        let was_accepted = no_effect_check.is_ok() || name == "default_transaction_read_only";
         let cannot_store = self.is_below_level_11 || assignment.ends_with("from current");
         if was_accepted && cannot_store && !TIMEOUTS.contains(&name.as_str()) {
             let message = format!(
@@ -115,7 +115,7 @@ impl DefinitionReader {
             return Ok(());
         }
         // Warn if the default seems to cover migrations and HTTP requests, which will ignore it.
-        if ignored.is_err()
+        if no_effect_check.is_err()
             && role.is_none_or(|it| ["all", "postgres", "service_role"].contains(&it))
         {
             let message = format!(

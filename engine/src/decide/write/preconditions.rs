@@ -33,7 +33,9 @@ impl OverlayWriter<'_> {
             _ => None,
         };
         let is_current = |expected: &u64| {
-            base.is_some_and(|it| self.overlay.catalog().names_version(target.id, *expected, it))
+            base.is_some_and(|it| {
+                self.overlay.catalog().matches_expected_revision(target.id, *expected, it)
+            })
         };
         for condition in preconditions {
             let holds = match &condition.kind {

@@ -2,7 +2,8 @@
 //! fast path: the result equals the entry that the row's JSON would give.
 //!
 //! An entry's *role* says whether the original values can be decoded from its key
-//! (`storage/state/entry_role.rs`). `compact.rs` defines *native* values and *ordinals*.
+//! (`storage/state/entry_role.rs`). Integers, UUIDs and timestamps can be stored *natively*, as an
+//! order-preserving integer called the *ordinal* (`compact.rs`).
 
 use aerodb_proto::KeyForm;
 
@@ -109,11 +110,11 @@ impl IndexedField {
         if let Some(ordinal) = self.find_ordinal(&key) {
             compact::append_native(self.form, ordinal, out);
             self.invert(&mut out[start..]);
-            // The key decodes to the normalized string, which equals the stored one only if that
-            // has exactly three fractional digits. Otherwise, mark the entry as inexact.
-            let is_respelled = matches!(key, TypedKey::TimestampTz(micros)
+            // The key decodes to the normalized string. That differs from the stored one if the
+            // value has digits beyond milliseconds, or if its third fractional digit is a zero.
+            let decodes_differently = matches!(key, TypedKey::TimestampTz(micros)
                 if micros % 1_000 != 0 || micros % 10_000 == 0);
-            return Some(if is_respelled { role.inexact() } else { role });
+            return Some(if decodes_differently { role.inexact() } else { role });
         }
         let value = match key {
             TypedKey::Text(text) if self.functions.is_empty() && !self.path.is_date_time() => {
@@ -146,8 +147,8 @@ impl IndexedField {
             | (KeyForm::TimestampTz, TypedKey::TimestampTz(number)) => i128::from(*number),
             _ => return None,
         };
-        // A function would change the value. The `TimestampTz` form expects normalized strings,
-        // which a field has exactly if it is a date-time field.
+        // A function would change the value. Only date-time fields normalize their strings, so
+        // they need the `TimestampTz` form, and other fields cannot use it.
         let is_native = self.functions.is_empty()
             && self.path.is_date_time() == (self.form == KeyForm::TimestampTz)
             && ordinals::is_valid(self.form, ordinal);

@@ -2,10 +2,9 @@
 //! under a *ticket*, a number that the commit command then names (see `connections/mod.rs`).
 //!
 //! To save a round trip, the leader *offers* the ticket of a small transaction in advance. A
-//! follower then skips the request to prepare, and only forwards the commit command. The first
-//! attempt of that command to arrive prepares the transaction, and its outcome ends the
-//! transaction. Resent attempts wait for the preparation, and are then decided like any resent
-//! command.
+//! follower then skips the request to prepare, and only forwards the commit command. It may resend
+//! that command. The first copy to arrive prepares the transaction, and its outcome ends the
+//! transaction. Later copies wait for the preparation, and are then deduplicated as usual.
 
 use std::sync::Arc;
 
@@ -93,12 +92,12 @@ impl HostedConnection {
         }
         let interrupt = RequestInterrupt { cancel: self.context.ended.clone(), lock_timeout: None };
         let preparation = CommitPreparation::default();
-        // Unlike a connection's request, a command does not say in which term its sender supports
-        // this leader, so the sender cannot count toward confirming leadership.
+        // A forwarded command does not carry the term of the follower's vote, so the follower
+        // cannot count toward the quorum that confirms leadership.
         let supported_term = 0;
         let prepared = self.prepare_commit(&preparation, supported_term, &interrupt).await;
         self.idle_since = Instant::now();
-        // `ticket` is set only if there are writes, and the caller must then submit the command.
+        // Preparing sets `self.ticket` only if there are writes, which the command must commit.
         if self.ticket.is_some() { None } else { prepared.ok() }
     }
 

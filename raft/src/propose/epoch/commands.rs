@@ -1,6 +1,9 @@
-//! Decides one command on the leader: recognizes resent attempts, chooses its *grant* (the budget
-//! of work that it may use), and acts on the engine's verdict. The parent module defines the other
-//! terms, such as *session* and *detached run*. Session 0 marks internal commands.
+//! *Decides* one command, which means executing it on the leader to compute the effects to log.
+//! This module recognizes resent attempts, chooses the command's *grant* (the budget of work that
+//! it may use), and acts on the engine's verdict.
+//!
+//! A *detached run* decides a long command on a worker thread. The parent module defines
+//! *sessions*; session 0 marks internal commands.
 
 use aerodb_engine::Error;
 use aerodb_engine::decide::{
@@ -47,13 +50,13 @@ impl Epoch<'_> {
         }
         // Look up the caller only if some caller is being throttled, because `evaluate` has to
         // repeat the lookup.
-        let holder = if self.callers.has_debts() {
+        let account = if self.callers.has_debts() {
             self.decider.find_caller_account(&task.command, self.context.clock.now_ms())?
         } else {
             None
         };
-        let admitted = match holder {
-            Some(caller) => self.callers.admit(task, caller),
+        let admitted = match account {
+            Some(account) => self.callers.admit(task, account),
             None => Some((task, self.callers.choose_grant(None))),
         };
         let Some((task, grant)) = admitted else { return Ok(None) };
@@ -80,7 +83,8 @@ impl Epoch<'_> {
             return Ok(Some(task));
         }
         let began = Instant::now();
-        // Without a prepared commit, decide finds the outcome of an earlier attempt or refuses.
+        // If no prepared commit exists, the engine returns the outcome of an earlier attempt, or
+        // refuses the command.
         let commit = self.connections.take_commit(ticket);
         let to_retry =
             self.decide_with_grant(task, commit.map_or(WorkGrant::Whole, WorkGrant::Commit))?;

@@ -90,7 +90,9 @@ impl CallerWriter<'_> {
         let catalog = self.state.catalog();
         let is_current = |wanted: u64| {
             let stored = catalog.get(collection).zip(revision);
-            stored.is_some_and(|(it, revision)| catalog.names_version(it.id, wanted, revision))
+            stored.is_some_and(|(it, revision)| {
+                catalog.matches_expected_revision(it.id, wanted, revision)
+            })
         };
         check_preconditions(conditions, revision, is_current)
             .map_err(|problem| problem.at(documents.at()))?;

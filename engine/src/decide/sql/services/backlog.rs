@@ -3,9 +3,9 @@
 //! One large transaction, such as a backfill, can commit more jobs than the limit. That must not
 //! make other writes fail, so its jobs raise the limit until they are delivered.
 //!
-//! For this, its later jobs get *bulk IDs*, which contain the number and size of the jobs that it
-//! had queued before them. Jobs run in ID order, so the last bulk ID, which has the transaction's
-//! totals, stays in the outbox until the others are gone.
+//! Once a transaction's jobs are too large for the log entry of its commit, each further job gets a
+//! *bulk ID*, which encodes the number and size of the transaction's jobs so far. Jobs run in ID
+//! order, so the ID with the final totals stays in the outbox until the other jobs are gone.
 
 use crate::catalog::sql::OUTBOX_COLLECTION;
 use crate::decide::overlay::{MessageTotals, Overlay};
@@ -62,7 +62,8 @@ impl Overlay {
     pub(in crate::decide) fn measure_bulk_jobs(&self, outbox: u32) -> Result<MessageTotals, Error> {
         let sum = || sum_bulk_jobs(&*self.snapshot(), outbox);
         match &self.detached {
-            // Do not record this read, or delivering a job would conflict with the sender.
+            // Keep this scan out of the read set. Otherwise, delivering a job would conflict with
+            // the transaction that is queuing jobs.
             Some(run) => run.snapshot.read_unrecorded(sum),
             None => sum(),
         }

@@ -143,10 +143,11 @@ fn a_build_pauses_for_a_large_transaction() {
     }
 }
 
-/// A build ends after a transaction has taken its snapshot, but before that transaction marks the
-/// table. The transaction commits if the index is ready, and conflicts if the build has failed.
+/// A build ends after a transaction has taken its snapshot, but before that transaction starts to
+/// spill its writes to the log. The transaction commits if the index is ready, and conflicts if the
+/// build has failed.
 #[test]
-fn a_build_ends_between_a_snapshot_and_its_mark() {
+fn a_build_ends_between_a_snapshot_and_the_first_spill() {
     for state in [IndexState::Ready, IndexState::Failed] {
         let mut clients = start_with_rows();
         clients.isolation = IsolationLevel::RepeatableRead;
@@ -190,7 +191,7 @@ fn uniqueness_is_decided_by_the_current_rows() {
     }
 }
 
-/// If its steps are never applied, the builder stops preparing further ones before the last.
+/// The builder prepares only a limited number of steps ahead of those that have been applied.
 #[test]
 fn the_builder_stops_preparing_steps_if_none_is_applied() {
     let mut clients = start_with_rows();

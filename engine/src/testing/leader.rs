@@ -42,6 +42,11 @@ impl TestLeader {
         Self::begin(Limits::default(), 0)
     }
 
+    /// The cluster of [`TestLeader::new`] at an earlier feature level.
+    pub(crate) fn at_level(feature_level: u32) -> Self {
+        Self::begin(Limits::default(), feature_level)
+    }
+
     pub(crate) fn with(limits: Limits) -> Self {
         Self::begin(limits, proto::FEATURE_LEVEL)
     }

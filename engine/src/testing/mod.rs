@@ -21,6 +21,6 @@ pub(crate) use commands::{
 };
 pub(crate) use leader::{START_MS, TestLeader, outcome};
 pub(crate) use node::{TestEngine, copy_dir, env, replay};
-pub(crate) use script::{check, check_with, show};
+pub(crate) use script::{check, check_on, check_with, show};
 pub(crate) use seeds::{at_least, cases, seeds};
 pub(crate) use sequence::command_of;

@@ -65,7 +65,11 @@ pub(crate) fn check(script: &str) -> TestLeader {
 
 #[track_caller]
 pub(crate) fn check_with(limits: Limits, script: &str) -> TestLeader {
-    let mut leader = TestLeader::with(limits);
+    check_on(TestLeader::with(limits), script)
+}
+
+#[track_caller]
+pub(crate) fn check_on(mut leader: TestLeader, script: &str) -> TestLeader {
     let (mut expected, mut found) = (String::new(), String::new());
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (step, result) = line

@@ -12,7 +12,6 @@ use crate::decide::base::error::DecideError;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::references;
 use crate::document::index::CompiledIndex;
-use crate::planted;
 use crate::storage::state::keys;
 
 /// Checks the documents of `step` against the index's constraints, adds their entries to `effect`,
@@ -29,10 +28,8 @@ pub(super) fn check_step(
     let collection = step.collection_id;
     let progress: &mut WalkProgress = effect.progress.get_or_insert_default();
     let mut lookups = 0;
-    for (position, document) in step.documents.iter().enumerate() {
-        // `planted!` enables a deliberate bug, with which tests verify their own checks.
-        let skipped = planted!("build-loses-a-document") && position == 0 && !step.after.is_empty();
-        if !skipped && !rewritten.contains(&document.id) {
+    for document in &step.documents {
+        if !rewritten.contains(&document.id) {
             if lookups > limits.reference_lookups_max {
                 return Ok(StepCheck::Partial);
             }

@@ -129,3 +129,24 @@ async fn topology_says_whether_a_node_has_a_vault_key() -> Result<()> {
     ensure!(cluster.status(1).await?["nodes"][0]["has_vault_key"] == true);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_can_be_promoted_as_soon_as_it_is_ready() -> Result<()> {
+    let cluster = Cluster::start(3, Options::unproxied()).await?;
+    let (leader, replica, body) = (cluster.client(1), cluster.client(2), json!({}));
+    // The leader's periodic poll can hide an outdated status in a single round.
+    for _ in 0..3 {
+        cluster.promote(1, SOON).await?;
+        replica.post("/cluster/nodes/2/pause", &body).await?.expect_status(202)?;
+        let is_seen_as_paused = || async {
+            let status = leader.get("/cluster").await?.ok()?.body;
+            ensure!(status["nodes"][1]["state"] == "paused", "{status}");
+            Ok(())
+        };
+        cluster.wait_until(SOON, "the leader to see the pause", is_seen_as_paused).await?;
+        replica.post("/cluster/nodes/2/resume", &body).await?.expect_status(202)?;
+        cluster.wait_ready(SOON).await?;
+        leader.post("/cluster/nodes/2/promote", &body).await?.expect_status(200)?;
+    }
+    Ok(())
+}

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::reports::{REFRESH_TIMEOUT, poll_status};
 use crate::base::error::Error;
 use crate::node::{NodeConsensus, NodeNetwork, RaftNode};
 use crate::storage::log::VOTE_HOLD;
@@ -225,7 +226,15 @@ impl RaftNode {
     }
 
     /// Waits until `deadline` for a replica whose only failed check is its lag.
-    async fn wait_until_eligible(&self, node: u64, deadline: Instant) -> Result<(), PromoteError> {
+    async fn wait_until_eligible(
+        self: &Arc<Self>,
+        node: u64,
+        deadline: Instant,
+    ) -> Result<(), PromoteError> {
+        // The stored status can predate the end of the replica's recovery or pause.
+        if self.eligibility(node).failed().iter().any(|check| check.name == "state") {
+            drop(tokio::time::timeout(REFRESH_TIMEOUT, poll_status(self.clone(), node)).await);
+        }
         loop {
             let now = self.eligibility(node);
             if now.eligible {

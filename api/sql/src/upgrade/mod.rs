@@ -62,10 +62,21 @@ pub fn list_upgrading_tables(state: &ApiState) -> BTreeSet<String> {
     catalog.iter().filter(|it| has_outdated_record(it)).map(|it| it.name.clone()).collect()
 }
 
-/// Waits briefly until the stored definitions are upgraded, if that is in progress.
+/// Whether the upgrade waits only for the leader to raise the feature level, which takes up to a
+/// second after the last node has been upgraded.
+async fn is_about_to_start(state: &ApiState) -> bool {
+    let is_too_low = |level: u32| level < proto::FEATURE_LEVEL_10;
+    has_outdated_records(state)
+        && state.local().is_ok_and(|view| is_too_low(view.feature_level()))
+        && !state.handle().topology().await.nodes.iter().any(|it| is_too_low(it.feature_level))
+}
+
+/// Waits briefly until the stored definitions are upgraded, if that is in progress or imminent.
 pub async fn wait_for_definitions(state: &ApiState) {
     let deadline = tokio::time::Instant::now() + WAIT_MAX;
-    while tokio::time::Instant::now() < deadline && is_upgrading(state) {
+    while tokio::time::Instant::now() < deadline
+        && (is_about_to_start(state).await || is_upgrading(state))
+    {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

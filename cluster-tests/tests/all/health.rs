@@ -133,7 +133,9 @@ async fn topology_says_whether_a_node_has_a_vault_key() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_can_be_promoted_as_soon_as_it_is_ready() -> Result<()> {
     let cluster = Cluster::start(3, Options::unproxied()).await?;
-    let (leader, replica, body) = (cluster.client(1), cluster.client(2), json!({}));
+    let leader = cluster.client(1);
+    let replica = cluster.client(2);
+    let body = json!({});
     // The leader's periodic poll can hide an outdated status in a single round.
     for _ in 0..3 {
         cluster.promote(1, SOON).await?;

@@ -157,6 +157,11 @@ impl Decider {
         Ok(())
     }
 
+    /// Whether a large transaction, or its rollback, has begun its hidden steps and not ended.
+    pub fn has_open_marks(&self) -> bool {
+        self.overlay.catalog().marks().has_open()
+    }
+
     /// Decides the next hidden step, if there is one. It needs an entry of its own, so close the
     /// entry under construction before and after this call.
     ///

@@ -63,6 +63,8 @@ pub(super) struct BulkQueue {
     held: VecDeque<PendingCommand>,
     /// The weight in flight is limited until this time.
     window_until: Option<Instant>,
+    /// Hidden steps do not overlap until this time.
+    sequential_until: Option<Instant>,
     /// Bulk commands pause for compaction until this time.
     paused_until: Option<Instant>,
     /// The minimum latency of entries that wait for no bulk command.
@@ -100,9 +102,15 @@ impl BulkQueue {
         self.paused_until
     }
 
-    /// Hidden steps overlap only while the window is not enforced.
+    /// Forgets the requests that preceded the first hidden step of a transaction, which do not wait
+    /// for any step. They nearly always include its own first attempt, or its earlier statements.
+    pub(super) fn begin_hidden_steps(&mut self) {
+        self.sequential_until = self.paused_until.map(|until| until + WINDOW_HOLDS_FOR);
+    }
+
+    /// Hidden steps overlap unless other requests arrive between them, or compaction is behind.
     pub(super) fn choose_step_pacing(&self) -> StepPacing {
-        if self.window_until.is_some_and(|until| until > Instant::now()) {
+        if self.sequential_until.is_some_and(|until| until > Instant::now()) {
             StepPacing::Sequential
         } else {
             StepPacing::Pipelined
@@ -112,6 +120,7 @@ impl BulkQueue {
     /// Notes a request that would wait behind bulk commands.
     pub(super) fn record_other_request(&mut self, now: Instant) {
         self.window_until = Some(now + WINDOW_HOLDS_FOR);
+        self.sequential_until = self.window_until;
     }
 
     /// Resets the latency measurements, because a new term has different followers.
@@ -136,6 +145,35 @@ impl BulkQueue {
             let pause = (now.duration_since(began) * excess.saturating_pow(2) / 2).min(HOLD_MAX);
             self.paused_until = Some(now + pause);
             self.window_until = Some(now + pause + WINDOW_HOLDS_FOR);
+            self.sequential_until = self.window_until;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_requests_between_hidden_steps_stop_them_from_overlapping() {
+        let mut queue = BulkQueue::default();
+        queue.record_other_request(Instant::now());
+        queue.begin_hidden_steps();
+        assert_eq!(queue.choose_step_pacing(), StepPacing::Pipelined);
+
+        queue.record_other_request(Instant::now());
+        assert_eq!(queue.choose_step_pacing(), StepPacing::Sequential);
+        advance(WINDOW_HOLDS_FOR).await;
+        assert_eq!(queue.choose_step_pacing(), StepPacing::Pipelined);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hidden_steps_do_not_overlap_while_compaction_is_behind() {
+        let mut queue = BulkQueue::default();
+        queue.record_bulk_entry(Instant::now(), UNPACED_BACKLOG_MAX + 1);
+        queue.begin_hidden_steps();
+        assert_eq!(queue.choose_step_pacing(), StepPacing::Sequential);
     }
 }

@@ -173,7 +173,7 @@ impl<'a> Epoch<'a> {
             }
             let paused_until = tasks.bulk.paused_until();
             if self.accepts_commands() && self.hidden_steps.is_due(paused_until) {
-                self.decider.locks().pace_hidden_steps(tasks.bulk.choose_step_pacing());
+                self.pace_hidden_steps(&mut tasks.bulk);
                 self.submit_hidden_step().await?;
             }
             self.fill_entry(tasks).await?;
@@ -299,6 +299,22 @@ impl<'a> Epoch<'a> {
         Ok(())
     }
 
+    /// Chooses whether the step after the next one can overlap it.
+    fn pace_hidden_steps(&self, bulk_queue: &mut BulkQueue) {
+        if !self.decider.has_open_marks() {
+            self.record_reads(bulk_queue);
+            bulk_queue.begin_hidden_steps();
+        }
+        self.decider.locks().pace_hidden_steps(bulk_queue.choose_step_pacing());
+    }
+
+    /// Tells the bulk queue whether reads have arrived since the last call.
+    fn record_reads(&self, bulk_queue: &mut BulkQueue) {
+        if self.context.reads.take_had_reads() {
+            bulk_queue.record_other_request(Instant::now());
+        }
+    }
+
     /// Submits the next hidden step of a large transaction, as an entry of its own.
     async fn submit_hidden_step(&mut self) -> Result<(), Error> {
         self.submit_entry().await;
@@ -418,9 +434,7 @@ impl<'a> Epoch<'a> {
         if entry.bulk == 0 {
             return;
         }
-        if self.context.reads.take_had_reads() {
-            bulk_queue.record_other_request(Instant::now());
-        }
+        self.record_reads(bulk_queue);
         bulk_queue.record_bulk_entry(entry.began, self.context.engine.compaction_backlog());
     }
 

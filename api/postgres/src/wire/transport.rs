@@ -205,9 +205,11 @@ impl ClientTransport {
     pub(crate) async fn flush(&mut self) -> ConnectionResult<()> {
         let is_large = self.is_full();
         while !self.output.is_empty() {
-            let written = timeout(STALL_TIME_MAX, self.stream.write_buf(&mut self.output)).await;
-            if written.map_err(|_| report_stall("reading"))?? == 0 {
-                return Err(ConnectionError::Disconnected);
+            // `write_buf` would call `writev`, which takes a longer path through the kernel.
+            let written = timeout(STALL_TIME_MAX, self.stream.write(&self.output)).await;
+            match written.map_err(|_| report_stall("reading"))?? {
+                0 => return Err(ConnectionError::Disconnected),
+                count => self.output.advance(count),
             }
         }
         if is_large {

@@ -9,6 +9,7 @@ use std::fmt::Write;
 use sha2::{Digest, Sha256};
 
 use crate::document::input::ID_BYTES_MAX;
+use crate::storage::state::row_cell::fill_digits;
 
 /// The digits of an integer ID without a prefix.
 pub const INTEGER_ID_DIGITS: usize = 16;
@@ -27,7 +28,12 @@ const DIGEST_BYTES: usize = 16;
 pub fn format_integer_id(number: i64) -> String {
     match number {
         ..0 => format!("{NEGATIVE_PREFIX}{:0PREFIXED_DIGITS$}", number.abs_diff(i64::MIN)),
-        0..LARGE_MIN => format!("{number:0INTEGER_ID_DIGITS$}"),
+        // Every lookup and insert by an integer key runs this, and `format!` pads slowly.
+        0..LARGE_MIN => {
+            let mut digits = [0; INTEGER_ID_DIGITS];
+            fill_digits(&mut digits, number.cast_unsigned());
+            String::from_utf8_lossy(&digits).into_owned()
+        }
         _ => format!("{LARGE_PREFIX}{number:0PREFIXED_DIGITS$}"),
     }
 }

@@ -184,7 +184,7 @@ pub(super) fn write_unsigned(number: u64, out: &mut Vec<u8>) {
 
 /// Fills `digits` with the last decimal digits of `number`, padded with zeros.
 #[inline]
-fn fill_digits(digits: &mut [u8], mut number: u64) {
+pub(crate) fn fill_digits(digits: &mut [u8], mut number: u64) {
     for digit in digits.iter_mut().rev() {
         *digit = b'0' + (number % 10) as u8;
         number /= 10;

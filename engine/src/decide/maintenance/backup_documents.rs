@@ -16,12 +16,13 @@ use crate::decide::base::error::DecideError;
 use crate::decide::base::stored::parse_stored;
 use crate::decide::base::{DONE, OperationDecision, refusal};
 use crate::decide::commands::upsert::check_bytes;
+use crate::decide::write::numbers::IdOrigin;
 use crate::decide::write::references::ReferenceChecks;
 use crate::decide::write::target::{CREATE_ADVICE, TargetCollection};
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::{body, json};
 use crate::prepare::fields_of;
-use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::body::RowStamp;
 
 pub(in crate::decide) fn restore_documents(
     writer: &mut OverlayWriter<'_>,
@@ -67,6 +68,15 @@ fn build_document(
     Ok(document)
 }
 
+/// A restored document gets a new revision, and keeps its times.
+fn build_stamp(writer: &OverlayWriter<'_>, saved: &BackupDocument) -> RowStamp {
+    RowStamp {
+        revision: writer.stamp.revision,
+        created_ms: saved.created_ms,
+        updated_ms: saved.updated_ms,
+    }
+}
+
 /// Stages `saved` unless the stored document equals it. Returns the ID of its collection.
 fn stage_backup_document(
     writer: &mut OverlayWriter<'_>,
@@ -93,8 +103,11 @@ fn stage_backup_document(
     {
         return Ok(target.id);
     }
-    let body = render(writer.stamp.revision);
-    writer.stage_created_at(&target, &document, body, saved.created_ms, existing)?;
+    if existing.is_none() {
+        writer.check_new_id(&target, &document.id, IdOrigin::Document)?;
+    }
+    let now = writer.overlay.encode_restored(target.id, &document, build_stamp(writer, saved));
+    writer.stage_version(&target, &document.id, Some(&document.fields), now, existing)?;
     check_bytes(writer)?;
     Ok(target.id)
 }
@@ -131,9 +144,8 @@ fn omit_pending_references(
         index.remove_ids(&mut value, &ids);
     }
     let document = NewDocument { id: saved.id.clone(), fields: fields_of(value).to_bytes().into() };
-    let (revision, created_ms) = (writer.stamp.revision, saved.created_ms);
-    let body = body::render(&document, created_ms, saved.updated_ms, revision);
-    let incomplete = DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.into() };
+    let incomplete =
+        writer.overlay.encode_restored(collection, &document, build_stamp(writer, saved));
     writer.overlay.stage_document(collection, &saved.id, Some(staged), Some(incomplete));
     Ok(())
 }

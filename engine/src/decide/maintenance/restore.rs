@@ -38,8 +38,7 @@ use crate::decide::overlay::Overlay;
 use crate::decide::write::numbers::IdOrigin;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
-use crate::document::body;
-use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::body::RowStamp;
 use crate::storage::state::{self, META};
 
 /// How long a job's record is kept after it has ended.
@@ -393,10 +392,13 @@ pub(in crate::decide) fn step(
         if existing.is_none() {
             writer.check_new_id(&target, &document.id, IdOrigin::Document)?;
         }
-        let (revision, created_ms) = (writer.stamp.revision, document.created_ms);
+        let stamp = RowStamp {
+            revision: writer.stamp.revision,
+            created_ms: document.created_ms,
+            updated_ms: writer.stamp.time_ms,
+        };
         let new = NewDocument { id: document.id.clone(), fields: document.fields.clone() };
-        let body = body::render(&new, created_ms, writer.stamp.time_ms, revision);
-        let now = DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.into() };
+        let now = writer.overlay.encode_restored(target.id, &new, stamp);
         writer.overlay.stage_document(target.id, &document.id, existing, Some(now));
     }
     if step.last {

@@ -1,6 +1,7 @@
 //! Reads and stages documents. A read returns the current command's staged version if there is one,
 //! then a pending version from an unapplied command, and otherwise the applied version.
 
+use aerodb_proto::NewDocument;
 use smallvec::SmallVec;
 
 use super::{Overlay, StagedDocument};
@@ -8,8 +9,10 @@ use crate::base::hash_maps::{DocKey, DocRef};
 use crate::base::packed_keys::PackedKeys;
 use crate::decide::locks::LockRole;
 use crate::decide::overlay::quota::StagedVersions;
+use crate::document::body;
 use crate::planted;
 use crate::storage::error::Error;
+use crate::storage::state::body::RowStamp;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, keys};
 
@@ -226,6 +229,25 @@ impl Overlay {
     /// The versions of each staged document before and after the command.
     pub(in crate::decide) fn staged_versions(&self) -> impl Iterator<Item = StagedVersions<'_>> {
         self.staged.iter().map(StagedDocument::versions)
+    }
+
+    /// Returns the version that stores a restored `document`, in the format of its collection.
+    pub(in crate::decide) fn encode_restored(
+        &self,
+        collection: u32,
+        document: &NewDocument,
+        stamp: RowStamp,
+    ) -> DocumentRecord {
+        let RowStamp { revision, created_ms, updated_ms } = stamp;
+        let catalog = self.catalog();
+        let body = if catalog.by_id(collection).is_some_and(|it| it.is_sql_table())
+            && let Some(table) = catalog.sql().table(collection)
+        {
+            table.encode_document(document, stamp, self.choose_row_format(&document.id))
+        } else {
+            body::render(document, created_ms, updated_ms, revision).into()
+        };
+        DocumentRecord { revision, created_ms, reserved_xmin: 0, body }
     }
 
     /// Stages a write that replaces `found` with `now`.

@@ -12,7 +12,8 @@ use aerodb_sql::LockMode;
 
 use super::Overlay;
 use crate::catalog::sql::SQL_COLLECTION;
-use crate::decide::base::stored::{has_same_cells, parse_members};
+use crate::catalog::sql::row_formats::has_same_cells;
+use crate::decide::base::stored::parse_members;
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::overlay::index_entries::read_unique_value;
 use crate::document::index::CompiledIndex;

@@ -46,6 +46,7 @@ use crate::base::hash_maps::{DocKey, HashMap, IndexMap};
 use crate::base::limits::Limits;
 use crate::catalog::Catalog;
 use crate::catalog::snapshots::SnapshotSummary;
+use crate::catalog::sql::row_formats::RowFormat;
 use crate::document::index::CompiledIndex;
 use crate::engine::Engine;
 use crate::query::index_usage::IndexUsage;
@@ -244,13 +245,14 @@ impl Overlay {
         self.feature_level
     }
 
-    /// Whether the version of the SQL row `id` that is staged next may be a packed row.
-    pub(super) fn packs_rows(&self, id: &str) -> bool {
+    /// The format of the version of the SQL row `id` that is staged next.
+    pub(super) fn choose_row_format(&self, id: &str) -> RowFormat {
         let percent = self.limits().packed_rows_percent;
         // The seed lets the versions of one row differ in their formats.
         let draw = || crc32c::crc32c_append(self.staged.len() as u32, id.as_bytes()) % 100;
-        self.feature_level >= aerodb_proto::FEATURE_LEVEL_11
-            && (percent >= 100 || u64::from(draw()) < percent)
+        let is_packed = self.feature_level >= aerodb_proto::FEATURE_LEVEL_11
+            && (percent >= 100 || u64::from(draw()) < percent);
+        if is_packed { RowFormat::Packed } else { RowFormat::Json }
     }
 
     pub(super) fn set_feature_level(&mut self, level: u32) {

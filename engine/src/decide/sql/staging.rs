@@ -15,6 +15,7 @@ use bytes::Bytes;
 use super::host::{HostError, OverlayHost};
 use super::keys::changes::DocumentVersion;
 use super::rows::check_operation;
+use crate::catalog::sql::row_formats::RowFormat;
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::base::detachable::BATCH_ADVICE;
 use crate::decide::base::error::{DecideError, already_exists};
@@ -23,8 +24,8 @@ use crate::decide::locks::TRANSACTIONS_BYTES_MAX;
 use crate::decide::write::numbers::{IdOrigin, NUMBER_MAX, format_counter_id};
 use crate::decide::write::target::TargetCollection;
 use crate::document::ids::{format_integer_id, parse_integer_id};
+use crate::document::input;
 use crate::document::json::Value;
-use crate::document::{body, input};
 use crate::storage::state::body::{RecordBody, RowStamp};
 use crate::storage::state::record::DocumentRecord;
 
@@ -122,21 +123,17 @@ impl OverlayHost<'_, '_> {
             && overlay.catalog().schemas(table.id()).is_none_or(|schemas| {
                 schemas.enforced_schemas().all(|schema| schema.admits_row(table, values))
             });
-        let may_pack = overlay.packs_rows(id);
+        let format = overlay.choose_row_format(id);
         let old = existing.map(|existing| &existing.body);
         if is_valid
-            && may_pack
+            && format == RowFormat::Packed
             && let Some(row) = table.pack_row(id, values, old, self.writer.limits)?
         {
             return Ok((RecordBody::packed(id, stamp, row), None));
         }
 
         let document = self.build_document(table, id, existing, values)?;
-        let body = if may_pack && let Some(row) = table.pack_document(&document) {
-            RecordBody::packed(id, stamp, row)
-        } else {
-            body::render(&document, stamp.created_ms, stamp.updated_ms, stamp.revision).into()
-        };
+        let body = table.encode_document(&document, stamp, format);
         Ok((body, (!is_valid).then_some(document.fields)))
     }
 

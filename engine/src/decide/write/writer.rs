@@ -374,7 +374,7 @@ impl OverlayWriter<'_> {
     }
 
     /// Like [`Self::stage`], for a `body` whose creation time is `created_ms`. This bypasses SQL
-    /// defaults, triggers and checks, so the caller must have run them already or be a restore.
+    /// defaults, triggers and checks, so the caller must have run them already.
     pub(in crate::decide) fn stage_created_at(
         &mut self,
         target: &TargetCollection,

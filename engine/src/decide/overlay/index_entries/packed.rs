@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::IndexChangeSet;
 use crate::base::shared_bytes::SharedBytes;
-use crate::decide::base::stored::has_same_cells;
+use crate::catalog::sql::row_formats::has_same_cells;
 use crate::document::index::CompiledIndex;
 use crate::storage::state::body::BodyView;
 use crate::storage::state::keys;

@@ -14,7 +14,8 @@ use aerodb_sql::{IndexKind, LockMode, SqlError, SqlMeter, SqlValue, StoredRow, T
 use super::changes::{ChangeOrigin, DocumentChange};
 use super::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
 use crate::catalog::sql::MappedTable;
-use crate::decide::base::stored::{has_same_cells, parse_members};
+use crate::catalog::sql::row_formats::has_same_cells;
+use crate::decide::base::stored::parse_members;
 use crate::decide::locks::LockTarget;
 use crate::decide::overlay::index_entries::{read_unique_value, refuse_duplicate};
 use crate::decide::sql::host::{HostError, OverlayHost};

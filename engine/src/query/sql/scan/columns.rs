@@ -9,9 +9,8 @@ use aerodb_sql::{
 
 use super::column_cache::CachedRow;
 use super::column_tests::{CONDITIONS_MAX, ColumnCondition, ColumnTest};
-use super::members::ColumnLocator;
 use crate::base::time::RFC3339_BYTES;
-use crate::catalog::sql::packed_rows::{CellDecoder, convert_value};
+use crate::catalog::sql::row_formats::{CellDecoder, ColumnLocator, convert_value};
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable, TableKind};
 use crate::document::index::{CompiledIndex, IndexedField};
 use crate::document::json::Value;

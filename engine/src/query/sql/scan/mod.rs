@@ -14,7 +14,6 @@ mod columns;
 mod cursor;
 mod gather;
 mod key_walk;
-mod members;
 mod page;
 mod parallel;
 mod planning;

@@ -1,22 +1,26 @@
 //! Tests that packed rows, the binary storage format of SQL rows, are indistinguishable from the
 //! JSON rows that they replace.
 
+use aerodb_proto::command::Op;
 use aerodb_proto::{
-    Collection, ColumnChange, NewDocument, SqlCompositeType, SqlDefinitions, SqlDomain, SqlEnum,
+    Collection, ColumnChange, NewDocument, RestoreDocuments, SqlCompositeType, SqlDefinitions,
+    SqlDomain, SqlEnum,
 };
 use aerodb_sql::SqlValue;
 
 use super::rows::{map, map_with};
-use super::table;
+use super::{accept, define, query, statement, table};
 use crate::base::limits::Limits;
 use crate::catalog::column_changes::{DroppedValues, upgrade_body};
 use crate::catalog::field_access::FieldAccess;
 use crate::catalog::sql::{CONVERTED_COLUMN, MappedTable};
 use crate::document::body;
 use crate::document::json::MemberNames;
+use crate::prepare;
 use crate::storage::state::body::{BodyView, RecordBody, RowStamp};
 use crate::storage::state::record::{DocumentRecord, RecordView};
 use crate::storage::state::row_cell::{CELL_DAYS, RowCell};
+use crate::testing::{TestLeader, command, create, restore, snapshot};
 
 const ID: &str = "a\"b";
 const STAMP: RowStamp = RowStamp { revision: 10, created_ms: 5, updated_ms: 1_700_000_000_120 };
@@ -285,4 +289,32 @@ fn a_row_keeps_its_final_stamp_in_the_log_and_the_state() {
         assert_eq!(applied.encode(), record.encode());
         assert_eq!(DocumentRecord::decode(ID.as_bytes(), applied.encode()).unwrap(), record);
     }
+}
+
+#[test]
+fn restores_write_packed_rows() {
+    let mut leader = TestLeader::new();
+    accept(&mut leader, &create("t"));
+    define(&mut leader, None, &[("t", table(&[("id", "text"), ("n", "integer")], &["id"]))]);
+    let is_packed = |leader: &TestLeader| {
+        let view = leader.node.view();
+        let collection = view.collection("t").unwrap();
+        let row = view.get_as::<RecordBody>(&collection, "a", None).unwrap().unwrap();
+        matches!(row.body, RecordBody::Packed(_))
+    };
+
+    let time = r#""2020-01-02T03:04:05.678Z""#;
+    let json =
+        format!(r#"{{"id":"a","_revision":9,"_created_at":{time},"_updated_at":{time},"n":1}}"#);
+    let saved = prepare::backup_document("t", json.as_bytes(), &Limits::default()).unwrap();
+    let documents = vec![saved];
+    accept(&mut leader, &command(Op::RestoreDocuments(RestoreDocuments { documents })));
+    assert!(is_packed(&leader));
+
+    accept(&mut leader, &snapshot("s"));
+    accept(&mut leader, &command(Op::RunSql(statement("delete from t"))));
+    accept(&mut leader, &restore("j", "s", "t", ""));
+    leader.restore(10);
+    assert!(is_packed(&leader));
+    assert_eq!(query(&leader, "select id, n from t"), r#"[["a",1]]"#);
 }

@@ -13,9 +13,10 @@ use aerodb_sql::{
 };
 
 use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::row_formats::has_same_cells;
 use crate::catalog::sql::rows::parse_document;
 use crate::catalog::sql::{MappedTable, TableKind};
-use crate::decide::base::stored::{has_same_cells, parse_members, parse_stored};
+use crate::decide::base::stored::{parse_members, parse_stored};
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::sql::keys::changes::DocumentVersion;
 use crate::decide::sql::keys::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};

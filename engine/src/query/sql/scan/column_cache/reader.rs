@@ -12,7 +12,7 @@ use super::chunk::RowGroup;
 use super::key_index::find_keys;
 use super::selection::{GroupSelector, is_number_range};
 use super::{CachedTable, GROUP_ROWS};
-use crate::catalog::sql::packed_rows::CellDecoder;
+use crate::catalog::sql::row_formats::CellDecoder;
 use crate::catalog::sql::tables::MappedTable;
 use crate::query::derived_cache::{ChargedSegment, EntryChange, SegmentRead, encode_rows_prefix};
 use crate::query::sql::scan::ScanError;

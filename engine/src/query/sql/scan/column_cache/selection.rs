@@ -5,7 +5,7 @@
 use aerodb_sql::{KeyFilter, ScanOperator, SqlValue};
 
 use super::chunk::{CellList, NULL_NUMBER, NumberKind, RowGroup};
-use crate::catalog::sql::packed_rows::CellDecoder;
+use crate::catalog::sql::row_formats::CellDecoder;
 use crate::catalog::sql::tables::MappedTable;
 use crate::query::sql::scan::column_tests::{ColumnCondition, ColumnTest};
 use crate::storage::state::row_cell::RowCell;

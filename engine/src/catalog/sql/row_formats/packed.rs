@@ -1,85 +1,60 @@
-//! Converts directly between SQL values and *packed rows*, the binary storage format in which each
-//! field is a *cell* (see `storage/state/packed_row.rs`).
+//! *Packed rows*, the binary format in which each field is a cell (`storage/state/packed_row.rs`).
 //!
-//! This is a fast path. Its results equal those of `rows.rs`, which converts through JSON. Unusual
-//! rows fall back to that module, which also reports their errors.
+//! Packing typed values gives the same JSON as converting them to a document with `rows.rs`.
+//! Unusual rows fall back to that conversion, which also reports their errors.
 
 use aerodb_proto::NewDocument;
-use aerodb_sql::{
-    ConversionCharge, JsonValue, SqlResult, SqlType, SqlValue, StoredRow, ValueDecoder,
-};
-use smallvec::SmallVec;
+use aerodb_sql::{JsonValue, SqlResult, SqlType, SqlValue, ValueDecoder};
 
-use super::rows::is_header;
-use super::tables::{ID_FIELD, MappedTable, TableKind};
+use super::StoredCells;
 use crate::base::json_string::{needs_escapes, write_string};
 use crate::base::limits::Limits;
+use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
 use crate::document::input::{check_field, check_key};
 use crate::document::json::{self, Value, convert_cell};
-use crate::document::sql_values::{StoredForm, is_short_decimal, read_value_within};
-use crate::storage::state::body::{BodyView, RecordBody};
-use crate::storage::state::packed_row::{PackedRow, RowPacker};
+use crate::document::sql_values::{StoredForm, is_short_decimal};
+use crate::storage::state::body::RecordBody;
+use crate::storage::state::packed_row::{PackedRow, RowPacker, RowView};
 use crate::storage::state::row_cell::{CELL_DAYS, CELL_MICROS, RowCell, write_decimal};
 
-/// Decoding a value of up to this size is not charged separately, because the fixed cost of a row
-/// covers it.
-const PREPAID_VALUE_BYTES_MAX: usize = 64;
 /// The most decimal places that the fast path for decimals handles. With more, the JSON of a small
 /// float has an exponent.
 const PLAIN_SCALE_MAX: i64 = 4;
 
-/// The ID and the fields of a stored row in either format.
-struct StoredCells<'a> {
-    id: &'a [u8],
-    fields: SmallVec<[(&'a [u8], RowCell<'a>); 16]>,
+/// Finds the cells of columns in successive packed rows.
+#[derive(Default)]
+pub(super) struct SlotLocator {
+    /// The names of the latest row, which the next one probably shares.
+    name_block: Vec<u8>,
+    /// The slot of each declared column in rows with these names.
+    slots: Vec<Option<usize>>,
 }
 
-impl<'a> StoredCells<'a> {
-    /// Splits `body` without parsing its values. Returns `None` for JSON that needs the parser,
-    /// such as a name or an ID with escapes.
+impl SlotLocator {
+    /// Moves to the next row.
     #[inline]
-    fn split(body: BodyView<'a>) -> Option<Self> {
-        match body {
-            BodyView::Packed(packed) => {
-                Some(Self { id: packed.id, fields: packed.row.fields().collect() })
+    pub(super) fn begin_row(&mut self, table: &MappedTable, row: &RowView<'_>) {
+        if !self.slots.is_empty() && self.name_block == row.name_block() {
+            return;
+        }
+        row.name_block().clone_into(&mut self.name_block);
+        self.slots.clear();
+        self.slots.resize(table.columns.len(), None);
+        for (slot, name) in row.names().enumerate() {
+            if let Some(at) = table.find_stored_column(name, slot) {
+                self.slots[at] = Some(slot);
             }
-            BodyView::Json(json) => Self::split_json(json),
         }
     }
 
-    fn split_json(document: &'a [u8]) -> Option<Self> {
-        let mut id = None;
-        let mut fields = SmallVec::new();
-        for (name, json) in json::members_as_text(document)? {
-            if name == ID_FIELD {
-                id = json.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
-            } else if !is_header(name) {
-                fields.push((name.as_bytes(), RowCell::Json(json)));
-            }
-        }
-        Some(Self { id: id.filter(|id| !needs_escapes(id))?, fields })
-    }
-
-    fn has_field(&self, field: &str) -> bool {
-        self.fields.iter().any(|(name, _)| *name == field.as_bytes())
+    /// Returns the cell of the column at position `at`, unless `row` lacks it.
+    #[inline]
+    pub(super) fn find_cell<'r>(&self, row: &RowView<'r>, at: usize) -> Option<RowCell<'r>> {
+        self.slots[at].map(|slot| row.read_cell(slot))
     }
 }
 
 impl MappedTable {
-    /// Whether this is a stored table with declared columns. Only such tables use packed rows.
-    fn has_typed_rows(&self) -> bool {
-        self.kind == TableKind::Collection && !self.table.definition.is_schemaless
-    }
-
-    /// Returns the position of the column that is stored in the field `name`. The search starts at
-    /// `expected`, because fields are usually in column order.
-    pub(crate) fn find_stored_column(&self, name: &[u8], expected: usize) -> Option<usize> {
-        let columns = &self.columns;
-        let expected = expected.min(columns.len());
-        let mut positions = (expected..columns.len()).chain(0..expected);
-        positions.find(|at| columns[*at].field.as_bytes() == name)
-    }
-
     /// Packs the fields that [`Self::write_fields`] would return, and rounds `values` as it does.
     /// Returns `None` if the row needs that function and [`Self::prepare_document`], for example
     /// because it is near a limit, or because `old` has fields that are not columns.
@@ -260,37 +235,6 @@ impl MappedTable {
         }
         packer.finish()
     }
-
-    /// Like [`Self::read_row_within`], for a body of either format.
-    pub(crate) fn read_body_within(
-        &self,
-        body: BodyView<'_>,
-        charge: ConversionCharge<'_>,
-    ) -> SqlResult<StoredRow> {
-        if self.has_typed_rows()
-            && let Some(row) = self.decode_cells(body, charge)
-        {
-            return Ok(row);
-        }
-        self.read_row_within(&body.to_json(), charge)
-    }
-
-    /// Decodes all columns, one field at a time. An absent field becomes `NULL`. Returns `None` if
-    /// the caller must parse the row as a document instead.
-    fn decode_cells(&self, body: BodyView<'_>, charge: ConversionCharge<'_>) -> Option<StoredRow> {
-        let body = StoredCells::split(body)?;
-        let mut decoder = CellDecoder::new();
-        let mut values = vec![SqlValue::Null; self.columns.len()];
-        if let Some(at) = self.id_column() {
-            decoder.decode(self, at, RowCell::Text(body.id), &mut values[at], charge)?;
-        }
-        for (slot, &(name, cell)) in body.fields.iter().enumerate() {
-            if let Some(at) = self.find_stored_column(name, slot) {
-                decoder.decode(self, at, cell, &mut values[at], charge)?;
-            }
-        }
-        Some(StoredRow { key: std::str::from_utf8(body.id).ok()?.into(), values })
-    }
 }
 
 /// Appends the stored form of `json`. Returns `None` if it has more than `depth_max` levels, or a
@@ -331,85 +275,5 @@ fn count_string_bytes(value: &SqlValue) -> usize {
     match value {
         SqlValue::Text(text) => text.len(),
         other => other.count_nested_string_bytes(),
-    }
-}
-
-/// Decodes cells into existing values, whose memory it reuses. To decode a field of a JSON row,
-/// pass it as a `Json` cell.
-pub(crate) struct CellDecoder {
-    pub(crate) values: ValueDecoder,
-    /// The stored value that is being converted. Strings reuse its memory.
-    pub(crate) stored: Value,
-}
-
-impl CellDecoder {
-    pub(crate) fn new() -> Self {
-        Self { values: ValueDecoder::default(), stored: Value::Null }
-    }
-
-    /// Decodes the column at position `at`. Returns `None` if that fails.
-    #[inline]
-    pub(crate) fn decode(
-        &mut self,
-        table: &MappedTable,
-        at: usize,
-        cell: RowCell<'_>,
-        target: &mut SqlValue,
-        charge: ConversionCharge<'_>,
-    ) -> Option<()> {
-        if !self.decode_directly(cell, &table.table.definition.columns[at].column_type, target) {
-            convert_cell(cell, &mut self.stored)?;
-            *target = convert_value(table, at, &self.stored, charge)?;
-        } else if let RowCell::Text(bytes) | RowCell::Json(bytes) = cell
-            && bytes.len() > PREPAID_VALUE_BYTES_MAX
-        {
-            charge(bytes.len()).ok()?;
-        }
-        Some(())
-    }
-
-    /// Decodes the usual cells of a type. Returns false if `cell` needs the general conversion.
-    #[inline]
-    pub(crate) fn decode_directly(
-        &mut self,
-        cell: RowCell<'_>,
-        column: &SqlType,
-        target: &mut SqlValue,
-    ) -> bool {
-        let value = match (cell, column) {
-            (RowCell::Json(json), _) => return self.values.decode_json(json, column, target),
-            (RowCell::Text(text), _) => return self.values.decode_string(text, column, target),
-            (RowCell::Null, _) => return self.values.decode_json(b"null", column, target),
-            (RowCell::Bool(value), SqlType::Bool) => SqlValue::Bool(value),
-            (RowCell::Int(int), SqlType::Int2) if i16::try_from(int).is_ok() => SqlValue::Int(int),
-            (RowCell::Int(int), SqlType::Int4) if i32::try_from(int).is_ok() => SqlValue::Int(int),
-            (RowCell::Int(int), SqlType::Int8) => SqlValue::Int(int),
-            (RowCell::Uuid(uuid), SqlType::Uuid) => SqlValue::Uuid(uuid),
-            (RowCell::Date(days), SqlType::Date) => SqlValue::Date(days),
-            (RowCell::Timestamp(micros), SqlType::Timestamp) => SqlValue::Timestamp(micros),
-            (RowCell::TimestampTz(micros), SqlType::TimestampTz) => SqlValue::TimestampTz(micros),
-            _ => return false,
-        };
-        *target = value;
-        true
-    }
-}
-
-/// The general conversion of the `stored` value of the column at position `at`.
-pub(crate) fn convert_value(
-    table: &MappedTable,
-    at: usize,
-    stored: &Value,
-    charge: ConversionCharge<'_>,
-) -> Option<SqlValue> {
-    let column = &table.table.definition.columns[at];
-    match (stored, &column.column_type) {
-        // In a `NOT NULL` column, a stored null can only be the JSON value `null`.
-        (Value::Null, SqlType::Json | SqlType::Jsonb) if column.is_not_null => {
-            SqlValue::parse("null", &column.column_type).ok()
-        }
-        (_, column_type) => {
-            read_value_within(stored, column_type, table.columns[at].form, charge).ok()
-        }
     }
 }

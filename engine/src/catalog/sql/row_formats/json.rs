@@ -1,14 +1,48 @@
-//! Finds the stored values of columns. A packed row has them in slots. A JSON row is passed over
-//! once, and only as far as the columns that are asked for.
+//! *JSON rows*, the format of SQL tables below feature level 11. Their fields are `Json` cells.
 //!
 //! A JSON row is an object that starts with a header of system fields, as in
 //! `{"id":"7","_revision":1,...,"price":5}`. The other *members* are the columns.
 
-use crate::catalog::sql::tables::MappedTable;
-use crate::document::body::BodyHeader;
+use aerodb_proto::NewDocument;
+use smallvec::SmallVec;
+
+use super::StoredCells;
+use crate::base::json_string::needs_escapes;
+use crate::catalog::sql::rows::is_header;
+use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
+use crate::document::body::{self, BodyHeader};
 use crate::document::json;
-use crate::storage::state::body::BodyView;
+use crate::storage::state::body::{RecordBody, RowStamp};
 use crate::storage::state::row_cell::RowCell;
+
+/// Returns the JSON row that stores `document`.
+pub(super) fn encode(document: &NewDocument, stamp: RowStamp) -> RecordBody {
+    body::render(document, stamp.created_ms, stamp.updated_ms, stamp.revision).into()
+}
+
+/// Like [`StoredCells::split`].
+pub(super) fn split(document: &[u8]) -> Option<StoredCells<'_>> {
+    let mut id = None;
+    let mut fields = SmallVec::new();
+    for (name, json) in json::members_as_text(document)? {
+        if name == ID_FIELD {
+            id = json.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
+        } else if !is_header(name) {
+            fields.push((name.as_bytes(), RowCell::Json(json)));
+        }
+    }
+    Some(StoredCells { id: id.filter(|id| !needs_escapes(id))?, fields })
+}
+
+/// Whether the member `name` of `document` is the JSON of `cell`, or is absent if `cell` is.
+pub(super) fn has_member(document: &[u8], name: &str, cell: Option<RowCell<'_>>) -> bool {
+    let expected = cell.map(|cell| {
+        let mut json = Vec::new();
+        cell.write_json(&mut json);
+        json
+    });
+    json::member_as_text(document, 0, name) == Some(expected.as_deref())
+}
 
 /// The byte range of a column's value in a document.
 #[derive(Clone, Copy, Default)]
@@ -19,9 +53,10 @@ struct ValueSpan {
     end: usize,
 }
 
-/// The state of the pass over the current document.
+/// Finds the members that store columns. It passes over each row once, and only as far as the
+/// columns that are asked for.
 #[derive(Default)]
-pub(super) struct ColumnLocator {
+pub(super) struct MemberLocator {
     /// One for each declared column. The first search allocates them.
     spans: Vec<ValueSpan>,
     /// The column that is stored in the header, and so is never expected among the members.
@@ -34,47 +69,28 @@ pub(super) struct ColumnLocator {
     position: usize,
     /// The column that probably comes next, because rows are written in the order of the columns.
     expected: usize,
-    /// The names of the latest packed row, which the next one probably shares.
-    name_block: Vec<u8>,
-    /// The slot of each declared column in rows with these names.
-    slots: Vec<Option<usize>>,
 }
 
-impl ColumnLocator {
+impl MemberLocator {
     /// Moves to the next document.
-    pub(super) fn begin_document(&mut self, table: &MappedTable, body: &BodyView<'_>) {
+    #[inline]
+    pub(super) fn begin_row(&mut self) {
         self.document += 1;
         self.position = 0;
         self.expected = 0;
-        if let BodyView::Packed(packed) = body
-            && (self.slots.is_empty() || self.name_block != packed.row.name_block())
-        {
-            packed.row.name_block().clone_into(&mut self.name_block);
-            self.slots.clear();
-            self.slots.resize(table.columns.len(), None);
-            for (slot, name) in packed.row.names().enumerate() {
-                if let Some(at) = table.find_stored_column(name, slot) {
-                    self.slots[at] = Some(slot);
-                }
-            }
-        }
     }
 
-    /// Returns the value of the column with the index `at`, or `Some(None)` if `body` lacks it.
-    /// Returns `None` if the caller must parse the document.
+    /// Like [`ColumnLocator::find_cell`](super::ColumnLocator::find_cell).
     #[inline]
     pub(super) fn find_cell<'b>(
         &mut self,
         table: &MappedTable,
-        body: &BodyView<'b>,
+        body: &'b [u8],
         at: usize,
     ) -> Option<Option<RowCell<'b>>> {
-        Some(match *body {
-            BodyView::Packed(packed) => self.slots[at].map(|slot| packed.row.read_cell(slot)),
-            BodyView::Json(json) => match self.find_value(table, json, at)? {
-                [] => None,
-                value => Some(RowCell::Json(value)),
-            },
+        Some(match self.find_value(table, body, at)? {
+            [] => None,
+            value => Some(RowCell::Json(value)),
         })
     }
 

@@ -1,13 +1,11 @@
-//! A fast path for JSON Schema validation, which checks the typed values of a SQL row instead of
-//! its JSON.
+//! Determines whether a JSON Schema only restates the column types of a SQL table.
 //!
-//! The schema that DDL *derives* for a table only restates the column types, so a typed row nearly
-//! always satisfies it. The full validator runs only if the schema is stricter or this check is
-//! inconclusive, and it also describes any violation.
+//! The schema that DDL *derives* for a table does, so typed rows are not validated against it. They
+//! are if an operator has added rules, or while a change of a column's type is pending.
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::SqlValue;
+use aerodb_sql::{SqlType, StructuredType};
 use serde_json::Value;
 
 use crate::base::hash_maps::HashMap;
@@ -29,8 +27,6 @@ enum ValueRule {
     DateTime,
     Label(BTreeSet<String>),
     Array(Box<ValueRule>),
-    /// An array that can have further dimensions, whose elements are not checked.
-    NestedArray(Box<ValueRule>),
 }
 
 impl ValueRule {
@@ -61,46 +57,34 @@ impl ValueRule {
             ("string", Some(("enum", Value::Array(labels)))) if labels.contains(&Value::Null) => {
                 Self::Label(labels.iter().filter_map(Value::as_str).map(str::to_owned).collect())
             }
-            ("array", Some(("items", items))) => match Self::parse(items)? {
-                rule @ (Self::Label(_) | Self::Array(_) | Self::NestedArray(_)) => {
-                    Self::Array(Box::new(rule))
-                }
-                // The third type, after the element's own and null, allows further dimensions.
-                rule if items["type"][2] == "array" => Self::NestedArray(Box::new(rule)),
-                rule => Self::Array(Box::new(rule)),
-            },
+            ("array", Some(("items", items))) => Self::Array(Box::new(Self::parse(items)?)),
             _ => return None,
         })
     }
 
-    /// Whether `value` is certain to be valid when it is stored as plain JSON. Infinite floats need
-    /// no check, because they cannot be stored.
-    fn admits(&self, value: &SqlValue) -> bool {
-        match (self, value) {
+    /// Whether all storable values of `column_type` are valid as plain JSON, apart from arrays with
+    /// several dimensions.
+    fn is_implied_by(&self, column_type: &SqlType) -> bool {
+        use SqlType::*;
+        match (self, column_type) {
             (Self::Any, _)
-            | (_, SqlValue::Null)
-            | (Self::Boolean, SqlValue::Bool(_))
-            | (Self::Integer | Self::Number, SqlValue::Int(_))
-            | (Self::Number, SqlValue::Numeric(_) | SqlValue::Float(_) | SqlValue::Real(_))
-            | (Self::Uuid | Self::Text, SqlValue::Uuid(_))
-            | (Self::Date, SqlValue::Date(_))
-            | (Self::DateTime, SqlValue::TimestampTz(_))
-            | (Self::Text, SqlValue::Text(_) | SqlValue::Citext(_) | SqlValue::Bytes(_))
-            | (Self::Text, SqlValue::Time(_) | SqlValue::Timestamp(_) | SqlValue::Interval(_))
-            | (Self::Text, SqlValue::Vector(_) | SqlValue::Structured(_)) => true,
-            (Self::ShortText(chars_max), SqlValue::Text(text)) => {
-                text.len() <= *chars_max || text.chars().count() <= *chars_max
+            | (Self::Boolean, Bool)
+            | (Self::Integer | Self::Number, Int2 | Int4 | Int8)
+            | (Self::Number, Numeric(_) | Float4 | Float8)
+            | (Self::Uuid, Uuid)
+            | (Self::Date, Date)
+            | (Self::DateTime, TimestampTz | RoundedTimestamp { has_zone: true, .. })
+            | (Self::Text, Text | Varchar(_) | Citext | Bytea | Uuid | Enum(_))
+            | (Self::Text, Time | Timestamp | RoundedTimestamp { .. } | Interval)
+            | (Self::Text, Vector(_) | Structured(_)) => true,
+            (
+                Self::ShortText(chars_max),
+                Varchar(length) | Structured(StructuredType::Char(Some(length))),
+            ) => *length as usize <= *chars_max,
+            (Self::Label(labels), Enum(enum_type)) => {
+                enum_type.labels.iter().all(|label| labels.contains(label))
             }
-            (Self::ShortText(chars_max), SqlValue::Structured(value)) => {
-                value.as_str().chars().count() <= *chars_max
-            }
-            (Self::Label(labels), SqlValue::Enum(enum_type, at)) => {
-                labels.contains(&enum_type.labels[*at])
-            }
-            (Self::Array(rule), SqlValue::Array(items)) => items.iter().all(|it| rule.admits(it)),
-            (Self::NestedArray(rule), SqlValue::Array(items)) => {
-                items.iter().all(|it| matches!(it, SqlValue::Array(_)) || rule.admits(it))
-            }
+            (Self::Array(rule), Array(element)) => rule.is_implied_by(element),
             _ => false,
         }
     }
@@ -122,44 +106,35 @@ impl ColumnRules {
         rules.collect::<Option<_>>().map(Self)
     }
 
-    /// Whether the document that stores `values` is certain to be valid. Integer IDs are stored as
-    /// strings, but those in the fields that `numbers` lists are validated as numbers.
-    pub(super) fn admits(
-        &self,
-        table: &MappedTable,
-        values: &[SqlValue],
-        numbers: &[String],
-    ) -> bool {
-        let columns = table.columns.iter().zip(values);
-        let admitted = columns.filter(|(storage, value)| {
-            let Some(rule) = self.0.get(&storage.field) else { return false };
-            match (storage.form, rule, value) {
-                _ if storage.field == ID_FIELD => true,
-                (StoredForm::Plain, ..)
-                | (_, _, SqlValue::Null)
-                | (StoredForm::TextId, _, SqlValue::Text(_) | SqlValue::Uuid(_))
-                | (StoredForm::TextId, ValueRule::ShortText(_) | ValueRule::Label(_), _) => {
-                    rule.admits(value)
+    /// Whether the column types of `table` imply every rule. Integer IDs are stored as strings, but
+    /// those in the fields that `numbers` lists are validated as numbers.
+    pub(super) fn are_implied_by(&self, table: &MappedTable, numbers: &[String]) -> bool {
+        // A rule for a field that is no column could apply to a value kept from an older row.
+        self.0.iter().all(|(field, rule)| {
+            let Some(at) = table.find_stored_column(field.as_bytes(), 0) else { return false };
+            let column_type = &table.table.definition.columns[at].column_type;
+            let is_integer = ValueRule::Integer.is_implied_by(column_type);
+            match (table.columns[at].form, rule) {
+                _ if field == ID_FIELD => true,
+                (StoredForm::Plain, _)
+                | (
+                    StoredForm::TextId,
+                    ValueRule::Uuid | ValueRule::ShortText(_) | ValueRule::Label(_),
+                ) => rule.is_implied_by(column_type),
+                (StoredForm::TextId, ValueRule::Text) => !column_type.is_json(),
+                (StoredForm::IntegerId, ValueRule::Integer) => {
+                    is_integer && numbers.contains(field)
                 }
-                (StoredForm::TextId, ValueRule::Text, _) => !matches!(value, SqlValue::Json(_)),
-                (StoredForm::IntegerId, ValueRule::Integer, SqlValue::Int(_)) => {
-                    numbers.contains(&storage.field)
-                }
-                (StoredForm::IntegerId, ValueRule::Text, SqlValue::Int(_)) => {
-                    !numbers.contains(&storage.field)
-                }
+                (StoredForm::IntegerId, ValueRule::Text) => is_integer && !numbers.contains(field),
                 _ => false,
             }
-        });
-        // Every rule must have matched a column. A rule for any other field could apply to a value
-        // that is kept from the old row, and which `values` does not include.
-        admitted.count() == self.0.len()
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use aerodb_sql::SqlType;
+    use aerodb_sql::SqlValue;
     use serde_json::json;
 
     use super::*;
@@ -168,7 +143,7 @@ mod tests {
     use crate::document::sql_values::write_value;
 
     #[test]
-    fn the_validator_accepts_every_admitted_value() {
+    fn the_validator_accepts_the_values_of_every_implying_type() {
         let values = [
             ("true", SqlType::Bool),
             ("7", SqlType::Int8),
@@ -178,6 +153,10 @@ mod tests {
             ("NaN", SqlType::Float4),
             ("äö", SqlType::Text),
             ("abc", SqlType::Text),
+            ("äö", SqlType::Varchar(2)),
+            ("abc", SqlType::Varchar(3)),
+            ("a", SqlType::Structured(StructuredType::Char(Some(2)))),
+            ("a", SqlType::Structured(StructuredType::Char(Some(3)))),
             ("\\x00", SqlType::Bytea),
             ("ffffffff-ffff-ffff-ffff-ffffffffffff", SqlType::Uuid),
             ("0001-01-01", SqlType::Date),
@@ -206,7 +185,7 @@ mod tests {
             let mut admitted_count = 0;
             for (text, column) in &values {
                 let value = SqlValue::parse(text, column).unwrap();
-                if rules.0["a"].admits(&value) {
+                if rules.0["a"].is_implied_by(column) {
                     let stored = write_value(&value, column, StoredForm::Plain).unwrap();
                     let fields = format!("{{\"a\":{stored}}}");
                     let meter = WorkMeter::with_limit(WORK_STEPS_MAX);
@@ -216,19 +195,6 @@ mod tests {
             }
             assert!(admitted_count > 0, "{property}");
         }
-    }
-
-    #[test]
-    fn nan_and_nested_arrays_need_no_validator() {
-        let items = json!({ "type": ["number", "null", "array"] });
-        let rule = ValueRule::parse(&json!({ "type": ["array", "null"], "items": items })).unwrap();
-        for literal in ["{NaN}", "{{1},{2}}"] {
-            assert!(rule.admits(&SqlValue::parse(literal, &SqlType::Float8.to_array()).unwrap()));
-        }
-        assert!(
-            write_value(&SqlValue::Float(f64::INFINITY), &SqlType::Float8, StoredForm::Plain)
-                .is_err()
-        );
     }
 
     #[test]

@@ -20,12 +20,13 @@ mod validator;
 pub(crate) mod versions;
 
 use std::fmt;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock, Weak};
 
 use aerodb_proto::{self as proto, Validation, Violation};
-use aerodb_sql::SqlValue;
+use aerodb_sql::SqlTable;
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Draft, PatternOptions, ReferencingError, ValidationError};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use self::column_rules::ColumnRules;
@@ -85,8 +86,10 @@ pub struct Schema {
     /// Whether the schema belongs to a SQL table, whose values need not be finite.
     is_sql_table: bool,
     non_finite_fields: OnceLock<NonFiniteFields>,
-    /// Present if the schema only restates the types of columns.
+    /// Present if the schema has the form that DDL derives from columns.
     column_rules: OnceLock<Option<ColumnRules>>,
+    /// The latest table whose column types were found to imply the schema.
+    implying_table: Mutex<Weak<SqlTable>>,
     /// The validator, or the error message if the stored schema no longer compiles.
     compiled: OnceLock<Result<BoundedValidator, String>>,
 }
@@ -223,6 +226,7 @@ impl Schema {
             is_sql_table: false,
             non_finite_fields: OnceLock::new(),
             column_rules: OnceLock::new(),
+            implying_table: Mutex::default(),
             compiled: OnceLock::new(),
         }
     }
@@ -244,13 +248,22 @@ impl Schema {
         self.definition.validation() == Validation::Strict
     }
 
-    /// Whether the types of `values`, a storable row of `table`, show that its document is valid.
-    pub(crate) fn admits_row(&self, table: &MappedTable, values: &[SqlValue]) -> bool {
+    /// Whether every row of `table` is valid because of its types, unless it has an array with
+    /// several dimensions.
+    pub(crate) fn is_implied_by(&self, table: &MappedTable) -> bool {
         if !self.is_sql_table || table.table.definition.is_schemaless {
             return false;
         }
+        let mut implying_table = self.implying_table.lock();
+        if std::ptr::eq(implying_table.as_ptr(), Arc::as_ptr(&table.table)) {
+            return true;
+        }
         let rules = self.column_rules.get_or_init(|| ColumnRules::parse(&self.definition.json));
-        rules.as_ref().is_some_and(|rules| rules.admits(table, values, &self.numbers))
+        let is_implied = rules.as_ref().is_some_and(|it| it.are_implied_by(table, &self.numbers));
+        if is_implied {
+            *implying_table = Arc::downgrade(&table.table);
+        }
+        is_implied
     }
 
     /// Validates `fields`, a JSON object, and returns its violations. Only the first is reported if

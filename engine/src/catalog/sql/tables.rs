@@ -183,6 +183,21 @@ impl MappedTable {
         self.native_indexes.get(position).copied().flatten()
     }
 
+    /// Whether the native index `index_id` is that of a composite primary key whose equal values
+    /// always derive the same document ID.
+    pub(crate) fn is_index_of_derived_ids(&self, index_id: u32) -> bool {
+        use SqlType::*;
+        let definition = &self.table.definition;
+        let has_one_spelling = |at: &usize| {
+            let column_type = &definition.columns[*at].column_type;
+            matches!(column_type, Int2 | Int4 | Int8 | Uuid | Text | Varchar(_))
+        };
+        let mut indexes = definition.indexes.iter().zip(&self.native_indexes);
+        self.primary_key.len() > 1
+            && self.primary_key.iter().all(has_one_spelling)
+            && indexes.any(|(index, id)| index.kind == IndexKind::Primary && *id == Some(index_id))
+    }
+
     /// The name by which SQL knows a native index or reference.
     pub fn constraint_name<'a>(&'a self, native_index_name: &'a str) -> &'a str {
         self.constraint_names.get(native_index_name).map_or(native_index_name, String::as_str)

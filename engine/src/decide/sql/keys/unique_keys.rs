@@ -265,6 +265,31 @@ impl OverlayHost<'_, '_> {
         Ok(true)
     }
 
+    /// Whether no row but the new one, `id`, has `values` in a unique index.
+    fn is_inserted_key_free(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        values: &[u8],
+        id: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<bool, HostError> {
+        let overlay = &*self.writer.overlay;
+        let index_id = index.definition.id;
+        // A row that is given this primary key also gets the ID `id`, which was free. Only a row
+        // from before the key can have another ID, and a complete index has stored its entry. That
+        // saves keeping the keys of all changed rows in order.
+        if self.schema.table(collection).is_some_and(|it| it.is_index_of_derived_ids(index_id))
+            && !index.is_building()
+            && !index.is_incomplete()
+            && !overlay.is_new_index(collection, index)
+            && overlay.owner(&keys::index_position(collection, index_id, values))?.is_none()
+        {
+            meter.spend(LOOKUP_STEPS)?;
+            return Ok(true);
+        }
+        Ok(self.find_conflicting_id((collection, index), values, id, meter)?.is_none())
+    }
+
     /// Fails if `change` has given its row a key in `index` that another row has.
     fn check_unique(
         &self,
@@ -283,7 +308,7 @@ impl OverlayHost<'_, '_> {
         meter.spend(current_row.body.len() / READ_BYTES_PER_STEP)?;
         if change.old.is_none()
             && let Some(value) = read_unique_value(index, &current_row)
-            && self.find_conflicting_id((collection, index), &value, id, meter)?.is_none()
+            && self.is_inserted_key_free((collection, index), &value, id, meter)?
         {
             return Ok(());
         }

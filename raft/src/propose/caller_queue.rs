@@ -11,7 +11,7 @@
 //! *debt*, which drains in real time. A caller has used up its share while its debt exceeds
 //! [`BURST_ALLOWANCE`]. *Trusted* callers (API keys, administrators and services) have no debt.
 //!
-//! A *turn* advances one held command to its next [`HeldStage`] or decides it. Callers take turns
+//! A *turn* advances one held command to its next [`QueuedStage`] or decides it. Callers take turns
 //! round-robin, when the decide task is idle or turns are overdue. A command that has waited too
 //! long is denied.
 //!
@@ -64,14 +64,14 @@ const HELD_BYTES_MAX: usize = 64 << 20;
 const CALLER_FRACTION: usize = 4;
 
 /// A command in the queue.
-pub(super) struct HeldCommand {
+pub(super) struct QueuedCommand {
     pub(super) task: PendingCommand,
     caller: String,
     since: Instant,
     pub(super) runs: RunHistory,
 }
 
-impl HeldCommand {
+impl QueuedCommand {
     pub(super) fn new(task: PendingCommand, caller: String, kind: CallerKind) -> Self {
         let runs = RunHistory::new(kind);
         Self { task, caller, since: Instant::now(), runs }
@@ -88,7 +88,7 @@ impl HeldCommand {
 }
 
 /// What a held command waits for. A detached run passes the stages from `Queued` in order.
-enum HeldStage {
+enum QueuedStage {
     /// It waits for its caller's share of the decide task.
     Paced,
     /// It waits for the worker. A retry after a conflict does not start before this time.
@@ -107,7 +107,7 @@ enum HeldStage {
 /// The action that the leader's write loop (`epoch.rs`) must perform for a turn.
 pub(super) enum CallerTurn {
     /// Decide the command, and end its journal if it has one.
-    Decide(Box<HeldCommand>, WorkGrant),
+    Decide(Box<QueuedCommand>, WorkGrant),
     /// Start recording the writes that may conflict with the command, and apply the write hold.
     BeginJournal(Arc<Command>, WriteHold),
     /// Start the detached run on a thread.
@@ -132,7 +132,7 @@ struct CallerAccount {
 #[derive(Default)]
 pub(super) struct CallerQueue {
     /// Oldest first.
-    held: VecDeque<(HeldCommand, HeldStage)>,
+    held: VecDeque<(QueuedCommand, QueuedStage)>,
     /// The callers that have a debt or a held command. Incurring a debt takes the leader's time,
     /// which bounds the size of this map.
     accounts: HashMap<String, CallerAccount>,
@@ -176,8 +176,8 @@ impl CallerQueue {
         caller: String,
     ) -> Option<(PendingCommand, WorkGrant)> {
         let now = Instant::now();
-        let is_paced = |(held, stage): &(HeldCommand, HeldStage)| {
-            matches!(stage, HeldStage::Paced) && held.caller == caller
+        let is_paced = |(held, stage): &(QueuedCommand, QueuedStage)| {
+            matches!(stage, QueuedStage::Paced) && held.caller == caller
         };
         let is_in_debt =
             self.accounts.get(&caller).is_some_and(|it| it.paid_at > now + BURST_ALLOWANCE);
@@ -185,7 +185,7 @@ impl CallerQueue {
             return Some((task, self.choose_grant(Some(&caller))));
         }
         if self.has_capacity(&caller, task.bytes, false) {
-            self.hold(HeldCommand::new(task, caller, CallerKind::User), HeldStage::Paced);
+            self.hold(QueuedCommand::new(task, caller, CallerKind::User), QueuedStage::Paced);
             return None;
         }
         // The queue is full, so deny the command unless it can be decided right away.
@@ -200,8 +200,8 @@ impl CallerQueue {
 
     /// Chooses how much work a command may do in the decide task before it needs a detached run.
     pub(super) fn choose_grant(&self, caller: Option<&str>) -> WorkGrant {
-        let awaits_worker = |(held, stage): &(HeldCommand, HeldStage)| {
-            !matches!(stage, HeldStage::Paced) && Some(&*held.caller) == caller
+        let awaits_worker = |(held, stage): &(QueuedCommand, QueuedStage)| {
+            !matches!(stage, QueuedStage::Paced) && Some(&*held.caller) == caller
         };
         if caller.is_some() && self.held.iter().any(awaits_worker) {
             // Another command of this caller has exceeded its grant, so this one probably will too.
@@ -219,19 +219,19 @@ impl CallerQueue {
     }
 
     /// Queues a command for the worker.
-    pub(super) fn defer(&mut self, held: HeldCommand) {
+    pub(super) fn defer(&mut self, held: QueuedCommand) {
         let now = Instant::now();
         let stage = if self.has_capacity(&held.caller, held.task.bytes, held.is_trusted()) {
-            HeldStage::Queued(now)
+            QueuedStage::Queued(now)
         } else {
-            HeldStage::Granted(WorkGrant::Denied(deny_as_busy(Duration::ZERO)), now)
+            QueuedStage::Granted(WorkGrant::Denied(deny_as_busy(Duration::ZERO)), now)
         };
         self.hold(held, stage);
     }
 
     /// Ends the detached run of `held`, and charges its write hold as exclusive time. Returns how
     /// long the run took, or `None` if no run had begun.
-    pub(super) fn end_run(&mut self, held: &mut HeldCommand) -> Option<Duration> {
+    pub(super) fn end_run(&mut self, held: &mut QueuedCommand) -> Option<Duration> {
         let began = held.runs.began.take()?;
         if held.runs.steps.is_some() {
             if !held.is_trusted() {
@@ -248,7 +248,7 @@ impl CallerQueue {
     /// because reverting them would take as long.
     pub(super) fn wait_for_steps(
         &mut self,
-        mut held: HeldCommand,
+        mut held: QueuedCommand,
         effect_bytes: usize,
         queue: LockTable,
     ) {
@@ -256,7 +256,7 @@ impl CallerQueue {
         held.runs.began = Some(began);
         held.runs.steps = Some(RunSteps { began, effect_bytes });
         self.step_queue = Some(queue);
-        self.hold(held, HeldStage::Stepping);
+        self.hold(held, QueuedStage::Stepping);
     }
 
     fn has_run_steps(&self) -> bool {
@@ -266,7 +266,7 @@ impl CallerQueue {
     /// Requeues a command whose run took `last_run` and conflicted, so that it runs again with the
     /// write hold `hold`. Denies it if it has no retries left. Only its first write hold has to
     /// wait for exclusive time.
-    pub(super) fn retry(&mut self, mut held: HeldCommand, hold: WriteHold, last_run: Duration) {
+    pub(super) fn retry(&mut self, mut held: QueuedCommand, hold: WriteHold, last_run: Duration) {
         let (now, had_write_hold) = (Instant::now(), held.runs.is_holding());
         let due = if !held.runs.escalate(hold, last_run) {
             Err(DenialReason::Conflicts)
@@ -275,8 +275,8 @@ impl CallerQueue {
         } else {
             self.worker.find_exclusive_turn((held.runs.kind, held.since), true)
         };
-        let deny = |reason| HeldStage::Granted(WorkGrant::Denied(reason), now);
-        self.hold(held, due.map_or_else(deny, HeldStage::Queued));
+        let deny = |reason| QueuedStage::Granted(WorkGrant::Denied(reason), now);
+        self.hold(held, due.map_or_else(deny, QueuedStage::Queued));
     }
 
     /// Charges the time from `began` until now, during which other writes have waited.
@@ -300,7 +300,7 @@ impl CallerQueue {
         (is_trusted || fits(None, 1)) && fits(Some(caller), CALLER_FRACTION)
     }
 
-    fn hold(&mut self, held: HeldCommand, stage: HeldStage) {
+    fn hold(&mut self, held: QueuedCommand, stage: QueuedStage) {
         if self.held.is_empty() {
             self.end_turn();
         }
@@ -370,38 +370,38 @@ impl CallerQueue {
             return None;
         }
         let is_free = self.is_worker_free();
-        let is_waiting = |it: &&(HeldCommand, HeldStage)| {
-            it.0.is_trusted() && matches!(it.1, HeldStage::Queued(_))
+        let is_waiting = |it: &&(QueuedCommand, QueuedStage)| {
+            it.0.is_trusted() && matches!(it.1, QueuedStage::Queued(_))
         };
         let preemption = self.held.iter().find(is_waiting).map(|it| it.0.since + PREEMPTION_AFTER);
         let candidates = self.held.iter().enumerate().filter_map(|(index, (held, stage))| {
             let (expiry, is_retry) = (held.expiry(), held.runs.count > 0);
             let due = match stage {
-                HeldStage::Granted(_, due) => *due,
-                HeldStage::Stepping if self.has_run_steps() => return None,
-                HeldStage::Stepping => now,
-                HeldStage::Pinning(seq) if applied_seq >= *seq => now,
-                HeldStage::Pinning(_) | HeldStage::Running => {
+                QueuedStage::Granted(_, due) => *due,
+                QueuedStage::Stepping if self.has_run_steps() => return None,
+                QueuedStage::Stepping => now,
+                QueuedStage::Pinning(seq) if applied_seq >= *seq => now,
+                QueuedStage::Pinning(_) | QueuedStage::Running => {
                     // A run in progress is due only for cancellation: on timeout or preemption.
                     let deadline = held.runs.deadline()?;
                     preemption
                         .filter(|_| !held.is_trusted())
                         .map_or(deadline, |it| it.min(deadline))
                 }
-                HeldStage::Queued(due) if is_retry => is_free.then_some(*due)?,
-                HeldStage::Queued(_) => match self.worker.find_turn(&held.caller, now) {
+                QueuedStage::Queued(due) if is_retry => is_free.then_some(*due)?,
+                QueuedStage::Queued(_) => match self.worker.find_turn(&held.caller, now) {
                     // The command would expire before its caller may use the worker: deny it now.
                     turn if turn > expiry => now,
                     turn if is_free => turn,
                     _ => expiry,
                 },
-                HeldStage::Paced => self.find_turn(&held.caller, now).min(expiry),
+                QueuedStage::Paced => self.find_turn(&held.caller, now).min(expiry),
             };
             let turn = self.accounts.get(&held.caller).map_or(0, |it| it.turn);
             // Order by due time, then urgency, then round-robin. Work in progress is urgent. So is
             // a trusted command that has reached the preemption time, or it would cancel one run
             // after another without getting the worker.
-            let is_waiting = matches!(stage, HeldStage::Paced | HeldStage::Queued(_));
+            let is_waiting = matches!(stage, QueuedStage::Paced | QueuedStage::Queued(_));
             let is_urgent = !is_waiting
                 || is_retry
                 || (held.is_trusted() && held.since + PREEMPTION_AFTER <= now);
@@ -430,7 +430,7 @@ impl CallerQueue {
         let now = Instant::now();
         let is_contended = self.is_contended(now);
         let mut held = self.held.iter_mut();
-        let Some((held, stage)) = held.find(|it| matches!(it.1, HeldStage::Running)) else {
+        let Some((held, stage)) = held.find(|it| matches!(it.1, QueuedStage::Running)) else {
             return;
         };
         held.runs.ran_for = held.runs.began.map_or(Duration::ZERO, |began| now - began);
@@ -450,7 +450,7 @@ impl CallerQueue {
             RunEnd::Abandoned => Err(deny_as_busy(Duration::ZERO)),
         };
         let (grant, due) = granted.unwrap_or_else(|reason| (WorkGrant::Denied(reason), now));
-        *stage = HeldStage::Granted(grant, due);
+        *stage = QueuedStage::Granted(grant, due);
     }
 
     /// Takes the next turn that is due. The entries up to `applied_seq` are applied, and those up
@@ -478,31 +478,31 @@ impl CallerQueue {
         };
         let wait = self.worker.find_turn(&held.caller, now) - now;
         let grant = match stage {
-            HeldStage::Granted(grant, _) => grant,
-            HeldStage::Stepping => WorkGrant::Stepped,
-            HeldStage::Paced if held.expiry() <= now => {
+            QueuedStage::Granted(grant, _) => grant,
+            QueuedStage::Stepping => WorkGrant::Stepped,
+            QueuedStage::Paced if held.expiry() <= now => {
                 WorkGrant::Denied(deny_as_busy(Duration::ZERO))
             }
-            HeldStage::Paced => {
+            QueuedStage::Paced => {
                 self.count_turn(&held.caller);
                 self.choose_grant(Some(&held.caller))
             }
-            HeldStage::Queued(_) if is_free && (wait.is_zero() || held.runs.count > 0) => {
+            QueuedStage::Queued(_) if is_free && (wait.is_zero() || held.runs.count > 0) => {
                 self.count_turn(&held.caller);
                 (held.runs.count, held.runs.began) = (held.runs.count + 1, Some(now));
                 held.runs.steps = None;
                 let turn =
                     CallerTurn::BeginJournal(held.task.command.clone(), held.runs.hold.clone());
-                self.held.insert(index, (held, HeldStage::Pinning(decided_seq)));
+                self.held.insert(index, (held, QueuedStage::Pinning(decided_seq)));
                 return Ok(Some(turn));
             }
-            HeldStage::Queued(_) => WorkGrant::Denied(deny_as_busy(wait)),
-            HeldStage::Pinning(seq) if applied_seq >= seq => {
+            QueuedStage::Queued(_) => WorkGrant::Denied(deny_as_busy(wait)),
+            QueuedStage::Pinning(seq) if applied_seq >= seq => {
                 let order = self.worker.start(held.task.command.clone(), &held.caller, &held.runs);
-                self.held.insert(index, (held, HeldStage::Running));
+                self.held.insert(index, (held, QueuedStage::Running));
                 return Ok(Some(CallerTurn::Run(order)));
             }
-            HeldStage::Pinning(_) | HeldStage::Running => {
+            QueuedStage::Pinning(_) | QueuedStage::Running => {
                 // The run was preempted if its deadline is still ahead. Otherwise it timed out.
                 self.worker.cancel();
                 WorkGrant::Denied(if held.runs.deadline().is_some_and(|deadline| deadline > now) {

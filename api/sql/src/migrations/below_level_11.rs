@@ -52,7 +52,7 @@ pub(crate) fn should_retry_block_online(state: &ApiState, problem: &Problem) -> 
     state.feature_level() < proto::FEATURE_LEVEL_11 && exceeds_limit(problem)
 }
 
-/// The condition under which a file is atomic, if that depends on its rows.
+/// The caveat to show when a file is reported as atomic, or `None` if it is atomic at any size.
 pub(super) fn describe_condition(view: &StateView, plan: &MigrationPlan) -> Option<&'static str> {
     if view.feature_level() >= proto::FEATURE_LEVEL_11 || !may_touch_rows(plan) {
         None
@@ -150,7 +150,10 @@ impl SimpleFile {
                 StepAction::Write { rows, head, fires_triggers: true } if can_write => {
                     file.statements.push(format!("{head} where ({})", rows.filter))
                 }
-                _ => return Err(format!("below feature level 10, line {} is a step", step.line)),
+                _ => {
+                    let line = step.line;
+                    return Err(format!("below feature level 10, line {line} must commit alone"));
+                }
             }
             // The statements that this step has added get its line.
             file.lines.resize(file.statements.len(), step.line);

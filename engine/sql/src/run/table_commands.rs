@@ -161,7 +161,7 @@ impl SqlSession<'_> {
             parts += width + source.len();
         }
         self.meter.spend(parts * PARSE_STEPS_PER_BYTE)?;
-        self.meter.hold_for_session(parts * DEFINITION_PART_BYTES)?;
+        self.meter.hold_for_call(parts * DEFINITION_PART_BYTES)?;
         SqlTable::new_temporary(definition).map(Arc::new)
     }
 

@@ -1,6 +1,9 @@
 //! The meter that enforces the [`SqlLimits`] of a *call*: one request to the interpreter, which can
 //! run several statements. It counts rows, memory and *steps*, which are abstract units of CPU
 //! work.
+//!
+//! A *streaming* call ([`SqlLimits::STREAMING`]) has no limit on steps or rows, and its host bounds
+//! the memory of written rows. A *timed* call is a read that is limited by a deadline.
 
 use crate::base::limits::{BYTES_PER_STEP, check_value_depth};
 use crate::base::memory_pool::{TableAllowance, is_memory_contended};
@@ -11,7 +14,7 @@ use crate::base::{
 };
 use crate::value::{SessionZone, SqlValue};
 
-/// Values above this size count as memory until their statement ends.
+/// Computed values up to this size cost steps, but do not count as memory.
 const TRANSIENT_BYTES_MAX: usize = 4_096;
 
 /// Counts the work of one call against its limits.
@@ -33,7 +36,7 @@ pub struct SqlMeter {
     /// Memory that is released when the running function returns.
     pub(crate) function_bytes: usize,
     /// Memory that is held until the call ends.
-    session_bytes: usize,
+    call_bytes: usize,
     lease: MemoryLease,
     /// Set if the statement may have large temporary tables.
     pub(crate) table_allowance: Option<TableAllowance>,
@@ -60,7 +63,7 @@ impl SqlMeter {
             statement_bytes: 0,
             computed_bytes: 0,
             function_bytes: 0,
-            session_bytes: 0,
+            call_bytes: 0,
             lease: MemoryLease::default(),
             table_allowance: None,
             path: None,
@@ -179,11 +182,11 @@ impl SqlMeter {
         self.spend(4 + bytes / BYTES_PER_STEP)
     }
 
-    /// Counts a written row, for which the session holds `bytes`.
+    /// Counts a written row, which holds `bytes` until the call ends.
     pub fn count_write(&mut self, bytes: usize) -> SqlResult<()> {
         self.written_rows += 1;
         self.check_written_rows(self.written_rows)?;
-        self.hold_for_session(bytes)?;
+        self.hold_for_call(bytes)?;
         // The fixed cost in steps of writing one row.
         self.spend(64)
     }
@@ -224,19 +227,19 @@ impl SqlMeter {
         if self.table_allowance.as_mut().is_some_and(|it| it.try_grow(bytes)) {
             self.limits.memory_bytes_max = self.limits.memory_bytes_max.saturating_add(bytes);
         }
-        self.hold_for_session(bytes)
+        self.hold_for_call(bytes)
     }
 
-    /// Counts memory that is never released.
-    pub(crate) fn hold_for_session(&mut self, bytes: usize) -> SqlResult<()> {
+    /// Counts memory that is held until the call ends.
+    pub(crate) fn hold_for_call(&mut self, bytes: usize) -> SqlResult<()> {
         self.reserve(bytes)?;
-        self.session_bytes += bytes;
+        self.call_bytes += bytes;
         Ok(())
     }
 
     #[inline]
     fn count_held_bytes(&self) -> usize {
-        self.statement_bytes + self.computed_bytes + self.function_bytes + self.session_bytes
+        self.statement_bytes + self.computed_bytes + self.function_bytes + self.call_bytes
     }
 
     /// The memory that is left.

@@ -24,7 +24,7 @@ fn cost(ms: u64) -> CommandCost {
 }
 
 fn defer(queue: &mut CallerQueue, caller: &str, number: u64) {
-    queue.defer(HeldCommand::new(task(number, 1), caller.to_owned(), CallerKind::User));
+    queue.defer(QueuedCommand::new(task(number, 1), caller.to_owned(), CallerKind::User));
 }
 
 async fn next_turn(queue: &mut CallerQueue) -> CallerTurn {
@@ -36,7 +36,7 @@ async fn next_turn(queue: &mut CallerQueue) -> CallerTurn {
     }
 }
 
-async fn next_decision(queue: &mut CallerQueue) -> (HeldCommand, WorkGrant) {
+async fn next_decision(queue: &mut CallerQueue) -> (QueuedCommand, WorkGrant) {
     match next_turn(queue).await {
         CallerTurn::Decide(held, grant) => (*held, grant),
         CallerTurn::BeginJournal(..) | CallerTurn::Run(_) => panic!("a run began"),
@@ -51,7 +51,7 @@ async fn start_run(queue: &mut CallerQueue) -> (RunOrder, WriteHold) {
 }
 
 /// Lets the next run end without a result, and returns its command and its hold.
-async fn abandon_run(queue: &mut CallerQueue) -> (HeldCommand, WriteHold) {
+async fn abandon_run(queue: &mut CallerQueue) -> (QueuedCommand, WriteHold) {
     let (order, hold) = start_run(queue).await;
     assert!(queue.take_turn(0, 0).unwrap().is_none(), "one command runs at a time");
     drop(order);
@@ -143,14 +143,14 @@ async fn users_cannot_keep_a_trusted_caller_from_the_worker() {
         defer(&mut queue, &format!("user {}", number % CALLER_FRACTION), number as u64);
     }
     let (endless, _) = start_run(&mut queue).await;
-    queue.defer(HeldCommand::new(task(9_999, 1), "key".to_owned(), CallerKind::Trusted));
+    queue.defer(QueuedCommand::new(task(9_999, 1), "key".to_owned(), CallerKind::Trusted));
     let (mut held, grant) = next_decision(&mut queue).await;
     assert!(held.task.attempt_id.number == 0 && matches!(grant, WorkGrant::Denied(_)));
     assert_eq!(began.elapsed(), PREEMPTION_AFTER);
     queue.end_run(&mut held);
     drop(endless);
     let _running = start_run(&mut queue).await;
-    let running = queue.held.iter().find(|it| matches!(it.1, HeldStage::Running)).unwrap();
+    let running = queue.held.iter().find(|it| matches!(it.1, QueuedStage::Running)).unwrap();
     assert_eq!(running.0.task.attempt_id.number, 9_999);
 }
 

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::Epoch;
 use super::large_writes::is_large;
 use crate::propose::bulk_queue::bulk_weight;
-use crate::propose::caller_queue::{CommandCost, HeldCommand};
+use crate::propose::caller_queue::{CommandCost, QueuedCommand};
 use crate::propose::{AttemptId, PendingCommand, ProposeResult, find_commit_ticket, refusals};
 
 impl Epoch<'_> {
@@ -125,7 +125,7 @@ impl Epoch<'_> {
         Ok(match self.evaluate(&task, grant)? {
             Ok(verdict) => self.handle_verdict(task, verdict),
             Err(CommandDeferral::Expensive(caller, kind)) => {
-                self.callers.defer(HeldCommand::new(task, caller, kind));
+                self.callers.defer(QueuedCommand::new(task, caller, kind));
                 None
             }
             Err(CommandDeferral::Locked(wait)) => {

@@ -2,7 +2,8 @@
 //!
 //! A *turn* advances one queued command: it prepares or starts its *detached run* on a worker
 //! thread, or decides the command. After a conflict, the run is repeated under a *hold*, which
-//! blocks conflicting writes. `caller_queue.rs` describes the scheduling.
+//! blocks conflicting writes. A *journal* records the writes that are decided during a run, which
+//! is validated against them. `caller_queue.rs` describes the scheduling.
 
 use aerodb_engine::Error;
 use aerodb_engine::decide::{CommandDeferral, CommandVerdict, DetachedRun, WorkGrant, WriteHold};
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 
 use super::Epoch;
 use super::large_writes::is_large;
-use crate::propose::caller_queue::{CallerTurn, HeldCommand, OVERDUE_TURNS_TIME};
+use crate::propose::caller_queue::{CallerTurn, OVERDUE_TURNS_TIME, QueuedCommand};
 use crate::propose::worker::RunOrder;
 
 impl Epoch<'_> {
@@ -32,13 +33,13 @@ impl Epoch<'_> {
                 self.decider.begin_journal(&command, hold)
             }
             Some(CallerTurn::Run(order)) => self.start_run(order),
-            Some(CallerTurn::Decide(held, grant)) => self.decide_held(*held, grant).await?,
+            Some(CallerTurn::Decide(queued, grant)) => self.decide_queued(*queued, grant).await?,
         }
         self.callers.end_turn();
         Ok(is_taken)
     }
 
-    /// Puts the writes that a detached run has held ahead of all other commands.
+    /// Puts the writes that a detached run has blocked ahead of all other commands.
     pub(super) fn release_blocked(&mut self) {
         for task in self.blocked.drain(..).rev() {
             self.waiting.push_front(task);
@@ -62,18 +63,22 @@ impl Epoch<'_> {
         self.context.spawner.on_demand("detached", is_low_priority, Box::new(run));
     }
 
-    /// Decides a command from the caller queue, and unblocks the writes that its run has held. A
-    /// large write gets its own entry. A command that conflicts or exceeds `grant` is requeued.
-    async fn decide_held(&mut self, mut held: HeldCommand, grant: WorkGrant) -> Result<(), Error> {
+    /// Decides a command from the caller queue, and unblocks the writes that its run has blocked.
+    /// A large write gets its own entry. A command that conflicts or exceeds `grant` is requeued.
+    async fn decide_queued(
+        &mut self,
+        mut queued: QueuedCommand,
+        grant: WorkGrant,
+    ) -> Result<(), Error> {
         let is_large = is_large(&grant);
-        if is_large || self.is_full_for(&held.task) {
+        if is_large || self.is_full_for(&queued.task) {
             self.submit_entry().await;
         }
-        let last_run = self.callers.end_run(&mut held);
+        let run_duration = self.callers.end_run(&mut queued);
         let began = Instant::now();
-        held.task.taken = began;
-        let verdict = self.evaluate(&held.task, grant)?;
-        if last_run.is_some() {
+        queued.task.taken = began;
+        let verdict = self.evaluate(&queued.task, grant)?;
+        if run_duration.is_some() {
             // The journal stays open during hidden steps. The blocked writes are decided again even
             // then, because the steps may block fewer of them than the run did.
             if !matches!(verdict, Err(CommandDeferral::Stepping { .. })) {
@@ -84,39 +89,39 @@ impl Epoch<'_> {
         match verdict {
             Ok(verdict) => {
                 let is_proposed = matches!(verdict, CommandVerdict::Proposed(_));
-                if let Some(to_retry) = self.handle_verdict(held.task, verdict) {
+                if let Some(to_retry) = self.handle_verdict(queued.task, verdict) {
                     self.waiting.push_front(to_retry);
                 }
                 if is_large && is_proposed {
-                    self.track_large_write(began, Some(&held.runs));
+                    self.track_large_write(began, Some(&queued.runs));
                     self.submit_entry().await;
                 }
             }
             Err(CommandDeferral::Conflict(hold)) => {
-                self.callers.retry(held, hold, last_run.unwrap_or_default());
+                self.callers.retry(queued, hold, run_duration.unwrap_or_default());
             }
             Err(CommandDeferral::Reserved { xmin, hold }) => {
-                held.runs.xmin = Some(xmin);
+                queued.runs.xmin = Some(xmin);
                 // The command must run again with its reserved `xmin`. If it has no conflict and no
                 // hold, it is simply queued again. Otherwise, this counts as a retry, which widens
                 // the hold so that the last run cannot conflict.
-                if hold == WriteHold::Nothing && !held.runs.is_holding() {
-                    self.callers.defer(held);
+                if hold == WriteHold::Nothing && !queued.runs.is_holding() {
+                    self.callers.defer(queued);
                 } else {
-                    self.callers.retry(held, hold, last_run.unwrap_or_default());
+                    self.callers.retry(queued, hold, run_duration.unwrap_or_default());
                 }
             }
             Err(CommandDeferral::Expensive(_, kind)) => {
-                held.runs.kind = kind;
-                self.callers.defer(held);
+                queued.runs.kind = kind;
+                self.callers.defer(queued);
             }
             // This is not a failure. The run has succeeded, but its rows must first be written to
             // the log in several entries (hidden steps), for which the command now waits.
             Err(CommandDeferral::Stepping { effect_bytes }) => {
-                self.callers.wait_for_steps(held, effect_bytes, self.decider.locks().clone());
+                self.callers.wait_for_steps(queued, effect_bytes, self.decider.locks().clone());
             }
-            Err(CommandDeferral::Held) => self.blocked.push(held.task),
-            Err(CommandDeferral::Locked(wait)) => self.wait_for_lock(held.task, wait)?,
+            Err(CommandDeferral::Held) => self.blocked.push(queued.task),
+            Err(CommandDeferral::Locked(wait)) => self.wait_for_lock(queued.task, wait)?,
         }
         Ok(())
     }

@@ -121,7 +121,7 @@ impl<'a> RegexCall<'a> {
             None => {
                 context.spend(COMPILE_STEPS + COMPILE_STEPS_PER_BYTE * self.pattern.len())?;
                 let regex = self.compile(context, &key)?;
-                context.meter().hold_for_session(regex.bytes + key.len())?;
+                context.meter().hold_for_call(regex.bytes + key.len())?;
                 ActiveRegex::new(regex)
             }
         };

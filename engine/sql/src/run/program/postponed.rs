@@ -158,7 +158,7 @@ impl SqlSession<'_> {
         });
         let mut settings = ConnectionSettings(self.settings.clone());
         settings.set("search_path", Some(path.as_str()), SettingLifetime::Transaction)?;
-        self.meter.hold_for_session(source.len() + settings.count_bytes())?;
+        self.meter.hold_for_call(source.len() + settings.count_bytes())?;
         let (names, has_verb) = scan_source(source, &ADDITIONS)?;
         let scope = if has_verb && !names.contains("as") {
             ChangeScope::NamedRelations

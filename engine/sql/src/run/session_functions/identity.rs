@@ -160,7 +160,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<()> {
         self.authorize_identity_change(name)?;
         self.meter.spend(self.settings.len())?;
-        self.meter.hold_for_session(value.len())?;
+        self.meter.hold_for_call(value.len())?;
         let mut settings = (*self.settings).clone();
         let session_level = IDENTITY_SETTINGS.iter().find(|it| it.0 == name && !is_local);
         settings.extend(session_level.map(|it| (it.1.into(), value.clone())));

@@ -15,7 +15,7 @@ fn match_schema(context: &mut SessionCall<'_, '_>, a: &[SqlValue]) -> SqlResult<
     with_parser_stack(|| {
         if !session.json_schemas.contains_key(&source) {
             let schema = session.host.compile_json_schema(&source, &mut session.meter)?;
-            session.meter.hold_for_session(schema.count_bytes())?;
+            session.meter.hold_for_call(schema.count_bytes())?;
             session.json_schemas.insert(source.clone(), schema);
         }
         session.json_schemas[&source].accepts(&instance, &mut session.meter).map(SqlValue::Bool)

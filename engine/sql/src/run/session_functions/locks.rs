@@ -43,7 +43,7 @@ fn call_host(context: &mut SessionCall<'_, '_>, call: LockCall<'_>) -> SqlResult
     match call {
         LockCall::Advisory(key, mode, Session, _) => {
             if !held.contains_key(&(key, mode)) {
-                context.session.meter.hold_for_session(REQUEST_LOCK_BYTES)?;
+                context.session.meter.hold_for_call(REQUEST_LOCK_BYTES)?;
             }
             *held.entry((key, mode)).or_default() += 1;
         }

@@ -166,7 +166,7 @@ fn change_setting(context: &mut SessionCall<'_, '_>, a: &[SqlValue]) -> SqlResul
     }
     session.meter.spend(session.settings.len())?;
     if value.len() > UNCOUNTED_VALUE_BYTES_MAX || !session.settings.contains_key(&*name) {
-        session.meter.hold_for_session(name.len() + value.len())?;
+        session.meter.hold_for_call(name.len() + value.len())?;
     }
     Arc::make_mut(&mut session.settings).insert(name.into(), value.clone());
     Ok(Text(value))

@@ -261,7 +261,7 @@ impl TableRows {
         lost_rows += self.versions.len();
         *self = Self::new(self.table.clone(), self.properties.clone());
         meter.spend(lost_rows / VERSIONS_PER_STEP)?;
-        meter.hold_for_session(lost_rows * size_of::<RowVersion>())?;
+        meter.hold_for_call(lost_rows * size_of::<RowVersion>())?;
         let build_lost =
             |number| RowVersion { number, values: Vec::new(), lifetime: 0..STILL_CURRENT };
         self.versions.extend((0..lost_rows).map(build_lost));

@@ -287,7 +287,7 @@ impl SqlSession<'_> {
         let mut queued = std::mem::take(&mut self.deferred_triggers);
         self.replaced_triggers.push(queued.clone());
         self.meter.spend(queued.len())?;
-        self.meter.hold_for_session(size_of_val(queued.recent()))?;
+        self.meter.hold_for_call(size_of_val(queued.recent()))?;
         let computed_bytes = self.meter.computed_bytes;
         for at in 0..queued.len() {
             self.fire_after_row(queued.read(at)?)?;
@@ -295,7 +295,7 @@ impl SqlSession<'_> {
         }
         // Only `replaced_triggers` still holds the rows of those that have fired.
         let deferred_bytes = self.deferred_triggers.measure_memory();
-        self.meter.hold_for_session(queued.measure_memory().saturating_sub(deferred_bytes))
+        self.meter.hold_for_call(queued.measure_memory().saturating_sub(deferred_bytes))
     }
 
     /// Fires an AFTER row trigger, or queues it if it is deferred.

@@ -104,7 +104,7 @@ fn render(document: &NewDocument) -> bytes::Bytes {
     body::render(document, STAMP.created_ms, STAMP.updated_ms, STAMP.revision)
 }
 
-/// Replaces [`ID`], whose escape keeps a JSON row from being read field by field.
+/// Replaces [`ID`] with `plain`. JSON rows with an escaped ID cannot be read field by field.
 fn use_plain_id(json: &[u8]) -> Vec<u8> {
     let json = std::str::from_utf8(json).unwrap();
     let rest = json.strip_prefix(r#"{"id":"a\"b""#).unwrap();
@@ -218,7 +218,7 @@ fn an_update_keeps_the_order_and_absent_fields() {
 }
 
 #[test]
-fn a_vacated_column_leaves_no_field() {
+fn a_null_in_the_type_conversion_column_is_not_stored() {
     let mapped = map(Some(table(&[("a", "int"), (CONVERTED_COLUMN, "int")], &[])));
     let has_field = |body: &RecordBody| String::from_utf8_lossy(body).contains(CONVERTED_COLUMN);
     let converted = write_row(&mapped, &[SqlValue::Null, SqlValue::Int(1)], None);
@@ -229,7 +229,7 @@ fn a_vacated_column_leaves_no_field() {
 }
 
 #[test]
-fn unusual_rows_take_the_general_path() {
+fn pack_row_declines_unknown_fields_and_rows_over_limits() {
     let mapped = map(Some(table(&[("a", "timestamptz"), ("b", "jsonb")], &[])));
     let adopted = pack_fields(&mapped, r#"{"x":[1],"a":"2026-01-02T03:04:05.10Z","b":[[1]]}"#);
     let mut values = mapped.read_row(&adopted).unwrap().values;

@@ -1,7 +1,7 @@
 //! Prepares the steps of an index build in key order. It scans the table, sorts the entries, and
 //! divides them into batches called *runs* (`storage/state/entry_run.rs`). A *step* is one
 //! `BuildIndex` command. The steps during the scan only report progress, and each later one adds a
-//! run.
+//! run. A *record* is an encoded index entry, and also serves as a position in the sorted order.
 //!
 //! The build adds only the rows that were last written before the index was created, because later
 //! writes add their own entries. That set of rows can only shrink. Each part of the scan can
@@ -27,10 +27,9 @@ use crate::storage::error::Error;
 use crate::storage::state::entry_run::RunEntries;
 use crate::storage::state::keys;
 
-/// A step scans up to this many times `limit` rows, where `limit` is the number of documents in a
-/// step of a build in document order.
+/// The maximum number of rows that a step scans, as a multiple of the caller's `batch_size`.
 const SCANNED_ROWS_FACTOR: usize = 32;
-/// A step adds up to this many times `limit` entries.
+/// The maximum number of entries that a step adds, as a multiple of `batch_size`.
 const ENTRIES_FACTOR: usize = 4;
 /// A step stops scanning once it has read this many bytes of rows.
 const SCANNED_BYTES_MAX: usize = 32 << 20;
@@ -165,14 +164,14 @@ impl SortedBuild {
         view: &StateView,
         index: &CompiledIndex,
         step: BuildIndex,
-        limit: usize,
+        batch_size: usize,
     ) -> Result<Option<BuildIndex>, QueryError> {
-        match self.fill_step(view, index, step.clone(), limit) {
+        match self.fill_step(view, index, step.clone(), batch_size) {
             Err(QueryError::Storage(error @ Error::Files { .. })) => {
                 tracing::warn!(%error, "an index build cannot use temporary files and will be slower");
                 let applied = view.walk_progress(step.collection_id, step.index_id)?.after_entry;
                 self.start_pass(&applied);
-                self.fill_step(view, index, step, limit)
+                self.fill_step(view, index, step, batch_size)
             }
             result => result,
         }
@@ -191,14 +190,14 @@ impl SortedBuild {
         view: &StateView,
         index: &CompiledIndex,
         mut step: BuildIndex,
-        limit: usize,
+        batch_size: usize,
     ) -> Result<Option<BuildIndex>, QueryError> {
         self.changed.catch_up(view)?;
         step.read_revision = view.revision();
         let mut range = step.sorted.take().unwrap_or_default();
         range.up_to = range.after.clone();
         if let BuildPhase::Scanning(scan) = &mut self.phase {
-            let rows_max = limit.saturating_mul(SCANNED_ROWS_FACTOR);
+            let rows_max = batch_size.saturating_mul(SCANNED_ROWS_FACTOR);
             let stop = scan.resume(view, step.collection_id, index, rows_max)?;
             let row_count = scan.row_count;
             // Progress is reported in rows. Scanning a row counts as one half, and adding its
@@ -216,11 +215,11 @@ impl SortedBuild {
             }
         }
         if let BuildPhase::Adding(queue) = &mut self.phase {
-            // The index of a reference gets smaller runs, because decide may have to read two rows
-            // to check each of its entries.
+            // An index that enforces a foreign key gets smaller runs, because decide may have to
+            // read two rows to check each of its entries.
             let factor = if index.reference().is_some() { 1 } else { ENTRIES_FACTOR };
             let applied = view.walk_progress(step.collection_id, step.index_id)?.after_entry;
-            queue.advance(&applied, &range.after, limit.saturating_mul(factor))?;
+            queue.advance(&applied, &range.after, batch_size.saturating_mul(factor))?;
             let runs_ahead =
                 queue.unapplied.partition_point(|run| *run.last_record() <= *range.after);
             if applied > range.after || runs_ahead > RUNS_AHEAD_MAX {

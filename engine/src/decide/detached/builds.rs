@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Collection, Effect, IndexState, IndexStep, IndexedDocument};
+use aerodb_proto::{Collection, Effect, FEATURE_LEVEL_11, IndexState, IndexStep, IndexedDocument};
 use aerodb_sql::SqlError;
 use aerodb_sql::base::sqlstate;
 use bytes::Bytes;
@@ -32,6 +32,7 @@ use crate::decide::write::references;
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::index::{CompiledIndex, IndexEntries};
 use crate::storage::error::Error;
+use crate::storage::state::entry_run::encode_run;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{self, META, keys};
 
@@ -344,15 +345,17 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
                 }
             }
             if !documents.is_empty() {
-                let index_id = index.definition.id;
-                let step = IndexStep {
+                let mut step = IndexStep {
                     collection_id: table,
-                    index_id,
-                    documents,
-                    run: Bytes::new(),
+                    index_id: index.definition.id,
                     id_form: index.id_form().into(),
-                    progress: None,
+                    ..IndexStep::default()
                 };
+                if overlay.feature_level() >= FEATURE_LEVEL_11 {
+                    step.run = encode_run(&documents)?.into();
+                } else {
+                    step.documents = documents;
+                }
                 effects.push(Effect { kind: Some(Kind::IndexStep(step)) });
             }
         }

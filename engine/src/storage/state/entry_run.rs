@@ -4,8 +4,8 @@
 //! (`entry_role.rs`), and the length of the ID in two bytes. Records sort as their index keys do. A
 //! *run* is a prefix-compressed block of records in ascending order.
 
-use aerodb_proto::IndexStep;
-use aerodb_sql::PrefixDecoder;
+use aerodb_proto::{IndexStep, IndexedDocument};
+use aerodb_sql::{PrefixDecoder, PrefixEncoder};
 
 use super::entry_role::EntryRole;
 use super::keys;
@@ -44,6 +44,23 @@ pub(crate) fn finish_record(id: &[u8], role: EntryRole, record: &mut Vec<u8>) ->
     record.extend_from_slice(id);
     record.extend_from_slice(&[0, role.byte(), high, low]);
     Ok(())
+}
+
+/// Sorts the entries of `documents` into one run.
+pub(crate) fn encode_run(documents: &[IndexedDocument]) -> Result<Vec<u8>, Error> {
+    let mut records = Vec::new();
+    for document in documents {
+        for entry in &document.added {
+            let (role, values) = split_entry(entry)?;
+            let mut record = values.to_vec();
+            finish_record(&document.id, role, &mut record)?;
+            records.push(record);
+        }
+    }
+    records.sort_unstable();
+    let mut run = PrefixEncoder::default();
+    records.iter().for_each(|record| run.push(record));
+    Ok(run.finish())
 }
 
 /// Reads the entries of a run.

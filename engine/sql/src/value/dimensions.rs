@@ -165,7 +165,7 @@ impl SqlValue {
 
     /// Whether the value is an array with more than one dimension.
     #[inline]
-    pub fn is_multidimensional(&self) -> bool {
+    pub(crate) fn is_multidimensional(&self) -> bool {
         matches!(self, Self::Array(items) if matches!(items.first(), Some(Self::Array(_))))
     }
 

@@ -62,8 +62,7 @@ impl ValueRule {
         })
     }
 
-    /// Whether all storable values of `column_type` are valid as plain JSON, apart from arrays with
-    /// several dimensions.
+    /// Whether all values that fit a column of `column_type` are valid as plain JSON.
     fn is_implied_by(&self, column_type: &SqlType) -> bool {
         use SqlType::*;
         match (self, column_type) {

@@ -248,8 +248,7 @@ impl Schema {
         self.definition.validation() == Validation::Strict
     }
 
-    /// Whether every row of `table` is valid because of its types, unless it has an array with
-    /// several dimensions.
+    /// Whether every row of `table` that [fits its columns](MappedTable::fits_columns) is valid.
     pub(crate) fn is_implied_by(&self, table: &MappedTable) -> bool {
         if !self.is_sql_table || table.table.definition.is_schemaless {
             return false;

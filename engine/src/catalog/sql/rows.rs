@@ -7,7 +7,7 @@ use aerodb_proto::NewDocument;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ConversionCharge, ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
-    TableField,
+    StructuredType, TableField,
 };
 
 use super::tables::{ID_FIELD, MappedTable, TableKind};
@@ -40,7 +40,33 @@ pub(crate) fn is_header(name: &str) -> bool {
     name == ID_FIELD || name.starts_with('_')
 }
 
+/// Whether `value` fits a column of `column_type`, given that it has the same base type.
+fn fits_column(column_type: &SqlType, value: &SqlValue) -> bool {
+    let fits = |text: &str, length: u32| {
+        text.len() <= length as usize || text.chars().count() <= length as usize
+    };
+    match (column_type, value) {
+        (SqlType::Varchar(length), SqlValue::Text(text)) => fits(text, *length),
+        (SqlType::Structured(StructuredType::Char(Some(length))), SqlValue::Structured(text)) => {
+            fits(text.as_str(), *length)
+        }
+        (SqlType::Array(element), SqlValue::Array(items)) => {
+            items.iter().all(|item| fits_column(element, item))
+        }
+        // An array of an enum can be stored with only one dimension.
+        (SqlType::Enum(_), SqlValue::Array(_)) => false,
+        _ => true,
+    }
+}
+
 impl MappedTable {
+    /// Whether `values` are within the limits of their columns. The interpreter enforces lengths,
+    /// but a string that escaped it would make its row unreadable.
+    pub(crate) fn fits_columns(&self, values: &[SqlValue]) -> bool {
+        let mut columns = self.table.definition.columns.iter().zip(values);
+        columns.all(|(column, value)| fits_column(&column.column_type, value))
+    }
+
     /// The row that a stored document represents.
     ///
     /// # Errors

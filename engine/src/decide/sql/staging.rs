@@ -119,9 +119,8 @@ impl OverlayHost<'_, '_> {
         stamp: RowStamp,
     ) -> Result<(RecordBody, Option<Bytes>), HostError> {
         let overlay = &*self.writer.overlay;
-        // The schema of an array of an enum allows only one dimension.
         let is_valid = table.kind == TableKind::Collection
-            && !values.iter().any(SqlValue::is_multidimensional)
+            && table.fits_columns(values)
             && overlay.catalog().schemas(table.id()).is_none_or(|schemas| {
                 schemas.enforced_schemas().all(|schema| schema.is_implied_by(table))
             });

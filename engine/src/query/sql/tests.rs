@@ -1,5 +1,6 @@
 //! SQL over collections, on a leader with real storage.
 
+mod constraints;
 mod definitions;
 mod foreign_keys;
 mod packed_rows;
@@ -18,7 +19,9 @@ use proto::{
 };
 
 use super::{SqlReadContext, SqlReadOutcome};
+use crate::base::limits::Limits;
 use crate::catalog::credential::Principal;
+use crate::prepare;
 use crate::testing::{START_MS, TestLeader, command, user_caller};
 
 const ANN: &str = "00000000-0000-4000-8000-00000000000a";
@@ -100,6 +103,15 @@ fn define(
 ) {
     let change = plan_change(leader, definitions, tables);
     accept(leader, &to_command(change));
+}
+
+/// Restores a row from a backup, under any ID.
+fn restore_row(collection: &str, id: &str, fields: &str) -> Command {
+    let time = r#""2020-01-02T03:04:05.678Z""#;
+    let header = format!(r#""id":"{id}","_revision":9,"_created_at":{time},"_updated_at":{time}"#);
+    let json = format!("{{{header},{fields}}}");
+    let saved = prepare::backup_document(collection, json.as_bytes(), &Limits::default()).unwrap();
+    command(Op::RestoreDocuments(proto::RestoreDocuments { documents: vec![saved] }))
 }
 
 fn identify(leader: &TestLeader, user: &str) -> Principal {

@@ -3,20 +3,18 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::{
-    Collection, ColumnChange, NewDocument, RestoreDocuments, SqlCompositeType, SqlDefinitions,
-    SqlDomain, SqlEnum,
+    Collection, ColumnChange, NewDocument, SqlCompositeType, SqlDefinitions, SqlDomain, SqlEnum,
 };
 use aerodb_sql::SqlValue;
 
 use super::rows::{map, map_with};
-use super::{accept, define, query, statement, table};
+use super::{accept, define, query, restore_row, statement, table};
 use crate::base::limits::Limits;
 use crate::catalog::column_changes::{DroppedValues, upgrade_body};
 use crate::catalog::field_access::FieldAccess;
 use crate::catalog::sql::{CONVERTED_COLUMN, MappedTable};
 use crate::document::body;
 use crate::document::json::MemberNames;
-use crate::prepare;
 use crate::storage::state::body::{BodyView, RecordBody, RowStamp};
 use crate::storage::state::record::{DocumentRecord, RecordView};
 use crate::storage::state::row_cell::{CELL_DAYS, RowCell};
@@ -303,12 +301,7 @@ fn restores_write_packed_rows() {
         matches!(row.body, RecordBody::Packed(_))
     };
 
-    let time = r#""2020-01-02T03:04:05.678Z""#;
-    let json =
-        format!(r#"{{"id":"a","_revision":9,"_created_at":{time},"_updated_at":{time},"n":1}}"#);
-    let saved = prepare::backup_document("t", json.as_bytes(), &Limits::default()).unwrap();
-    let documents = vec![saved];
-    accept(&mut leader, &command(Op::RestoreDocuments(RestoreDocuments { documents })));
+    accept(&mut leader, &restore_row("t", "a", r#""n":1"#));
     assert!(is_packed(&leader));
 
     accept(&mut leader, &snapshot("s"));

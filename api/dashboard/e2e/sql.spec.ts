@@ -42,7 +42,6 @@ test('a script writes only after a confirmation, and shows a result for each sta
   await expect(dialog.getByRole('list', { name: 'Notices' })).toContainText('row-level security');
   await confirmWrite(page);
   await expect(page.getByText('3. CREATE TRIGGER')).toBeVisible();
-  await expect(page.getByRole('note').filter({ hasText: 'postgres_rules' })).toBeVisible();
 
   await run(
     page,

@@ -25,7 +25,6 @@ const PAGES = {
   open_objects: SQL_EDITOR,
   login_roles: { action: 'API keys', link: linkOptions({ to: '/keys' }) },
   connection_objects: SQL_EDITOR,
-  postgres_rules: SQL_EDITOR,
   tls: NODES,
   email: { action: 'Emails', link: linkOptions({ to: '/sign-in', search: { tab: 'mails' } }) },
   urls: { action: 'Auth settings', link: linkOptions({ to: '/sign-in' }) },

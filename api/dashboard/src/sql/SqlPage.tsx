@@ -6,7 +6,6 @@ import { Failure } from '../ui/Failure';
 import { PageHeader } from '../ui/PageHeader';
 import { Definitions } from './Definitions';
 import { FailedRequests } from './FailedRequests';
-import { RulesAdvice } from './RulesAdvice';
 import { ScriptPane } from './ScriptPane';
 import { Sidebar } from './Sidebar';
 import classes from './Sql.module.css';
@@ -31,7 +30,6 @@ export function SqlPage() {
   return (
     <Stack gap="sm">
       <PageHeader title="SQL editor" />
-      {canRun && <RulesAdvice />}
       <Tabs
         value={current?.value ?? null}
         // The other parameters name the open script, which the editor returns to.

@@ -22,9 +22,7 @@ export function TableDefinition({ collection, tab }: { collection: string; tab: 
   if (tab === 'settings')
     return (
       <>
-        {common.editable && (
-          <TableRealtime table={table} isEnforced={data?.postgres_rules === true} />
-        )}
+        {common.editable && <TableRealtime table={table} />}
         {editable && <TableSettings table={table} />}
       </>
     );

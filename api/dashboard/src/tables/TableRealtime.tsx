@@ -1,10 +1,10 @@
-import { Stack, Switch, Text, Title } from '@mantine/core';
+import { Stack, Switch, Title } from '@mantine/core';
 import { quoteQualified } from '../sql/text';
 import type { SqlTable } from './relations';
 import { useSchemaChange } from './SchemaChange';
 
-/** Adds a table to the publication of realtime. `isEnforced` is `aerodb.postgres_rules`. */
-export function TableRealtime({ table, isEnforced }: { table: SqlTable; isEnforced: boolean }) {
+/** Adds a table to the publication of realtime. */
+export function TableRealtime({ table }: { table: SqlTable }) {
   const [dialog, propose] = useSchemaChange();
   const isOn = table.outline?.is_published === true;
   const label = isOn ? 'Disable realtime' : 'Enable realtime';
@@ -23,11 +23,6 @@ export function TableRealtime({ table, isEnforced }: { table: SqlTable; isEnforc
         checked={isOn}
         onChange={toggle}
       />
-      {!isEnforced && (
-        <Text size="sm" className="warning">
-          This cluster publishes all tables, because aerodb.postgres_rules is off.
-        </Text>
-      )}
       {dialog}
     </Stack>
   );

@@ -1,6 +1,7 @@
 //! The client tools: commands that operate on a cluster, its backups or local files. They never
 //! import `server`.
 
+mod admin_requests;
 pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod commands;
@@ -12,7 +13,6 @@ pub(crate) mod import;
 pub(crate) mod local;
 pub(crate) mod mcp;
 pub(crate) mod migration;
-mod postgres_rules;
 mod progress_bar;
 mod readiness;
 mod row_security;

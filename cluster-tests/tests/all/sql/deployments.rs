@@ -1,8 +1,7 @@
 //! `aerodb deploy` gives a cluster the protection that the project has locally, and the settings of
 //! its `[remotes.*]` section.
 //!
-//! The second argument of `project.run` is the expected exit code. A first deployment switches
-//! `aerodb.postgres_rules` on, unless the cluster appears to serve another app.
+//! The second argument of `project.run` is the expected exit code.
 
 use super::supabase_projects::ProjectFixture;
 use super::*;
@@ -58,47 +57,24 @@ async fn test_data_does_not_weaken_a_first_deployment() -> Result<()> {
     ])
     .await?;
     TestAccount::sign_up(&project.service, "ben").await?;
-    for name in ["cities", "notes"] {
-        project.run(&format!("collection create {name}"), 0).await?;
-        project
-            .run(&format!("policy create {name} own --operation select --using {{}}"), 0)
-            .await?;
-    }
-    // The policy on `notes` indicates an app in use. `cities` is test data from the quickstart.
-    assert_contains(&project.run("deploy --dry-run", 0).await?, "postgres_rules stays off");
-    project.service.delete("/admin/collections/notes/policies/own").await?.ok()?;
+    project.cluster.define_sql("create table ping (id int primary key)").await?;
+    project.run("collection create notes", 0).await?;
+    project.run("policy create notes own --operation select --using {}", 0).await?;
 
     let preview = project.run("deploy --dry-run", 0).await?;
-    assert_contains(&preview, "switching aerodb.postgres_rules on");
     assert!(!preview.contains("WARNING"), "{preview}");
-    assert_eq!(project.read_definitions().await?["postgres_rules"], false);
+    assert_eq!(project.read_definitions().await?["file_size_limit"], Value::Null);
     assert_contains(&project.run(DEPLOY, 0).await?, "SUPABASE_PUBLISHABLE_KEY=");
+    assert_eq!(project.read_definitions().await?["file_size_limit"], 50 << 20);
+    // Only the first deployment sets the defaults of omitted keys.
+    assert_eq!(project.service.get(AUTH_SETTINGS).await?.body["disable_manual_linking"], true);
+    let linking = json!({ "disable_manual_linking": false });
+    project.service.patch(AUTH_SETTINGS, &linking).await?.ok()?;
     assert!(!project.run(DEPLOY, 0).await?.contains("a publishable key"));
+    assert_ne!(project.service.get(AUTH_SETTINGS).await?.body["disable_manual_linking"], true);
     assert!(!project.can_sign_up().await);
     assert_eq!(project.count("/rest/v1/posts").await?, 1);
     project.anonymous.get("/api/posts/1/_history").await?.expect_status(403)?;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_shared_cluster_gets_the_rules_on_request_and_keeps_its_publication() -> Result<()> {
-    let publish = "do $$ begin
-        if not exists (select from pg_publication_tables where tablename = 'posts') then
-          alter publication supabase_realtime add table posts;
-        end if; end $$";
-    let project = ProjectFixture::start(&[(FIRST, &format!("{POSTS}{publish}"))]).await?;
-    project.cluster.define_sql("create table other (id int primary key)").await?;
-    assert_contains(&project.run("deploy", 2).await?, "affects every app");
-    assert_contains(&project.run(DEPLOY, 0).await?, "postgres_rules stays off");
-    assert_eq!(project.read_definitions().await?["postgres_rules"], false);
-    assert_contains(&project.run("db dump --schema-only", 0).await?, "alter publication");
-
-    // Version 0.2.0 skipped the conditional statement.
-    project.cluster.define_sql("alter publication supabase_realtime drop table posts").await?;
-    project.run("deploy --yes --postgres-rules", 0).await?;
-    assert_eq!(project.read_definitions().await?["postgres_rules"], true);
-    let dump = project.run("db dump --schema-only", 0).await?;
-    assert_eq!(dump.matches("supabase_realtime add table").count(), 2, "{dump}");
     Ok(())
 }
 
@@ -147,7 +123,7 @@ async fn only_the_matching_section_relaxes_settings_and_supplies_secrets() -> Re
     .await?;
     assert_contains(&project.run(DEPLOY, 2).await?, "--remote");
     assert_contains(&project.run("deploy --yes --remote live", 2).await?, "LIVE_SECRET");
-    assert_eq!(project.read_definitions().await?["postgres_rules"], false);
+    assert_eq!(project.read_definitions().await?["file_size_limit"], Value::Null);
     project.write(".env.live", "LIVE_SECRET=hush/1")?;
     let output = project.run("deploy --yes --remote live", 0).await?;
     assert_contains(&output, "SUPABASE_URL=https://db.example");
@@ -192,9 +168,8 @@ async fn a_native_project_deploys_with_definitions_or_migrations() -> Result<()>
         project.write("aerodb/policies/posts.json", "[]")?;
         project.write("aerodb/buckets/covers.json", "{}")?;
         project.run("deploy --dry-run", 0).await?;
-        assert_eq!(project.read_definitions().await?["postgres_rules"], false);
+        assert_eq!(project.read_definitions().await?["tables"], json!([]));
         project.run(DEPLOY, 0).await?;
-        assert_eq!(project.read_definitions().await?["postgres_rules"], true);
         project.anonymous.get("/rest/v1/posts").await?.ok()?;
         project.service.get("/storage/v1/bucket/covers").await?.ok()?;
         assert_contains(&project.run(DEPLOY, 0).await?, "no changed functions or project files");

@@ -105,7 +105,7 @@ async fn migrations_follow_the_config() -> Result<()> {
     ])
     .await?;
     project.run("migration up --dry-run", 0).await?;
-    assert_ne!(project.read_definitions().await?["postgres_rules"], true);
+    assert_eq!(project.read_definitions().await?["tables"], json!([]));
     project.run(UP, 0).await?;
     assert_eq!((project.count("/api/early").await?, project.count("/api/late").await?), (1, 0));
     assert!(!project.can_sign_up().await);
@@ -123,24 +123,16 @@ async fn migrations_follow_the_config() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_an_empty_cluster_gets_the_rules() -> Result<()> {
+async fn a_move_restricts_a_cluster_that_has_users() -> Result<()> {
     let used = ProjectFixture::with_dump("").await?;
     TestAccount::sign_up(&used.service, "ben").await?;
     used.write(CONFIG, "auth.enable_signup = false")?;
-    let output = used.run(MOVE, 0).await?;
-    assert!(output.contains("auth.enable_signup") && !output.contains(UNCHANGED), "{output}");
-    assert_eq!(used.read_definitions().await?["postgres_rules"], false);
-    // The files are treated alike without the rules.
+    assert!(used.run(MOVE, 0).await?.contains(UNCHANGED));
+    assert!(!used.can_sign_up().await);
     used.write("supabase/migrations/1_old.sql", "delete from books")?;
     used.write("supabase/migrations/2-manual.sql", "delete from books")?;
     let output = used.run(UP, 1).await?;
     assert!(output.contains("may have run already") && output.contains("skipping 2-"), "{output}");
-
-    let new = ProjectFixture::start(&[]).await?;
-    for command in ["init", "project pull", "project push", "project push --delete --yes"] {
-        new.run(command, 0).await?;
-    }
-    assert_eq!(new.read_definitions().await?["postgres_rules"], true);
     Ok(())
 }
 
@@ -252,7 +244,7 @@ async fn a_move_stops_before_it_loses_an_account_guard() -> Result<()> {
     };
     let lost = ProjectFixture::with_dump(&define("c AS 'screen'")).await?;
     assert!(lost.run(MOVE, 1).await?.contains("--allow-lost-trigger screen"));
-    assert_ne!(lost.read_definitions().await?["postgres_rules"], true);
+    assert_eq!(lost.read_definitions().await?["file_size_limit"], Value::Null);
     assert!(
         !lost.run("move dump.sql --yes --allow-lost-trigger screen", 0).await?.contains(UNCHANGED)
     );

@@ -41,7 +41,7 @@ use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::local_node::{SUPABASE_DIRECTORY, find_project_directory};
 use crate::shared::output::{Align, CommandOutput, TextTable};
-use crate::tools::postgres_rules::run_sql;
+use crate::tools::admin_requests::run_sql;
 use crate::tools::row_security::RowSecurityGuard;
 use crate::tools::supabase_config::{REVOKE_DEFAULT_GRANTS, RemoteArgs};
 

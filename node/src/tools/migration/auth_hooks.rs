@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::result::{MoveResult, one_line};
 use crate::shared::client::{ApiRequest, ClusterClient};
-use crate::tools::postgres_rules::{DEFINITIONS, read_json};
+use crate::tools::admin_requests::{DEFINITIONS, read_json};
 use crate::tools::supabase_config::{
     AUTH_SETTINGS, HookConfig, SupabaseConfig, find_variable_name,
 };

@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_migration::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+use aerodb_migration::{CollectionPlan, ProjectPlan};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::ledger::EarlierMoves;
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::units;
-use crate::tools::postgres_rules::read_json;
+use crate::tools::admin_requests::read_json;
 
 const COLLECTIONS: &str = "/admin/collections";
 /// Immutable collection settings, with their defaults.
@@ -181,15 +181,6 @@ fn schema_difference(here: Option<&Value>, there: Option<&Value>) -> String {
 /// The cluster's feature level, if it reports one.
 pub(super) async fn read_feature_level(client: &ClusterClient) -> Option<u64> {
     read_json(client, "/cluster").await.ok()?["feature_level"].as_u64()
-}
-
-/// The note for a cluster that cannot store exact numbers yet.
-pub(super) async fn describe_rounding(client: &ClusterClient) -> Option<PlanNote> {
-    let level = read_feature_level(client).await?;
-    let text = "below feature level 9, they are rounded to 64 bits, and large keys are refused";
-    let note = PlanNote::new(NoteKind::Differs, "numbers", text);
-    (level < u64::from(aerodb_proto::FEATURE_LEVEL_9))
-        .then(|| note.advise("upgrade every node first"))
 }
 
 #[cfg(test)]

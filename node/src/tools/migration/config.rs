@@ -10,8 +10,9 @@ use super::ledger::{EarlierMoves, MoveLedger, SettledParts};
 use crate::shared::client::{ApiRequest, ClusterClient};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
-use crate::tools::postgres_rules::PostgresRules;
-use crate::tools::supabase_config::{AUTH_SETTINGS, ConfigChanges, SupabaseConfig};
+use crate::tools::supabase_config::{
+    AUTH_SETTINGS, ConfigChanges, DeploymentStage, SupabaseConfig,
+};
 
 /// Where the ledger records that sign-up was disabled.
 const SIGN_UP: &str = "_sign_up";
@@ -53,7 +54,7 @@ pub(super) fn describe_unknown_settings() -> PlanNote {
 pub(super) async fn describe_config(
     config: &SupabaseConfig,
     client: Option<&ClusterClient>,
-    rules: PostgresRules,
+    stage: DeploymentStage,
     plan: &ProjectPlan,
 ) -> anyhow::Result<Vec<PlanNote>> {
     let significant = config.unapplied.significant.iter();
@@ -68,7 +69,7 @@ pub(super) async fn describe_config(
         );
     }
     if let Some(client) = client {
-        let mut changes = ConfigChanges::new(config, client, rules);
+        let mut changes = ConfigChanges::new(config, client, stage);
         changes.restrict_auth().await?;
         changes.restrict_api().await?;
         changes
@@ -85,7 +86,7 @@ impl ProjectMove<'_> {
     /// Runs first, so that nobody signs up while the data is copied.
     pub(super) async fn restrict_auth(&self) -> anyhow::Result<()> {
         let Some(config) = self.config else { return Ok(()) };
-        let mut changes = ConfigChanges::new(config, self.transfer.client(), self.rules);
+        let mut changes = ConfigChanges::new(config, self.transfer.client(), self.stage);
         changes.restrict_auth().await?;
         // The report has already listed these warnings.
         changes.take_warnings();
@@ -95,7 +96,7 @@ impl ProjectMove<'_> {
     /// Runs after the files are copied, because existing ones can exceed the limits.
     pub(super) async fn restrict_api(&self) -> anyhow::Result<()> {
         let Some(config) = self.config else { return Ok(()) };
-        let mut changes = ConfigChanges::new(config, self.transfer.client(), self.rules);
+        let mut changes = ConfigChanges::new(config, self.transfer.client(), self.stage);
         changes.restrict_api().await?;
         changes.restrict_buckets(Vec::new()).await?;
         changes.take_warnings();

@@ -42,8 +42,7 @@ use serde_json::json;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::import::stop_on_signal;
-use crate::tools::postgres_rules::PostgresRules;
-use crate::tools::supabase_config::SupabaseConfig;
+use crate::tools::supabase_config::{DeploymentStage, SupabaseConfig};
 use account_guards::check_account_guards;
 use cluster::{KnownCollections, PlanConflict};
 pub(crate) use options::MoveCommand;
@@ -83,10 +82,10 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     let function_names: Vec<&str> = enabled.map(|function| function.name.as_str()).collect();
     let hooks = config.as_ref().filter(|_| command.is_whole());
     let hooks = hooks.map(|it| auth_hooks::list_hooks(it, &function_names)).unwrap_or_default();
-    let found = if is_postgres { read_rules(&command).await } else { Ok(PostgresRules::Off) };
+    let found = if is_postgres { read_stage(&command).await } else { Ok(DeploymentStage::Later) };
     // A report without a cluster assumes an empty one.
-    let rules = found.as_ref().map_or(PostgresRules::Pending, |rules| *rules);
-    if config.is_none() && rules == PostgresRules::Pending {
+    let stage = found.as_ref().map_or(DeploymentStage::First, |stage| *stage);
+    if config.is_none() && stage == DeploymentStage::First {
         // An empty file stands for Supabase's defaults.
         config = SupabaseConfig::parse("", Default::default()).ok();
     }
@@ -103,7 +102,7 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         has_no_default_grants: config
             .as_ref()
             .is_some_and(|it| it.exposes_new_tables == Some(false)),
-        has_postgres_rules: rules != PostgresRules::Off,
+        has_postgres_rules: true,
         is_below_level_10: level.is_some_and(|it| it < u64::from(aerodb_proto::FEATURE_LEVEL_10)),
     };
     if let Some(schemas) = config.as_mut().and_then(|it| it.schemas.as_mut()) {
@@ -144,20 +143,14 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     }
     if let Some(config) = &config {
         let client = unreachable.is_none().then(|| command.connect.client()).transpose()?;
-        let notes = config::describe_config(config, client.as_ref(), rules, &native).await?;
+        let notes = config::describe_config(config, client.as_ref(), stage, &native).await?;
         for plan in with_sql.iter_mut().chain([&mut native]) {
             plan.notes.extend_from_slice(&notes);
         }
     }
-    if rules != PostgresRules::Off {
+    if is_postgres {
         for plan in with_sql.iter_mut().chain([&mut native]) {
             plan.notes.push(config::describe_unknown_settings());
-        }
-    }
-    if is_postgres && rules == PostgresRules::Off && unreachable.is_none() {
-        let note = cluster::describe_rounding(&command.connect.client()?).await;
-        for plan in with_sql.iter_mut().chain([&mut native]) {
-            plan.notes.extend(note.clone());
         }
     }
     let is_partial = !command.is_whole() || !command.without.is_empty();
@@ -211,7 +204,8 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     let mut project = ProjectMove {
         command: &command,
         config: config.as_ref(),
-        rules,
+        stage,
+        is_postgres,
         plan,
         native: &native,
         sql,
@@ -270,8 +264,8 @@ fn complete_plan(
     Ok(())
 }
 
-async fn read_rules(command: &MoveCommand) -> anyhow::Result<PostgresRules> {
-    PostgresRules::read(&command.connect.client()?).await
+async fn read_stage(command: &MoveCommand) -> anyhow::Result<DeploymentStage> {
+    Ok(DeploymentStage::read(&command.connect.client()?).await?)
 }
 
 /// Fetches the existing collections and their conflicts with the plan. The client retries only
@@ -393,8 +387,10 @@ Run the same command again to copy later changes from the source."
 struct ProjectMove<'a> {
     command: &'a MoveCommand,
     config: Option<&'a SupabaseConfig>,
-    /// The state of PostgreSQL's rules before this run.
-    rules: PostgresRules,
+    /// As it was before this run.
+    stage: DeploymentStage,
+    /// Whether the source is a PostgreSQL database, dump or directory of migrations.
+    is_postgres: bool,
     plan: &'a ProjectPlan,
     /// The plan that replaces `plan` if the cluster refuses the SQL definitions.
     native: &'a ProjectPlan,

@@ -10,7 +10,7 @@ use super::early_keys::EarlyKeys;
 use super::functions::{self, ProjectFunction};
 use super::ledger::{EarlierMoves, MOVES, MoveLedger, SettledParts};
 use super::result::{MoveResult, USER_COUNTS};
-use super::sql_tables::SqlState;
+use super::sql_tables::{SqlMigration, SqlState};
 use super::storage::ProjectStorage;
 use super::taken_ids::SourceReference;
 use super::transfer::{MoveInterrupted, ProjectTransfer};
@@ -19,8 +19,7 @@ use crate::shared::client::{ApiRequest, ClusterClient, Error};
 use crate::shared::keys::random_key;
 use crate::tools::commands::function::deploy_client;
 use crate::tools::commands::sql_migration::record_source_history;
-use crate::tools::postgres_rules::PostgresRules;
-use crate::tools::supabase_config::HookConfig;
+use crate::tools::supabase_config::{DeploymentStage, HookConfig};
 
 /// The phases of building indexes and references. Each runs for all collections before the next
 /// starts.
@@ -38,11 +37,10 @@ impl ProjectMove<'_> {
         hooks: &[HookConfig],
         storage: Option<&ProjectStorage>,
     ) -> anyhow::Result<()> {
-        self.rules.enable(self.transfer.client(), self.transfer.output).await?;
         self.restrict_auth().await?;
         // Until its function is migrated, this hook fails every sign-up.
         let guard = hooks.iter().find(|it| it.name == "before_user_created");
-        if let Some(guard) = guard.filter(|_| self.rules == PostgresRules::Pending) {
+        if let Some(guard) = guard.filter(|_| self.stage == DeploymentStage::First) {
             let (client, mut early) = (self.transfer.client(), MoveResult::default());
             auth_hooks::set_hooks(std::slice::from_ref(guard), client, false, &mut early).await?;
             if guard.secrets.is_some() {
@@ -98,12 +96,8 @@ impl ProjectMove<'_> {
 
     /// Keeps `aerodb migration up` from running the files that the source has applied.
     async fn record_history(&mut self) -> anyhow::Result<()> {
-        let has_rules = self.rules != PostgresRules::Off;
-        // A cluster that refuses the definitions may not support migrations either.
-        let is_due = self.sql.as_ref().map_or(has_rules, |sql| {
-            !matches!(sql.state, SqlState::Refused(_)) || (has_rules && !sql.is_outdated())
-        });
-        if !is_due {
+        // If the cluster keeps outdated definitions, it has not applied the newer files.
+        if !self.is_postgres || self.sql.as_ref().is_some_and(SqlMigration::is_outdated) {
             return Ok(());
         }
         let listed = self.transfer.reader.run(|project| project.list_applied_migrations()).await?;
@@ -324,7 +318,7 @@ impl ProjectMove<'_> {
             let ProjectTransfer { clients, result, .. } = &mut self.transfer;
             let former = settled.get(&planned.name).copied().unwrap_or_default();
             let refused = result.refused_count;
-            // With PostgreSQL's rules, the server can derive fewer policies than the plan has.
+            // The server can derive fewer policies than the plan has.
             let installed = self.sql.as_ref().filter(|sql| sql.state == SqlState::Installed);
             if installed.is_none_or(|sql| !sql.adoption.policy_owners.contains(&planned.name)) {
                 if former.policies {

@@ -7,14 +7,13 @@ use aerodb_engine::sql::quote_string;
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
-use super::{BucketConfig, SupabaseConfig};
+use super::{BucketConfig, DeploymentStage, SupabaseConfig};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::output::CommandOutput;
-use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_json};
+use crate::tools::admin_requests::{DEFINITIONS, read_json};
 
 pub(crate) const AUTH_SETTINGS: &str = "/admin/settings/auth";
 pub(super) const BUCKETS: &str = "/storage/v1/bucket";
-pub(crate) const NEEDS_RULES: &str = "the key is not applied, because aerodb.postgres_rules is off";
 pub(crate) const REVOKE_DEFAULT_GRANTS: &str = "
     alter default privileges in schema public revoke all on tables from anon, authenticated;
     alter default privileges in schema public revoke all on sequences from anon, authenticated;
@@ -50,10 +49,7 @@ pub(crate) enum ApiOpening {
 }
 
 impl ApiOpening {
-    pub(crate) async fn read(client: &ClusterClient, rules: PostgresRules) -> anyhow::Result<Self> {
-        if rules != PostgresRules::On {
-            return Ok(Self::NewSchemas(BTreeSet::new()));
-        }
+    pub(crate) async fn read(client: &ClusterClient) -> anyhow::Result<Self> {
         let definitions = read_json(client, DEFINITIONS).await?;
         let lists = ["tables", "views", "functions"].map(|kind| definitions[kind].as_array());
         let schemas = lists.into_iter().flatten().flatten().filter_map(|it| it["schema"].as_str());
@@ -65,8 +61,8 @@ impl ApiOpening {
 pub(crate) struct ConfigChanges<'a> {
     pub(super) config: &'a SupabaseConfig,
     pub(super) client: &'a ClusterClient,
-    /// As it was before the command. Only a first deployment sets the defaults of omitted keys.
-    pub(super) rules: PostgresRules,
+    /// As it was before the command.
+    pub(super) stage: DeploymentStage,
     changes: Vec<ConfigChange>,
     /// The keys that need the user's attention, each with the reason.
     warnings: Vec<(String, String)>,
@@ -76,25 +72,17 @@ impl<'a> ConfigChanges<'a> {
     pub(crate) fn new(
         config: &'a SupabaseConfig,
         client: &'a ClusterClient,
-        rules: PostgresRules,
+        stage: DeploymentStage,
     ) -> Self {
-        Self { config, client, rules, changes: Vec::new(), warnings: Vec::new() }
-    }
-
-    fn push(&mut self, change: ConfigChange) {
-        if self.rules == PostgresRules::Off {
-            self.warn(&change.key, NEEDS_RULES);
-        } else {
-            self.changes.push(change);
-        }
+        Self { config, client, stage, changes: Vec::new(), warnings: Vec::new() }
     }
 
     fn add(&mut self, key: &str, effect: String, request: ApiRequest) {
-        self.push(ConfigChange { key: key.to_owned(), effect, request, sql: None });
+        self.changes.push(ConfigChange { key: key.to_owned(), effect, request, sql: None });
     }
 
     fn add_sql(&mut self, key: &str, effect: String, sql: &str) {
-        self.push(build_sql_change(key, effect, sql));
+        self.changes.push(build_sql_change(key, effect, sql));
     }
 
     pub(super) fn add_auth(&mut self, key: &str, patch: &Value) {
@@ -126,26 +114,18 @@ impl<'a> ConfigChanges<'a> {
         self.warnings.push((key.to_owned(), reason.into()));
     }
 
-    /// Without the setting, the result only leads to warnings, so an older cluster or a caller with
-    /// fewer permissions must not fail.
     pub(super) async fn read(&self, path: &str) -> anyhow::Result<Value> {
-        match read_json(self.client, path).await {
-            Err(error) if self.rules == PostgresRules::Off && error.problem().is_some() => {
-                Ok(Value::Null)
-            }
-            result => result
-                .with_context(|| format!("cannot compare {} with {path}", self.config.file_name)),
-        }
+        let result = read_json(self.client, path).await;
+        result.with_context(|| format!("cannot compare {} with {path}", self.config.file_name))
     }
 
     pub(crate) async fn restrict_auth(&mut self) -> anyhow::Result<()> {
         let (config, settings) = (self.config, self.read(AUTH_SETTINGS).await?);
-        if self.rules == PostgresRules::Pending {
-            let mut defaults = json!({ "verify_email_change": true });
-            if config.auth.iter().all(|rule| rule.key != "auth.enable_manual_linking") {
-                defaults["disable_manual_linking"] = true.into();
-            }
-            self.add_auth("auth", &defaults);
+        let linking_key = "auth.enable_manual_linking";
+        if self.stage == DeploymentStage::First
+            && config.auth.iter().all(|rule| rule.key != linking_key)
+        {
+            self.add_auth(linking_key, &json!({ "disable_manual_linking": true }));
         }
         let sends_email = settings["sends_mail"] == true
             || settings["hooks"]["send_email"].is_object()
@@ -154,10 +134,7 @@ impl<'a> ConfigChanges<'a> {
         for rule in &config.auth {
             if let Some(patch) = rule.build_patch(&settings) {
                 self.add_auth(rule.key, &patch);
-                if patch["require_email_confirmation"] == true
-                    && !sends_email
-                    && self.rules != PostgresRules::Off
-                {
+                if patch["require_email_confirmation"] == true && !sends_email {
                     self.warn(
                         rule.key,
                         "email sign-ups fail until the auth settings have smtp_url",
@@ -225,7 +202,7 @@ impl<'a> ConfigChanges<'a> {
         let mut kept = exposed.clone();
         kept.retain(|name| config.schemas.as_ref().is_none_or(|listed| listed.contains(name)));
         if kept != exposed {
-            self.push(build_exposure(&kept));
+            self.changes.push(build_exposure(&kept));
         }
         if config.max_rows > Some(RESPONSE_ROWS_MAX) {
             self.warn("api.max_rows", format!("a response has at most {RESPONSE_ROWS_MAX} rows"));
@@ -252,9 +229,6 @@ impl<'a> ConfigChanges<'a> {
             Some("off") if !self.config.is_remote(key) => {
                 self.warn_of_stricter(key, EXPOSE_CONNECTION_OBJECTS);
             }
-            Some(_) if self.rules == PostgresRules::Off => {
-                self.warn(key, format!("{NEEDS_RULES}; for PostgreSQL connections, run `{sql}`"));
-            }
             Some(_) => {
                 self.add_sql(key, format!("turning {EXPOSE_CONNECTION_OBJECTS} {wanted}"), &sql);
             }
@@ -267,21 +241,14 @@ impl<'a> ConfigChanges<'a> {
         let current = self.read(DEFINITIONS).await?;
         let (exposed, public) = (list_exposed(&current), "public".to_owned());
         let mut wanted = self.config.schemas.clone().unwrap_or_else(|| exposed.clone());
-        if self.rules == PostgresRules::Off {
-            wanted.retain(|name| *name != public);
-            if wanted.is_empty() {
-                return Ok(());
-            }
-            wanted.insert(0, public.clone());
-        } else if matches!(opening, ApiOpening::Exact) {
+        if matches!(opening, ApiOpening::Exact) {
             self.change_limits(&current, LimitChange::Raise);
         } else {
             self.change_limits(&current, LimitChange::RaiseRemote);
         }
         let values = &self.config.values;
         let is_enabled_again = exposed.is_empty() && values.is_remote("api.enabled");
-        let is_remote = self.rules != PostgresRules::Off
-            && (values.is_remote("api.schemas") || is_enabled_again);
+        let is_remote = values.is_remote("api.schemas") || is_enabled_again;
         if !is_remote && let ApiOpening::NewSchemas(existing) = opening {
             for name in existing.iter().filter(|it| **it != public && !exposed.contains(it)) {
                 if wanted.contains(name) {
@@ -333,7 +300,7 @@ impl<'a> ConfigChanges<'a> {
             self.add_sql("api.max_rows", format!("limiting lists to {rows} rows"), &sql);
         }
         let known = current["file_size_limit"].as_u64();
-        let is_new = self.rules == PostgresRules::Pending && known.is_none();
+        let is_new = self.stage == DeploymentStage::First && known.is_none();
         let wanted = config.file_bytes_max.or(is_new.then_some(DEFAULT_FILE_BYTES_MAX));
         if let Some(bytes) = self.settle_limit("storage.file_size_limit", known, wanted, change) {
             let sql = format!("alter database postgres set aerodb.file_size_limit = '{bytes}'");

@@ -5,9 +5,8 @@
 
 use serde_json::json;
 
-use super::HookConfig;
 use super::changes::{AUTH_SETTINGS, ConfigChanges};
-use crate::tools::postgres_rules::PostgresRules;
+use super::{DeploymentStage, HookConfig};
 
 const NOT_APPLIED: &str =
     "the hook is not applied; `aerodb deploy` reads its uri and secrets from [remotes.NAME]";
@@ -67,7 +66,7 @@ impl ConfigChanges<'_> {
                 continue;
             }
 
-            let is_first_deployment = self.rules == PostgresRules::Pending;
+            let is_first_deployment = self.stage == DeploymentStage::First;
             let may_set_function =
                 is_remote || is_first_deployment || !hook.name.starts_with("send_");
             // The section may override only the secret of an existing hook.

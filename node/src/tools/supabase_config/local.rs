@@ -137,7 +137,6 @@ impl SupabaseConfig {
             "disable_mfa_enrollment": false,
             "require_email_confirmation": false,
             "secure_email_change": true,
-            "verify_email_change": true,
             "reauthentication": false,
             "access_token_seconds": 3_600,
             "session_max_seconds": null,

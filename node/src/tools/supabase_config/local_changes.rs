@@ -13,7 +13,7 @@ use super::templates::{TEMPLATES, find_unsupported_action};
 use super::{SupabaseConfig, TOML_FILE, find_variable_name, keys};
 use crate::shared::client::{ApiRequest, ClusterClient, Error, segment};
 use crate::shared::output::CommandOutput;
-use crate::tools::postgres_rules::read_json;
+use crate::tools::admin_requests::read_json;
 
 /// The lifetimes of an access token that the auth settings accept.
 const ACCESS_TOKEN_SECONDS: RangeInclusive<u64> = 60..=86_400;

@@ -16,6 +16,7 @@ mod other_project;
 mod relaxations;
 mod remote_changes;
 mod remotes;
+mod stage;
 mod templates;
 #[cfg(test)]
 mod tests;
@@ -31,14 +32,12 @@ use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql::read_text_file;
 use crate::tools::env_file::EnvFile;
-use crate::tools::postgres_rules::PostgresRules;
-pub(crate) use changes::{
-    AUTH_SETTINGS, ApiOpening, ConfigChanges, NEEDS_RULES, REVOKE_DEFAULT_GRANTS,
-};
+pub(crate) use changes::{AUTH_SETTINGS, ApiOpening, ConfigChanges, REVOKE_DEFAULT_GRANTS};
 pub(crate) use function_paths::{FunctionPaths, read_function_paths};
 pub(crate) use local_changes::LocalConfigurator;
 pub(crate) use remote_changes::has_local_url;
 pub(crate) use remotes::RemoteArgs;
+pub(crate) use stage::DeploymentStage;
 use values::ConfigValues;
 pub(crate) use values::find_variable_name;
 
@@ -174,21 +173,6 @@ impl SupabaseConfig {
         (self.file_name != TOML_FILE && self.directory.join(TOML_FILE).exists()).then(|| {
             format!("warning: {TOML_FILE} is ignored, because {} takes precedence", self.file_name)
         })
-    }
-
-    /// As [`Self::read`], but an invalid file is only a warning if the setting is off.
-    pub(crate) fn read_for(
-        rules: PostgresRules,
-        directory: &Path,
-        output: CommandOutput,
-    ) -> Result<Option<Self>, UserError> {
-        match Self::read(directory, output) {
-            Err(error) if rules == PostgresRules::Off => {
-                output.note(format!("warning: {error}"));
-                Ok(None)
-            }
-            result => result,
-        }
     }
 
     /// Parses TOML.

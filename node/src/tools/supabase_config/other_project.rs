@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::AUTH_SETTINGS;
 use super::remote_changes::has_local_url;
 use crate::shared::client::{ClusterClient, Error};
-use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_optional};
+use crate::tools::admin_requests::{DEFINITIONS, read_optional};
 
 /// What identifies the local project.
 pub(super) struct ProjectTraits<'a> {
@@ -55,9 +55,8 @@ impl ProjectTraits<'_> {
         // its own, created by an ORM.
         let is_first = !versions.is_empty() || self.site_url.is_some_and(|url| !has_local_url(url));
         let definitions = read_optional(client, DEFINITIONS).await?;
-        let is_in_use = (is_first && list_items(&definitions["tables"]).count() > 0)
-            || PostgresRules::read_for_deployment(client).await? == PostgresRules::Off;
-        Ok(is_in_use.then(|| "tables or policies".to_owned()))
+        let is_in_use = is_first && list_items(&definitions["tables"]).count() > 0;
+        Ok(is_in_use.then(|| "tables".to_owned()))
     }
 }
 

@@ -6,9 +6,9 @@
 
 use serde_json::json;
 
+use super::DeploymentStage;
 use super::auth::{CONFIRMATIONS_KEY, list_default_rules};
 use super::changes::{AUTH_SETTINGS, BUCKETS, ConfigChanges, tighten_bucket};
-use crate::tools::postgres_rules::PostgresRules;
 
 impl ConfigChanges<'_> {
     /// Relaxes the auth settings for which the cluster's section has a more permissive value.
@@ -38,7 +38,7 @@ impl ConfigChanges<'_> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
         let defaults = list_default_rules(&config.auth).map_err(anyhow::Error::msg)?;
-        let is_first_deployment = self.rules == PostgresRules::Pending;
+        let is_first_deployment = self.stage == DeploymentStage::First;
         for rule in &defaults {
             // There is a patch only if the cluster is less strict than the default.
             match rule.build_patch(&settings) {

@@ -13,7 +13,7 @@ use super::templates::{TEMPLATES, find_unsupported_action};
 use super::{LOCAL_HOSTS, SupabaseConfig, find_variable_name};
 use crate::shared::client::segment;
 use crate::shared::exit::UserError;
-use crate::tools::postgres_rules::PostgresRules;
+use crate::tools::admin_requests::read_optional;
 
 const SMTP: &str = "auth.email.smtp";
 /// The ports on which SMTP servers expect TLS from the start.
@@ -162,10 +162,10 @@ impl ConfigChanges<'_> {
     /// Gives a cluster without a public URL the one that the command connects to.
     pub(crate) async fn set_default_url(&mut self) -> anyhow::Result<()> {
         let is_configured = URL_KEYS.iter().any(|key| self.config.values.is_remote(key));
-        if is_configured || self.rules == PostgresRules::Off {
+        if is_configured {
             return Ok(());
         }
-        let settings = self.read(AUTH_SETTINGS).await?;
+        let settings = read_optional(self.client, AUTH_SETTINGS).await?;
         if let Some(url) = self.client.urls().first()
             && settings["public_url"] == ""
             && url.starts_with("https://")

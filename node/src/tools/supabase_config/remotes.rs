@@ -15,7 +15,7 @@ use crate::shared::client::{ClusterClient, Error};
 use crate::shared::exit::UserError;
 use crate::shared::local_node::StateDirectory;
 use crate::shared::output::CommandOutput;
-use crate::tools::postgres_rules::read_optional;
+use crate::tools::admin_requests::read_optional;
 
 /// The keys with the public URL of a cluster.
 pub(super) const URL_KEYS: [&str; 2] = ["api.external_url", "auth.external_url"];

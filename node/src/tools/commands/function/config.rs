@@ -8,8 +8,8 @@ use crate::shared::client::{ClusterClient, Error};
 use crate::shared::dev_project::find_config_file;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
-use crate::tools::postgres_rules::{PostgresRules, read_json};
-use crate::tools::supabase_config::{ConfigChanges, NEEDS_RULES, RemoteArgs, SupabaseConfig};
+use crate::tools::admin_requests::read_json;
+use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
 
 /// Refuses a disabled function, and returns the access that `verify_jwt` gives the function `name`
 /// if that is a change.
@@ -26,9 +26,8 @@ pub(super) async fn apply_config(
         Some((root, own.file_stem()?.to_string_lossy()))
     });
     let Some((root, listed)) = located else { return Ok(None) };
-    let rules = PostgresRules::read(client).await?;
-    let Some(config) = SupabaseConfig::read_for(rules, root, output)? else { return Ok(None) };
-    let remote = if rules == PostgresRules::Pending || config.has_remote_function(&listed) {
+    let Some(config) = SupabaseConfig::read(root, output)? else { return Ok(None) };
+    let remote = if config.has_remote_function(&listed) {
         let migrations = root.join("migrations");
         config.choose_remote(&RemoteArgs::from_environment(), &migrations, client, output).await?
     } else {
@@ -43,26 +42,14 @@ pub(super) async fn apply_config(
             .remedy(format!("remove `enabled = false` from [functions.{listed}]"))
             .into());
     }
-    let mut changes = ConfigChanges::new(&config, client, rules);
-    if rules == PostgresRules::Pending {
-        rules.enable(client, output).await?;
-        changes.restrict_auth().await?;
-        changes.restrict_api().await?;
-    }
     let prefix = format!("functions.{}.", listed.to_lowercase());
     for (key, reason) in config.unapplied.significant.iter().filter(|it| it.0.starts_with(&prefix))
     {
-        changes.warn(key, *reason);
+        output.note(format!("warning: {}: {key}: {reason}", config.file_name));
     }
     let current = match read_json(client, &path(name)).await {
         Err(Error::Problem(problem)) if problem.status == 404 => Value::Null,
         result => result?,
     };
-    let mut access = function.choose_access(&current["access"]);
-    if rules == PostgresRules::Off && function.verifies_jwt != Some(true) && access.take().is_some()
-    {
-        changes.warn(&format!("{prefix}verify_jwt"), NEEDS_RULES);
-    }
-    changes.apply(false, output).await?;
-    Ok(access)
+    Ok(function.choose_access(&current["access"]))
 }

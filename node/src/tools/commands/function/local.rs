@@ -14,7 +14,7 @@ use super::source::{FunctionArtifact, SourceFile, find_index};
 use crate::shared::client::{ApiRequest, ClusterClient, Error};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
-use crate::tools::postgres_rules::read_json;
+use crate::tools::admin_requests::read_json;
 use crate::tools::supabase_config::{FunctionConfig, SupabaseConfig, read_function_paths};
 
 /// How many functions are bundled at a time.

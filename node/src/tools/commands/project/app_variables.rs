@@ -7,8 +7,8 @@ use serde_json::Value;
 use super::dev::{API_KEYS, create_publishable_key};
 use crate::shared::client::ClusterClient;
 use crate::shared::output::CommandOutput;
+use crate::tools::admin_requests::read_optional;
 use crate::tools::commands::items;
-use crate::tools::postgres_rules::read_optional;
 use crate::tools::supabase_config::AUTH_SETTINGS;
 
 /// The name of the publishable key that a deployment creates.

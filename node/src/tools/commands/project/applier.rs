@@ -14,8 +14,9 @@ use crate::shared::output::CommandOutput;
 use crate::tools::commands::function::LocalFunctions;
 use crate::tools::commands::sql_migration::DevMigrator;
 use crate::tools::commands::types::generate_typescript;
-use crate::tools::postgres_rules::PostgresRules;
-use crate::tools::supabase_config::{ConfigChanges, LocalConfigurator, SupabaseConfig};
+use crate::tools::supabase_config::{
+    ConfigChanges, DeploymentStage, LocalConfigurator, SupabaseConfig,
+};
 
 const FEATURE_LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The script that the Supabase CLI runs before the migrations.
@@ -109,15 +110,15 @@ impl ProjectApplier {
             write_schemas(directory)?;
         }
         let has_migrations = ProjectFolder::open(directory)?.has_migrations;
-        let rules = PostgresRules::read(client).await?;
-        let config = SupabaseConfig::read_for(rules, directory, output)?;
+        let stage = DeploymentStage::read(client).await?;
+        let config = SupabaseConfig::read(directory, output)?;
         if has_migrations {
             migrator.apply_migrations(self.layout).await?;
         }
         let choice = PushChoiceArgs::for_development(options.deletes);
         push_directory(client, directory, &choice, options.is_confirmed, output).await?;
         if let Some(config) = &config {
-            restrict_pushed(config, (client, rules), has_migrations, output).await?;
+            restrict_pushed(config, client, stage, has_migrations, output).await?;
         }
         let types = directory.join(TYPES_FILE);
         if options.writes_files
@@ -165,11 +166,12 @@ impl ProjectApplier {
 /// A push replaces the auth settings, the buckets and, without migrations, the SQL settings.
 async fn restrict_pushed(
     config: &SupabaseConfig,
-    (client, rules): (&ClusterClient, PostgresRules),
+    client: &ClusterClient,
+    stage: DeploymentStage,
     has_migrations: bool,
     output: CommandOutput,
 ) -> anyhow::Result<()> {
-    let mut changes = ConfigChanges::new(config, client, rules);
+    let mut changes = ConfigChanges::new(config, client, stage);
     changes.restrict_auth().await?;
     changes.set_sql_hooks().await?;
     changes.report_http_hooks().await?;

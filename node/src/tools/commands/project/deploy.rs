@@ -5,7 +5,6 @@
 
 use std::path::Path;
 
-use aerodb_ddl::POSTGRES_RULES_ON;
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
@@ -23,7 +22,6 @@ use crate::shared::local_node::StateDirectory;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql_migration::SqlDeployment;
 use crate::tools::local::ProjectLocationArgs;
-use crate::tools::postgres_rules::PostgresRules;
 use crate::tools::readiness::print_readiness;
 use crate::tools::row_security::RowSecurityGuard;
 use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
@@ -31,18 +29,6 @@ use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
 /// The directories of a native project whose files can refer to tables.
 const TABLE_DEPENDENT_KINDS: [&str; 6] =
     ["collections", FUNCTIONS, "policies", "queries", "rate_limits", "webhooks"];
-const RULES_EFFECTS: &str = "\
-The project runs with aerodb.postgres_rules locally. In this cluster the setting is off, and an app
-already has SQL tables or policies. Switching it on affects every app in the cluster:
-  - Clients cannot read the history of SQL tables; offline sync needs aerodb.client_history.
-  - Realtime serves only the SQL tables in supabase_realtime. Those of other apps are added.
-  - Custom roles lose the rights of authenticated, and privileges on sequences are enforced.
-  - Reads of clients get a statement timeout, and aggregates in /rest/v1 must be enabled.
-  - Email changes need confirmation, and OAuth and third-party tokens are checked more strictly.
-  - This project's auth settings, exposed schemas and limits apply.";
-const RULES_WARNING: &str = "warning: aerodb.postgres_rules stays off, so the project is less \
-    protected than locally: its auth settings and limits are not applied, and clients can read \
-    overwritten rows. To switch it on, pass --postgres-rules";
 
 /// Arguments of `aerodb deploy`.
 #[derive(Debug, Args)]
@@ -55,9 +41,6 @@ pub(crate) struct DeployCommand {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Switch aerodb.postgres_rules on even if another app uses the cluster
-    #[arg(long)]
-    postgres_rules: bool,
     /// Deploy even if that disables row-level security on a table that clients can use
     #[arg(long)]
     allow_disable_rls: bool,
@@ -115,13 +98,6 @@ impl<'a> FileDeployment<'a> {
             _ => {
                 let folder = ProjectFolder::open(directory)?;
                 let mut files = folder.files()?;
-                // The preview must plan the definitions with the setting.
-                if sql.rules() == PostgresRules::Pending
-                    && !folder.has_migrations
-                    && let Some(Value::String(script)) = files.get_mut("sql/_definitions")
-                {
-                    *script = format!("{POSTGRES_RULES_ON};{script}");
-                }
                 let choice = PushChoiceArgs::for_deployment(except);
                 if !choice.is_excluded(AUTH_FILE) {
                     prepare_auth_file(directory, &mut files, &known, output)?;
@@ -206,7 +182,6 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
     output.note(format!("Deploying {} to {}:", directory.display(), client.urls().join(", ")));
     let mut sql = SqlDeployment::read(&client, &directory, &command.remote, output).await?;
     sql.include_all = command.include_all;
-    decide_rules(&command, &mut sql, output).await?;
     let files = FileDeployment::read(&client, &directory, command.except, &sql, output).await?;
 
     let guard =
@@ -238,9 +213,6 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
     if directory.join(FUNCTIONS).join(".env").exists() {
         output.hint("functions/.env stays on this machine; use `aerodb secrets set`");
     }
-    if sql.lacks_rules() {
-        output.note(RULES_WARNING);
-    }
     if command.dry_run {
         let result = json!({ "deployed": false, "migrations": migrations, "functions": planned });
         return Ok(output.result(&result, || "dry run: nothing was changed".to_owned())?);
@@ -269,22 +241,6 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
     files.delete_disabled().await?;
     let result = json!({ "deployed": true, "migrations": migrations, "functions": planned });
     report_deployment(&client, result, output).await
-}
-
-/// Lets the user decide about `aerodb.postgres_rules` in a cluster that another app uses.
-async fn decide_rules(
-    command: &DeployCommand,
-    sql: &mut SqlDeployment<'_>,
-    output: CommandOutput,
-) -> anyhow::Result<()> {
-    if sql.lacks_rules() {
-        output.note(RULES_EFFECTS);
-    }
-    let can_ask = sql.lacks_rules() && !command.yes && !command.dry_run;
-    if command.postgres_rules || (can_ask && output.confirm("Switch aerodb.postgres_rules on?")?) {
-        sql.include_rules().await?;
-    }
-    Ok(())
 }
 
 /// Prints `result` with the app's variables, and with what the cluster still lacks.

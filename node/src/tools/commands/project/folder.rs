@@ -19,9 +19,7 @@ use super::read::{
     DIRECTORY, FoundFile, TOOL_FILES, choose_ending, decode_script, entries, files_of, is_foreign,
     misplaced, parsed, unreadable,
 };
-use crate::shared::dev_project::{
-    CONFIG_FILES, PROJECT_MARKER as MARKER, ProjectLayout, find_config_file,
-};
+use crate::shared::dev_project::{CONFIG_FILES, PROJECT_MARKER as MARKER, ProjectLayout};
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::list_function_directories;
 use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bundling};
@@ -55,19 +53,6 @@ const DEVELOPMENT_FILES: [&str; 3] = [MIGRATIONS, SEED_FILE, TYPES_FILE];
 /// The field with which a file names its JSON Schema. It is not sent to the cluster.
 const SCHEMA_LINK: &str = "$schema";
 pub(super) const FORMAT: u64 = 1;
-/// The field of the marker that `aerodb init` sets.
-pub(super) const POSTGRES_RULES: &str = "postgres_rules";
-
-/// Whether an empty cluster that is filled from `directory` gets `aerodb.postgres_rules`.
-pub(crate) fn wants_postgres_rules(directory: &Path) -> bool {
-    find_config_file(directory).is_some() || has_rules_marker(directory)
-}
-
-fn has_rules_marker(directory: &Path) -> bool {
-    let path = directory.join(MARKER);
-    let marker = fs::read(&path).ok().and_then(|bytes| parsed(&path, &bytes).ok());
-    marker.is_some_and(|marker| marker[POSTGRES_RULES] == true)
-}
 
 /// The folder of a project.
 pub(super) struct ProjectFolder {
@@ -365,10 +350,7 @@ impl ProjectFolder {
         preserved: &[String],
     ) -> Result<PulledFiles, UserError> {
         let mut taken: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-        let mut marker = serde_json::json!({ "format": FORMAT });
-        if has_rules_marker(&self.path) {
-            marker[POSTGRES_RULES] = true.into();
-        }
+        let marker = serde_json::json!({ "format": FORMAT });
         let mut files: BTreeMap<PathBuf, Bytes> =
             [(self.path.join(MARKER), pretty(&marker))].into();
         for (file, value) in setup {

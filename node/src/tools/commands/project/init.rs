@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::editor::{configure_editor, write_schemas};
-use super::folder::{FORMAT, POSTGRES_RULES, SEED_FILE, pretty, unwritable, write_if_changed};
+use super::folder::{FORMAT, SEED_FILE, pretty, unwritable, write_if_changed};
 use super::read::unreadable;
 use crate::shared::dev_project::{PROJECT_MARKER, ProjectLayout};
 use crate::shared::exit::UserError;
@@ -93,7 +93,7 @@ fn write_native(directory: &Path, output: CommandOutput) -> anyhow::Result<()> {
         let path = directory.join(kind);
         fs::create_dir_all(&path).map_err(|error| unwritable(&path, &error))?;
     }
-    let marker = json!({ "format": FORMAT, POSTGRES_RULES: true });
+    let marker = json!({ "format": FORMAT });
     write_if_changed(&directory.join(PROJECT_MARKER), &pretty(&marker))?;
     let readme = README.replace("{flag}", &format_project_flag(directory));
     for (file, content) in [

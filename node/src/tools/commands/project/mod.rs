@@ -28,7 +28,6 @@ pub(crate) use applier::{ApplierOptions, ProjectApplier};
 pub(crate) use deploy::{DeployCommand, deploy};
 pub(crate) use dev::{ensure_publishable_key, watch as watch_project};
 use folder::SetupFiles;
-pub(crate) use folder::wants_postgres_rules;
 pub(crate) use init::{InitCommand, init as init_project};
 pub(crate) use watch::DirectorySnapshot;
 

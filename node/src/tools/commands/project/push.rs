@@ -12,13 +12,12 @@ use super::folder::{
     FUNCTIONS, FunctionSource, KINDS, MIGRATIONS, ProjectFolder, SQL, SetupFiles, is_sql_file,
 };
 use super::shown::{SetupDifferences, SetupWarning};
-use super::{PROJECT, ProjectArgs, TIME, read_setup, text, wants_postgres_rules};
+use super::{PROJECT, ProjectArgs, TIME, read_setup, text};
 use crate::shared::client::{self, ApiRequest, ClusterClient, segment};
 use crate::shared::dev_project::find_config_file;
 use crate::shared::exit::{Exit, UserError};
 use crate::shared::keys::random_key;
 use crate::shared::output::CommandOutput;
-use crate::tools::postgres_rules::PostgresRules;
 
 /// How the names of variables with secrets begin.
 const SECRET: &str = "AERODB_SECRET_";
@@ -328,9 +327,6 @@ pub(super) async fn push_directory(
         && !choice.is_development
     {
         output.note(format!("warning: a push does not apply {file}; `aerodb deploy` does"));
-    }
-    if wants_postgres_rules(directory) {
-        PostgresRules::read(client).await?.enable(client, output).await?;
     }
     let planned = local.send(client, choice, true, Exit::Failed).await?;
     local.print_warnings(&planned, output);

@@ -157,14 +157,8 @@ async fn compare_with_schemas(
     schemas: Vec<MigrationFile>,
 ) -> anyhow::Result<MigrationStatus> {
     session.output.note("comparing with the schema files; --live compares with the cluster");
-    let postgres_rules = project.has_postgres_rules();
     let files = project.list_replayed_files(session.output)?;
-    let request = json!({
-        "action": "diff_schemas",
-        "files": files,
-        "postgres_rules": postgres_rules,
-        "schemas": schemas,
-    });
+    let request = json!({ "action": "diff_schemas", "files": files, "schemas": schemas });
     session.send(&request, &[files, schemas].concat()).await
 }
 

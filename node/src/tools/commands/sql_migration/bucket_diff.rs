@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::project::MigrationProject;
 use super::replay::ReplayedProject;
 use super::session::{BUCKETS, MigrationSession};
+use crate::tools::admin_requests::read_optional;
 use crate::tools::fork::until_stopped;
-use crate::tools::postgres_rules::read_optional;
 use crate::tools::supabase_config::SupabaseConfig;
 
 /// The columns of `storage.buckets` that a migration can set.
@@ -39,7 +39,7 @@ pub(super) async fn compare_buckets(
     // Replay the migrations only if they mention buckets, because that starts a node, which is
     // slow. A plain string search also finds dynamic SQL.
     if project.files.iter().any(|file| file.sql.to_lowercase().contains("buckets")) {
-        let replay = ReplayedProject::replay(&project.files, project.rules, session.output);
+        let replay = ReplayedProject::replay(&project.files, session.output);
         let Some(replayed) = until_stopped(Box::pin(replay)).await? else {
             anyhow::bail!("the comparison was interrupted");
         };

@@ -13,7 +13,6 @@ use crate::shared::exit::UserError;
 use crate::shared::os::StopSignals;
 use crate::shared::output::CommandOutput;
 use crate::tools::local::ProjectLocationArgs;
-use crate::tools::postgres_rules::PostgresRules;
 use crate::tools::supabase_config::SupabaseConfig;
 
 /// Arguments of `aerodb check`.
@@ -51,9 +50,7 @@ pub(crate) async fn check_project(
     if !command.no_seed {
         files.extend(read_seeds(&root, &config.find_seed_files()?.paths)?);
     }
-    let check = async {
-        ReplayedProject::replay(&files, PostgresRules::On, output).await?.inspect_code().await
-    };
+    let check = async { ReplayedProject::replay(&files, output).await?.inspect_code().await };
     // An interrupted check must still delete the node's data.
     let mut signals = StopSignals::listen()?;
     let report = tokio::select! {
@@ -94,8 +91,7 @@ pub(super) async fn print_all_refusals(
     if session.output.is_json() || !has_all_files {
         return;
     }
-    let Ok(rules) = PostgresRules::read(session.client).await else { return };
-    let Ok(replayed) = ReplayedProject::replay(files, rules, session.output).await else { return };
+    let Ok(replayed) = ReplayedProject::replay(files, session.output).await else { return };
     let report = replayed.report;
     // If an applied file is refused, the cluster has definitions that the files do not create.
     let is_pending = |it: &SqlDiagnostic| pending.iter().any(|file| file.file_name == it.file);

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use aerodb_ddl::POSTGRES_RULES_ON;
 use aerodb_engine::sql::interpreter::CodeFacts;
 use anyhow::Context;
 
@@ -13,11 +12,11 @@ use super::session::MigrationSession;
 use super::{RunOptions, apply_pending, list_pending};
 use crate::shared::dev_project::{PROJECT_MARKER, find_config_file};
 use crate::shared::output::CommandOutput;
-use crate::tools::commands::project::wants_postgres_rules;
+use crate::tools::admin_requests::read_json;
 use crate::tools::commands::sql::read_script;
-use crate::tools::postgres_rules::{PostgresRules, read_json};
 use crate::tools::supabase_config::{
-    AUTH_SETTINGS, ApiOpening, ConfigChanges, REVOKE_DEFAULT_GRANTS, RemoteArgs, SupabaseConfig,
+    AUTH_SETTINGS, ApiOpening, ConfigChanges, DeploymentStage, REVOKE_DEFAULT_GRANTS, RemoteArgs,
+    SupabaseConfig,
 };
 
 /// Which parts of the configuration are applied with the files.
@@ -38,7 +37,6 @@ pub(super) struct MigrationProject {
     root: PathBuf,
     pub(super) files: Vec<MigrationFile>,
     pub(super) skipped: Vec<SkippedFile>,
-    pub(super) rules: PostgresRules,
     pub(super) is_development: bool,
     /// The name of the `[remotes.*]` section that applies.
     remote: Option<String>,
@@ -54,11 +52,7 @@ impl MigrationProject {
     ) -> anyhow::Result<Self> {
         let root = directory.join("..");
         let found = read_directory(session, directory, find_config_file(&root).is_some()).await?;
-        let mut project = Self::new(root, found, ConfigScope::Restrictions);
-        if wants_postgres_rules(&project.root) {
-            project.rules = PostgresRules::read_for_deployment(session.client).await?;
-        }
-        Ok(project)
+        Ok(Self::new(root, found, ConfigScope::Restrictions))
     }
 
     /// Reads a project directory, in which both the migrations and the configuration are optional.
@@ -77,9 +71,6 @@ impl MigrationProject {
         };
         let mut project = Self::new(root.to_owned(), found, scope);
         project.has_defaults = is_supabase;
-        if project.wants_rules() {
-            project.rules = PostgresRules::read_for_deployment(session.client).await?;
-        }
         Ok(project)
     }
 
@@ -88,17 +79,11 @@ impl MigrationProject {
             root,
             files: directory.files,
             skipped: directory.skipped,
-            rules: PostgresRules::Off,
             is_development: false,
             remote: None,
             scope,
             has_defaults: false,
         }
-    }
-
-    /// Whether the project has `aerodb.postgres_rules` under `aerodb start`.
-    pub(super) fn wants_rules(&self) -> bool {
-        self.has_defaults || wants_postgres_rules(&self.root)
     }
 
     /// Whether the project has native files, as `aerodb project pull` writes them.
@@ -159,25 +144,18 @@ impl MigrationProject {
         let is_dry_run = options.is_dry_run;
         let config = self.read_config(output)?;
         list_pending(session, &self.files, options.include_all).await?;
-        if let Some(config) = &config
-            && self.rules != PostgresRules::Off
-        {
+        if let Some(config) = &config {
             // A caller who lacks this permission must fail before anything changes.
             let settings = read_json(client, AUTH_SETTINGS).await;
             settings.with_context(|| format!("cannot apply {}", config.file_name))?;
         }
-        if !is_dry_run {
-            self.rules.enable(client, output).await?;
-        } else if self.rules == PostgresRules::Pending {
-            output.note("switching aerodb.postgres_rules on (dry run)");
-            options.assumed.push(POSTGRES_RULES_ON.to_owned());
-        }
+        let stage = DeploymentStage::read(client).await?;
         let Some(mut config) = config else {
             if self.scope == ConfigScope::Deployment {
                 let mut defaults =
                     SupabaseConfig::parse("", Default::default()).map_err(anyhow::Error::msg)?;
                 defaults.file_name = "defaults";
-                let mut changes = ConfigChanges::new(&defaults, client, self.rules);
+                let mut changes = ConfigChanges::new(&defaults, client, stage);
                 changes.set_default_url().await?;
                 changes.apply(is_dry_run, output).await?;
             }
@@ -191,22 +169,17 @@ impl MigrationProject {
         if self.scope != ConfigScope::Local && !is_previewed {
             config.print_unapplied(output);
         }
-        if self.rules != PostgresRules::Off {
-            self.reconcile(&mut config);
-            let is_guarded = !self.is_development
-                && config.exposes_new_tables.is_none()
-                && config.schemas.as_ref().is_none_or(|all| all.iter().any(|it| it == "public"));
-            options.exposure_guard = match self.scope {
-                _ if !is_guarded => ExposureGuard::Allow,
-                ConfigScope::Deployment => ExposureGuard::Refuse,
-                _ => ExposureGuard::Revoke,
-            };
-        }
-        let opening = if self.is_development {
-            ApiOpening::Exact
-        } else {
-            ApiOpening::read(client, self.rules).await?
+        self.reconcile(&mut config);
+        let is_guarded = !self.is_development
+            && config.exposes_new_tables.is_none()
+            && config.schemas.as_ref().is_none_or(|all| all.iter().any(|it| it == "public"));
+        options.exposure_guard = match self.scope {
+            _ if !is_guarded => ExposureGuard::Allow,
+            ConfigScope::Deployment => ExposureGuard::Refuse,
+            _ => ExposureGuard::Revoke,
         };
+        let opening =
+            if self.is_development { ApiOpening::Exact } else { ApiOpening::read(client).await? };
         // Definitions cannot change while a file is unfinished.
         let mut versions = Vec::new();
         if !is_dry_run
@@ -216,7 +189,7 @@ impl MigrationProject {
             session.complete(&current.version).await?;
             versions.push(current.version);
         }
-        let mut before = ConfigChanges::new(&config, client, self.rules);
+        let mut before = ConfigChanges::new(&config, client, stage);
         self.plan_before_files(&mut before).await?;
         if is_dry_run {
             options.assumed.extend(before.list_statements());
@@ -232,7 +205,7 @@ impl MigrationProject {
         }
         before.apply(is_dry_run, output).await?;
         versions.extend(apply_pending(session, &self.files, &options).await?);
-        let mut after = ConfigChanges::new(&config, client, self.rules);
+        let mut after = ConfigChanges::new(&config, client, stage);
         self.plan_after_files(&mut after).await?;
         after.open_api(&opening).await?;
         after.apply(is_dry_run, output).await?;
@@ -284,13 +257,9 @@ impl MigrationProject {
         let config = if self.has_defaults {
             Some(SupabaseConfig::read_or_default(&self.root, output)?)
         } else {
-            SupabaseConfig::read_for(self.rules, &self.root, output)?
+            SupabaseConfig::read(&self.root, output)?
         };
         Ok(config.map(|it| it.with_remote(self.remote.as_deref(), output)).transpose()?)
-    }
-
-    pub(super) fn has_postgres_rules(&self) -> bool {
-        self.rules != PostgresRules::Off
     }
 
     /// The declarative schema files, if any, after the statements that `config.toml` adds.
@@ -306,10 +275,7 @@ impl MigrationProject {
             let sql = read_script(&path)?;
             files.push(MigrationFile { version, sql, file_name, ..Default::default() });
         }
-        if !files.is_empty()
-            && self.has_postgres_rules()
-            && config.exposes_new_tables == Some(false)
-        {
+        if !files.is_empty() && config.exposes_new_tables == Some(false) {
             files.insert(0, MigrationFile::of_script(REVOKE_DEFAULT_GRANTS));
         }
         Ok(files)
@@ -321,8 +287,7 @@ impl MigrationProject {
         output: CommandOutput,
     ) -> anyhow::Result<Vec<MigrationFile>> {
         let config = self.read_config(output)?;
-        if self.rules != PostgresRules::Off
-            && config.is_some_and(|config| config.exposes_new_tables == Some(false))
+        if config.is_some_and(|config| config.exposes_new_tables == Some(false))
             && let Some(file) = self.files.first_mut()
         {
             // One line, so that the positions of errors stay.

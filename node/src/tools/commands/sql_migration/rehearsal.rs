@@ -14,9 +14,9 @@ use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, TextTable};
 use crate::shared::units;
+use crate::tools::admin_requests::read_json;
 use crate::tools::commands::items;
 use crate::tools::fork::{TemporaryFork, until_stopped};
-use crate::tools::postgres_rules::read_json;
 
 /// What the files did to one table. A renamed table counts as dropped and created.
 #[derive(Serialize)]

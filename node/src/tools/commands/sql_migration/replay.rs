@@ -1,9 +1,7 @@
 //! Finds all unsupported statements for `aerodb check`: applies migration files to a temporary
 //! node, and continues after each statement that the node refuses.
 
-use std::collections::BTreeMap;
-
-use aerodb_ddl::{CheckReport, FileOutline, POSTGRES_RULES_ON, ReportedError};
+use aerodb_ddl::{CheckReport, FileOutline, ReportedError};
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
@@ -13,15 +11,12 @@ use super::session::{BUCKETS, MigrationSession, is_temporary};
 use super::upload::UploadOutcome;
 use crate::shared::client::Error;
 use crate::shared::output::{CommandOutput, OutputFormat, set_progress_message};
+use crate::tools::admin_requests::read_json;
 use crate::tools::local::IsolatedNode;
-use crate::tools::postgres_rules::{PostgresRules, read_json, run_sql};
 use crate::tools::progress_bar::start_spinner;
 
 /// The check stops after this many refused statements, because each needs further attempts.
 const REFUSALS_MAX: usize = 500;
-const PUBLICATIONS_QUERY: &str = "select schemaname, tablename, (schemaname, tablename) in (
-    select schemaname, tablename from pg_publication_tables where pubname = 'supabase_realtime'
-    ) from pg_tables";
 
 /// A temporary node with a project's accepted statements, and the report of the refused ones.
 pub(super) struct ReplayedProject {
@@ -33,7 +28,6 @@ pub(super) struct ReplayedProject {
 impl ReplayedProject {
     pub(super) async fn replay(
         files: &[MigrationFile],
-        rules: PostgresRules,
         output: CommandOutput,
     ) -> anyhow::Result<Self> {
         let spinner = start_spinner(output, "preparing a temporary node");
@@ -41,7 +35,7 @@ impl ReplayedProject {
         // This format omits the progress of each step, which would overwrite the spinner.
         let quiet = CommandOutput::new(OutputFormat::Json);
         let session = MigrationSession { client: node.client(), output: quiet };
-        let report = node.guard(replay_files(&session, files, rules, &spinner)).await?;
+        let report = node.guard(replay_files(&session, files, &spinner)).await?;
         Ok(Self { node, output, report })
     }
 
@@ -62,31 +56,13 @@ impl ReplayedProject {
     pub(super) async fn list_buckets(&self) -> anyhow::Result<Value> {
         self.node.guard(async { anyhow::Ok(read_json(self.node.client(), BUCKETS).await?) }).await
     }
-
-    /// For the schema and name of each table, whether it is in `supabase_realtime`.
-    pub(super) async fn list_publications(
-        &self,
-    ) -> anyhow::Result<BTreeMap<(String, String), bool>> {
-        let query = async { anyhow::Ok(run_sql(self.node.client(), PUBLICATIONS_QUERY).await?) };
-        let mut response = self.node.guard(query).await?;
-        let rows: Vec<(String, String, bool)> =
-            serde_json::from_value(response["results"][0]["rows"].take())?;
-        Ok(rows
-            .into_iter()
-            .map(|(schema, name, is_published)| ((schema, name), is_published))
-            .collect())
-    }
 }
 
 async fn replay_files(
     session: &MigrationSession<'_>,
     files: &[MigrationFile],
-    rules: PostgresRules,
     spinner: &ProgressBar,
 ) -> anyhow::Result<CheckReport> {
-    if rules != PostgresRules::Off {
-        run_sql(session.client, POSTGRES_RULES_ON).await?;
-    }
     // A real run plans all migrations before it applies one, and can be refused already then.
     let migrations: Vec<_> =
         files.iter().filter(|it| parse_version(&it.version).is_some()).collect();

@@ -11,9 +11,9 @@ use serde_json::{Map, Value, json};
 use super::library;
 use crate::shared::client::{ApiRequest, ClusterClient, Error};
 use crate::shared::output::CommandOutput;
+use crate::tools::admin_requests::{DEFINITIONS, read_json};
 use crate::tools::commands::sql_migration::apply_script;
 use crate::tools::fork::TemporaryFork;
-use crate::tools::postgres_rules::{DEFINITIONS, read_json};
 
 /// How long one statement may take.
 const STATEMENT_TIME: Duration = Duration::from_secs(120);

@@ -46,7 +46,7 @@ pub fn starting(front: NodeInfo, starting: StartupStatus) -> ApiService {
         .route("/health/live", get(live))
         .route("/health/ready", get(not_yet))
         .route("/health/startup", get(not_yet))
-        .route("/metrics", get(metrics::metrics))
+        .route("/metrics", get(metrics::read_built_in))
         .route(
             "/openapi.json",
             get(openapi::show).layer(Extension(OpenApiDocument::of(&front.options().version))),

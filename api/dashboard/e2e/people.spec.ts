@@ -84,7 +84,7 @@ test('a backup from the browser is whole, and damage is found', async ({ signedI
 test('an admin adds a second factor and signs in with it', async ({ page }) => {
   const errors = watch(page);
   const [email, password] = ['hedy@example.com', 'correct horse'];
-  const admin = { email, password, role: 'admin', email_confirm: true };
+  const admin = { email, password, role: 'admin', operator_role: 'owner', email_confirm: true };
   await ask('POST', '/auth/v1/admin/users', admin);
   await signInAsAdmin(page, email, password);
   await page.getByRole('button', { name: 'Your account' }).click();
@@ -129,7 +129,7 @@ test('an admin signs in with a passkey', async ({ page }) => {
   // An address in numbers has no passkeys.
   const home = pages().replace('127.0.0.1', 'localhost');
   const [email, password] = ['joan@example.com', 'correct horse'];
-  const admin = { email, password, role: 'admin', email_confirm: true };
+  const admin = { email, password, role: 'admin', operator_role: 'owner', email_confirm: true };
   await ask('POST', '/auth/v1/admin/users', admin);
   await signInAsAdmin(page, email, password, home);
   await page.getByRole('button', { name: 'Your account' }).click();

@@ -101,7 +101,7 @@ async function addFactor(email: string, password: string): Promise<string> {
 test('a form goes on after a new sign-in with a second factor', async ({ page }) => {
   const errors = watch(page);
   const [email, password] = ['mary@example.com', 'correct horse'];
-  const admin = { email, password, role: 'admin', email_confirm: true };
+  const admin = { email, password, role: 'admin', operator_role: 'owner', email_confirm: true };
   const { id } = await (await ask('POST', '/auth/v1/admin/users', admin)).json();
   const secret = await addFactor(email, password);
   const enter = async (ahead: number) => {

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::credential::find_email_confirmation_ms;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::{RowCodec, RowForm};
 use aerodb_engine::view::{FeedEvent, TRIGGER_POSITIONS, UnreadChanges};
@@ -381,7 +382,9 @@ fn render_row_payload(rows: &RowCodec, change: &FeedEvent) -> String {
 
 /// A user as a row of Supabase's table `auth.users`, without what only AeroDB needs.
 fn user(stored: &Value) -> Value {
-    let confirmed = stored["email_confirmed_ms"].as_u64().map(aerodb_engine::rfc3339);
+    let is_unproven = stored["email_unproven"] == true;
+    let confirmed = find_email_confirmation_ms(stored["email_confirmed_ms"].as_u64(), is_unproven)
+        .map(aerodb_engine::rfc3339);
     json!({
         "id": stored["id"],
         "email": stored["email"],

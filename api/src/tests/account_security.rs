@@ -501,7 +501,7 @@ async fn operator_roles_bound_what_admins_do() {
         ("POST", "/storage/v1/bucket", json!({ "id": "b", "name": "b" }), [200, 409, 403, 403]),
         ("GET", "/auth/v1/admin/users", json!({}), [200, 403, 200, 403]),
         ("PUT", &*ada, named.clone(), [200, 403, 200, 403]),
-        ("PUT", &*ada, json!({ "role": "admin" }), [200, 403, 403, 403]),
+        ("PUT", &*ada, json!({ "role": "admin", "operator_role": "owner" }), [200, 403, 403, 403]),
         ("PUT", &*ada, json!({ "role": "authenticated" }), [200, 403, 200, 403]),
         ("PUT", &*owner, named, [200, 403, 403, 403]),
         ("PUT", &*owner, json!({ "password": "battery staple" }), [0, 403, 403, 403]),
@@ -521,7 +521,10 @@ async fn operator_roles_bound_what_admins_do() {
             let status = status.as_str().and_then(|text| text.parse().ok());
             let status = status.unwrap_or(answer.status.as_u16());
             assert_eq!(status, expected, "{method} {path} {body} {answer:?}");
-            if path == ada && body == json!({ "role": "admin" }) && status == 200 {
+            if path == ada
+                && body == json!({ "role": "admin", "operator_role": "owner" })
+                && status == 200
+            {
                 api.done("PUT", path, Some(KEY), &json!({ "role": "authenticated" })).await;
             }
         }

@@ -246,7 +246,7 @@ async fn operators_manage_users() {
         api.ask("GET", "/admin/collections", Some(&session.access), "").await.status.as_u16()
     };
     assert_eq!(is_let_in().await, 403);
-    api.done("PUT", &user, Some(KEY), &json!({ "role": "admin" })).await;
+    api.done("PUT", &user, Some(KEY), &json!({ "role": "admin", "operator_role": "owner" })).await;
     assert_eq!(is_let_in().await, 200);
     api.done("PUT", &user, Some(KEY), &json!({ "ban_duration": "1h" })).await;
     assert_eq!(

@@ -85,7 +85,11 @@ async fn operator_links_recheck_issuer_and_target() {
     let issuer = api.admin_path(&support).await;
     let expired = refused(403, "otp_expired");
     for (path, change, undo) in [
-        (&ann, json!({ "role": "admin" }), json!({ "role": "authenticated" })),
+        (
+            &ann,
+            json!({ "role": "admin", "operator_role": "owner" }),
+            json!({ "role": "authenticated" }),
+        ),
         (&issuer, json!({ "operator_role": "viewer" }), json!({ "operator_role": "support" })),
         (&issuer, json!({ "ban_duration": "1h" }), json!({ "ban_duration": "none" })),
     ] {
@@ -129,7 +133,8 @@ async fn promotion_revokes_only_sessions_of_lesser_operators() {
     api.done("PUT", &ann, Some(KEY), &json!({ "role": "editor" })).await;
     assert_eq!(api.admin_path(by_support).await, ann);
     for user in [&ann, &bob] {
-        api.done("PUT", user, Some(KEY), &json!({ "role": "admin" })).await;
+        api.done("PUT", user, Some(KEY), &json!({ "role": "admin", "operator_role": "owner" }))
+            .await;
     }
     for (name, token, status) in [
         ("password", &*by_password, 200),
@@ -167,7 +172,7 @@ async fn operator_links_and_their_use_are_audited() {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_operators_are_reported_and_audited() {
     let api = TestApi::start().await;
-    let new = json!({ "email": "root@x.example", "role": "admin" });
+    let new = json!({ "email": "root@x.example", "role": "admin", "operator_role": "owner" });
     let created = api.done("POST", "/auth/v1/admin/users", Some(KEY), &new).await;
     assert!(created["warnings"][0].as_str().unwrap().contains("`owner`"), "{created}");
     let ann = api.admin_path(&api.sign_up(ANN, "authenticated").await).await;
@@ -239,7 +244,7 @@ async fn email_change_links_recheck_their_issuer_and_are_audited() {
     }
     api.done("POST", "/auth/v1/verify", None, &proofs[0]).await;
     // Support staff cannot manage an admin, even with a link from before the promotion.
-    api.done("PUT", &ann, Some(KEY), &json!({ "role": "admin" })).await;
+    api.done("PUT", &ann, Some(KEY), &json!({ "role": "admin", "operator_role": "owner" })).await;
     let response = api.ask("POST", "/auth/v1/verify", None, &proofs[1].to_string()).await;
     assert_eq!(response.status, 403, "{response:?}");
     api.done("PUT", &ann, Some(KEY), &json!({ "role": "authenticated" })).await;

@@ -138,6 +138,7 @@ impl TestApi {
     async fn create_hook_admin(&self, email: &str) {
         let mut admin = credentials(email);
         (admin["role"], admin["email_confirm"]) = ("admin".into(), true.into());
+        admin["operator_role"] = "owner".into();
         self.done("POST", "/auth/v1/admin/users", Some(KEY), &admin).await;
     }
 }
@@ -317,7 +318,8 @@ async fn promotion_revokes_the_codes_and_sessions_that_a_hook_saw() {
         let session = api.done("POST", "/auth/v1/verify", None, &request_code().await).await;
         let unused = request_code().await;
         let user = format!("/auth/v1/admin/users/{}", session["user"]["id"].as_str().unwrap());
-        api.done("PUT", &user, Some(KEY), &json!({ "role": "admin" })).await;
+        api.done("PUT", &user, Some(KEY), &json!({ "role": "admin", "operator_role": "owner" }))
+            .await;
         let response = api.ask("GET", SETTINGS, session["access_token"].as_str(), "").await;
         assert_eq!(response.json()["code"], "session_not_found", "{hook}");
         let late = api.refusal("POST", "verify", None, &unused).await;

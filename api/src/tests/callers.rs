@@ -402,7 +402,10 @@ impl TestApi {
 
     /// The access token of a new user with this role.
     pub(super) async fn sign_up(&self, email: &str, role: &str) -> String {
-        let new = json!({ "email": email, "password": "correct horse", "role": role, "email_confirm": true });
+        let new = json!({
+            "email": email, "password": "correct horse", "email_confirm": true,
+            "role": role, "operator_role": (role == "admin").then_some("owner"),
+        });
         self.done("POST", "/auth/v1/admin/users", Some(KEY), &new).await;
         let session = self.done("POST", "/auth/v1/token?grant_type=password", None, &new).await;
         session["access_token"].as_str().unwrap().to_owned()

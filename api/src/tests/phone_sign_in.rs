@@ -120,7 +120,9 @@ async fn phone_codes_reach_imported_users_but_not_admins() {
     assert_eq!(mock.take_one()["user"]["id"], "u1");
     let taken = api.refusal("POST", "admin/users", Some(KEY), &json!({ "phone": NUMBER })).await;
     assert_eq!(taken, refused(422, "phone_exists"));
-    let admin = json!({ "phone": OTHER_NUMBER, "phone_confirm": true, "role": "admin" });
+    let admin = json!({
+        "phone": OTHER_NUMBER, "phone_confirm": true, "role": "admin", "operator_role": "owner",
+    });
     api.done("POST", "/auth/v1/admin/users", Some(KEY), &admin).await;
     api.done("POST", "/auth/v1/otp", None, &json!({ "phone": OTHER_NUMBER })).await;
     assert!(mock.take().is_empty(), "the hook got the code of an admin");

@@ -31,7 +31,7 @@ impl FirstAdmin {
         let (email, given) = (email.unwrap_or_else(|| FIRST_EMAIL.to_owned()), given_password());
         let client = local_client(node, key)?;
         let password = given.clone().unwrap_or_else(generated);
-        client.send(&with_words(new_admin(&email, &password, None)?)).await?;
+        client.send(&with_words(new_admin(&email, &password, "owner")?)).await?;
         Ok(Self { email, password: given.is_none().then_some(password) })
     }
 

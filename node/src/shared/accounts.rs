@@ -19,11 +19,11 @@ pub(crate) fn given_password() -> Option<Secret> {
         .map(|text| Secret::new(&text))
 }
 
-/// `role`: what the admin may do; everything without it.
+/// The request that creates an admin with the operator role `role`.
 pub(crate) fn new_admin(
     email: &str,
     password: &Secret,
-    role: Option<&str>,
+    role: &str,
 ) -> serde_json::Result<ApiRequest> {
     ApiRequest::post(USERS).json(&json!({
         "email": email, "password": password.expose(), "email_confirm": true, "role": "admin",

@@ -61,7 +61,7 @@ pub(crate) struct UserAttributes {
     app_metadata: Option<Map<String, Value>>,
     /// `authenticated`, `admin` or a custom role.
     role: Option<String>,
-    /// For admins: `owner` (default), `developer`, `support` or `viewer`.
+    /// Required to give a user the role `admin`: `owner`, `developer`, `support` or `viewer`.
     operator_role: Option<String>,
     /// How long to ban the user, such as `24h`. `none` lifts the ban.
     ban_duration: Option<String>,
@@ -395,8 +395,16 @@ impl AuthService {
             account.merge_app_metadata(changes)?;
         }
         if let Some(role) = wanted.role.as_deref() {
+            let becomes_admin = role == ADMIN && account.role != ADMIN;
             account.role = checked_role(role)?;
             self.check_may_manage(account)?;
+            // In Supabase, `admin` is only the name of a database role.
+            if becomes_admin && wanted.operator_role.is_none() {
+                let message = "role: `admin` makes the user a cluster operator, and requires \
+                    operator_role (`owner`, `developer`, `support` or `viewer`). For an \
+                    administrator of your app, use another role, such as `app-admin`";
+                return Err(AuthError::invalid(message).into());
+            }
         }
         if let Some(role) = wanted.operator_role.as_deref() {
             account.operator_role = self.checked_operator_role(role, account, view)?;

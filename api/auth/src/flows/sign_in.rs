@@ -139,7 +139,7 @@ impl AuthService {
                     )
                     .await;
             }
-            account.accept_email(now_ms);
+            account.accept_email(&settings, now_ms);
         }
         let taken = || AuthError::new(422, "user_already_exists", "User already registered");
         let write = SystemWrite::new().put(&SECRETS, &account.id, &secrets)?;

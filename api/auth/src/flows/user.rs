@@ -130,7 +130,7 @@ impl AuthService {
                 match mails {
                     true => account.new_email = Some(email),
                     false if is_new => {
-                        account.accept_email(now_ms);
+                        account.accept_email(&settings, now_ms);
                         account.set_email(email, now_ms);
                         account.new_email = None;
                     }

@@ -349,7 +349,7 @@ impl AuthService {
             secrets.one_time.clear();
         } else if used.is_no_proof {
             if account.email_confirmed_ms.is_none() {
-                account.accept_email(now_ms);
+                account.accept_email(&settings, now_ms);
             }
         } else {
             if account.email_unproven {

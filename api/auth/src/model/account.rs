@@ -1,6 +1,8 @@
 //! Stored data of a user, and its form for clients.
 
-use aerodb_engine::credential::{ADMIN, OperatorRole};
+use aerodb_engine::credential::{
+    ADMIN, OperatorRole, UNCONFIRMED_EMAIL_MS, find_email_confirmation_ms,
+};
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::rfc3339;
 use aerodb_proto::precondition::Kind as Condition;
@@ -11,6 +13,7 @@ use super::error::AuthError;
 use super::factors::{KeyFactor, StoredPasskey, TotpFactor};
 use super::import_marks::{ImportMark, UpgradedHash};
 use super::one_time_tokens::OneTimeToken;
+use super::settings::AuthSettings;
 use aerodb_api_core::caller::AUDIENCE;
 
 /// Hashes and factors, by the id of the user: in a collection of their own, so that no answer can
@@ -55,6 +58,8 @@ pub(crate) struct UserAccount {
     pub(crate) session_epoch: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) banned_until_ms: Option<u64>,
+    /// Present if the user can sign in with the email address. Apps see
+    /// [`Self::find_email_confirmation_ms`] instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) email_confirmed_ms: Option<u64>,
     /// The address was accepted without proof that the user reads its mails. Whoever proves that
@@ -187,9 +192,17 @@ impl UserAccount {
         (self.email, self.is_anonymous) = (Some(email), false);
     }
 
-    /// Lets the address count without proof that the user reads its mails.
-    pub(crate) fn accept_email(&mut self, now_ms: u64) {
-        (self.email_confirmed_ms, self.email_unproven) = (Some(now_ms), true);
+    /// Lets the user sign in with an email address that nobody has verified. Apps trust
+    /// `email_confirmed_at`, so only `autoconfirm` sets it.
+    pub(crate) fn accept_email(&mut self, settings: &AuthSettings, now_ms: u64) {
+        let confirmed_ms = if settings.autoconfirm { now_ms } else { UNCONFIRMED_EMAIL_MS };
+        self.email_confirmed_ms = Some(confirmed_ms);
+        self.email_unproven = true;
+    }
+
+    /// The user's `email_confirmed_at`.
+    fn find_email_confirmation_ms(&self) -> Option<u64> {
+        find_email_confirmation_ms(self.email_confirmed_ms, self.email_unproven)
     }
 
     /// Whether the user has shown to read mails to the address, or an operator vouches for that.
@@ -212,7 +225,7 @@ impl UserAccount {
 
     /// Notes that the user has shown to read mails to the address.
     pub(crate) fn confirm_email(&mut self, now_ms: u64) {
-        self.email_confirmed_ms.get_or_insert(now_ms);
+        self.email_confirmed_ms = self.find_email_confirmation_ms().or(Some(now_ms));
         self.email_unproven = false;
         for identity in self.identities.iter_mut().filter(|identity| identity.provider == "email") {
             identity.identity_data.insert("email_verified".to_owned(), true.into());
@@ -347,9 +360,9 @@ impl UserAccount {
                 user[name] = value.into();
             }
         };
-        add("email_confirmed_at", time(self.email_confirmed_ms));
+        add("email_confirmed_at", time(self.find_email_confirmation_ms()));
         add("phone_confirmed_at", time(self.phone_confirmed_ms));
-        add("confirmed_at", time(self.email_confirmed_ms.or(self.phone_confirmed_ms)));
+        add("confirmed_at", time(self.find_email_confirmation_ms().or(self.phone_confirmed_ms)));
         add("new_phone", self.new_phone.clone());
         add("last_sign_in_at", time(self.last_sign_in_ms));
         add("invited_at", time(self.invited_ms));
@@ -476,7 +489,7 @@ mod tests {
     #[test]
     fn proof_of_the_address_ends_every_other_way_to_sign_in() {
         let mut account = UserAccount::new("u1".into(), Some("a@x".into()), 0);
-        account.accept_email(1);
+        account.accept_email(&AuthSettings::default(), 1);
         account.link("github", "7".into(), Map::new(), 1);
         account.factors.push(json!({ "status": "verified" }));
         assert!(!account.has_proved_email());

@@ -52,8 +52,8 @@ pub(crate) struct AuthSettings {
     pub(crate) signup: bool,
     /// Whether anonymous sign-ins are allowed.
     pub(crate) anonymous_users: bool,
-    /// Whether email addresses are confirmed automatically. They always are if no SMTP server is
-    /// configured.
+    /// Whether email addresses are confirmed automatically. Otherwise, if the cluster cannot send
+    /// email, users can sign in but have no `email_confirmed_at`.
     pub(crate) autoconfirm: bool,
     /// Whether email addresses must always be confirmed. It overrides `autoconfirm`, and sign-ups
     /// fail while emails cannot be sent.
@@ -181,7 +181,7 @@ impl AuthSettings {
     }
 
     /// Whether email addresses must be confirmed. An SMTP server counts even while `public_url` is
-    /// missing, so that an incomplete configuration fails sign-ups instead of confirming them.
+    /// missing, so that an incomplete configuration fails sign-ups instead of accepting them.
     pub(crate) fn confirms(&self, view: &StateView) -> Result<bool, Problem> {
         let has_transport = self.hooks.has(HookKind::SendEmail) || has_smtp_server(view)?;
         Ok(self.require_email_confirmation || (!self.autoconfirm && has_transport))

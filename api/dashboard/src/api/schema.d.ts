@@ -3399,7 +3399,10 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Returns this node's metrics in the Prometheus text format. */
+        /**
+         * Returns this node's metrics in the Prometheus text format.
+         * @description Application metrics are included only for a credential that can query the metric history.
+         */
         get: operations["readMetrics"];
         put?: never;
         post?: never;
@@ -4432,7 +4435,7 @@ export interface components {
              *     and `-`.
              */
             id?: string | null;
-            /** @description For admins: `owner` (default), `developer`, `support` or `viewer`. */
+            /** @description Required to give a user the role `admin`: `owner`, `developer`, `support` or `viewer`. */
             operator_role?: string | null;
             password?: string | null;
             /** @description A bcrypt or Argon2 hash to use instead of `password`. */
@@ -4526,8 +4529,8 @@ export interface components {
              */
             anonymous_users: boolean;
             /**
-             * @description Whether email addresses are confirmed automatically. They always are if no SMTP server is
-             *     configured.
+             * @description Whether email addresses are confirmed automatically. Otherwise, if the cluster cannot send
+             *     email, users can sign in but have no `email_confirmed_at`.
              * @default false
              */
             autoconfirm: boolean;

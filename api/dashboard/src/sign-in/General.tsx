@@ -27,7 +27,7 @@ export function General({ settings, editable }: { settings: Settings; editable: 
   const hasRestrictions = useField('AuthSettings', 'require_email_confirmation');
   const mustConfirm = typed.require_email_confirmation ?? false;
   const hasTransport = settings.sends_mail || settings.mail_server || settings.hooks?.send_email;
-  const isAutomatic = !mustConfirm && !hasTransport;
+  const staysUnconfirmed = !mustConfirm && !hasTransport && !typed.autoconfirm;
   const set = (change: Partial<GeneralSettings>) =>
     draft.change({ base, typed: { ...typed, ...change } });
 
@@ -80,10 +80,12 @@ export function General({ settings, editable }: { settings: Settings; editable: 
       />
       <Switch
         label="Confirm email addresses automatically"
-        description={isAutomatic ? 'Always on until an SMTP server is configured' : undefined}
-        checked={isAutomatic || (typed.autoconfirm && !mustConfirm)}
+        description={
+          staysUnconfirmed && 'Without an SMTP server, new users can sign in but stay unconfirmed'
+        }
+        checked={typed.autoconfirm && !mustConfirm}
         onChange={(event) => set({ autoconfirm: event.currentTarget.checked })}
-        disabled={!editable || isAutomatic || mustConfirm}
+        disabled={!editable || mustConfirm}
       />
       {hasSecureChange && (
         <Switch

@@ -13,8 +13,10 @@ test('a change of metadata names what is new, other and gone', () => {
 
 test('a role is sent when it changes, and that of an admin with what it covers', () => {
   expect(roleChange(undefined, 'editor', 'owner')).toEqual({ role: 'editor' });
-  // Older nodes know no operator roles: an owner is created as ever.
-  expect(roleChange(undefined, 'admin', 'owner')).toEqual({ role: 'admin' });
+  const owner = { role: 'admin', operator_role: 'owner' };
+  expect(roleChange(undefined, 'admin', 'owner')).toEqual(owner);
+  expect(roleChange({ role: 'editor' }, 'admin', 'owner')).toEqual(owner);
+  expect(roleChange({ role: 'admin' }, 'admin', 'owner')).toEqual({});
   const support = { role: 'admin', operator_role: 'support' } as const;
   expect(roleChange(undefined, 'admin', 'support')).toEqual(support);
   expect(roleChange(support, 'admin', 'support')).toEqual({});

@@ -113,16 +113,13 @@ export const hasFactor = (user: User): boolean => verified(user.factors).length 
 export const roleOf = (user: User): string =>
   user.role === 'admin' && user.operator_role ? `admin, ${user.operator_role}` : user.role;
 
-/**
- * What changes roles from those of `user`, or what gives them to a new one. Nodes that know no
- * operator roles are not asked for one.
- */
+/** What changes roles from those of `user`, or what gives them to a new one. */
 export function roleChange(
   user: Pick<User, 'role' | 'operator_role'> | undefined,
   role: string,
   operator: OperatorRole,
 ): JsonObject {
-  const was = user?.role === 'admin' ? (user.operator_role ?? 'owner') : 'owner';
+  const was = user?.role === 'admin' ? (user.operator_role ?? 'owner') : undefined;
   if (role === 'admin' && operator !== was) return { role, operator_role: operator };
   return role === user?.role ? {} : { role };
 }

@@ -26,7 +26,7 @@ const APP_SERIES_MAX: usize = 200;
 const LABELS_MAX: usize = 5;
 const NAME_BYTES_MAX: usize = 64;
 /// What the names of these metrics begin with.
-const PREFIX: &str = "app_";
+pub(crate) const APP_METRIC_PREFIX: &str = "app_";
 
 /// The type of a custom metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
@@ -212,7 +212,10 @@ fn checked(value: AppMetricValue) -> Result<(AppMetricKey, f64), Problem> {
             && (1..=NAME_BYTES_MAX).contains(&text.len())
     };
     let AppMetricValue { name, kind, value, labels } = value;
-    if name.len() == PREFIX.len() || !name.starts_with(PREFIX) || !is_word(&name) {
+    if name.len() == APP_METRIC_PREFIX.len()
+        || !name.starts_with(APP_METRIC_PREFIX)
+        || !is_word(&name)
+    {
         let what = format!(
             "expected `app_` followed by letters, digits or `_`, at most {NAME_BYTES_MAX} bytes \
              in total"

@@ -33,6 +33,7 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
 
 use advisors::unused_indexes::{observe_indexes, watch_indexes};
+pub(crate) use app_metrics::APP_METRIC_PREFIX;
 use app_metrics::{AppMetricKey, AppMetrics, ValueTime};
 use log_level::LogLevelChange;
 pub(crate) use metric_query::query_metrics;

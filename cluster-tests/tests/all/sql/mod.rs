@@ -1,6 +1,7 @@
 //! SQL functions and triggers, observed through HTTP. Related checks share a cluster. Tests that
 //! need only statements and requests on one node are files in `cluster-tests/sql/cases`.
 
+mod accidental_rights;
 mod aged_data;
 mod alterations;
 mod api_writes;

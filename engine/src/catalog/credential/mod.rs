@@ -76,6 +76,16 @@ pub const SIGN_IN_SETTINGS: (&str, &str) = ("_settings", "auth");
 /// The role of operators, which gives access to `/admin`, `/cluster` and documents.
 pub const ADMIN: &str = "admin";
 
+/// The `email_confirmed_ms` of a user who can sign in with an email address that nobody has
+/// confirmed, because the cluster could not send email at sign-up.
+pub const UNCONFIRMED_EMAIL_MS: u64 = 0;
+
+/// The `email_confirmed_at` that apps see, from the fields `email_confirmed_ms` and
+/// `email_unproven` of a user.
+pub fn find_email_confirmation_ms(stored_ms: Option<u64>, is_unproven: bool) -> Option<u64> {
+    stored_ms.filter(|ms| !is_unproven || *ms != UNCONFIRMED_EMAIL_MS)
+}
+
 /// An authenticated or anonymous caller.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Principal {

@@ -14,7 +14,7 @@ use super::rows::is_header;
 use super::tables::{ID_FIELD, MappedTable, TableDraft, TableKind};
 use super::vault::{PLAINTEXT_COLUMN, VAULT_SECRETS};
 use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, user_rows};
-use crate::catalog::credential::{SESSIONS, USERS};
+use crate::catalog::credential::{SESSIONS, USERS, find_email_confirmation_ms};
 use crate::catalog::policy::AUTHENTICATED;
 use crate::document::json::Value;
 use crate::document::sql_values::{StoredForm, read_value, to_sql_json};
@@ -277,6 +277,10 @@ pub(crate) fn compute_column(column: &str, document: &Value) -> SqlResult<SqlVal
     let member = |name: &str| document.get(name).unwrap_or(&Value::Null);
     let read_millis = |name: &str| read_millis(document, name);
     let read = |name: &str, column_type| read_value(member(name), &column_type, StoredForm::Plain);
+    let is_email_confirmed = || {
+        let is_unproven = *member("email_unproven") == Value::Bool(true);
+        find_email_confirmation_ms(member("email_confirmed_ms").as_u64(), is_unproven).is_some()
+    };
     Ok(match column {
         "aud" => SqlValue::text(AUTHENTICATED),
         "instance_id" => SqlValue::Uuid([0; 16]),
@@ -284,9 +288,8 @@ pub(crate) fn compute_column(column: &str, document: &Value) -> SqlResult<SqlVal
         _ if user_rows::is_token_column(column) => SqlValue::text(""),
         "email_change_confirm_status" => SqlValue::Int(0),
         "phone_confirmed_at" => read_millis("phone_confirmed_ms"),
-        "confirmed_at" if member("email_confirmed_ms").is_null() => {
-            read_millis("phone_confirmed_ms")
-        }
+        "confirmed_at" if !is_email_confirmed() => read_millis("phone_confirmed_ms"),
+        "email_confirmed_at" if !is_email_confirmed() => SqlValue::Null,
         "email_confirmed_at" | "confirmed_at" => read_millis("email_confirmed_ms"),
         "invited_at" => read_millis("invited_ms"),
         "last_sign_in_at" => read_millis("last_sign_in_ms"),

@@ -94,7 +94,7 @@ pub(crate) async fn run(command: AdminCommand, output: CommandOutput) -> anyhow:
     };
     let password = given.clone().unwrap_or_else(generated);
     let call = match role {
-        Some(role) => new_admin(&args.email, &password, Some(role))?,
+        Some(role) => new_admin(&args.email, &password, role)?,
         None => {
             let id = find(&client, &args.email).await?;
             ApiRequest::put(format!("{USERS}/{}", segment(&id)))

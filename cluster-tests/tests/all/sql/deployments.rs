@@ -295,3 +295,34 @@ async fn an_older_migration_needs_a_flag_and_index_advice_is_sql() -> Result<()>
     assert!(!output.contains("aerodb index create"), "{output}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restriction_that_cannot_be_applied_stops_the_command_before_any_change() -> Result<()> {
+    let project = ProjectFixture::start(&[(FIRST, POSTS)]).await?;
+    for (key, value) in [
+        ("auth.captcha.enabled", "true"),
+        ("db.network_restrictions", "{ enabled = true, allowed_cidrs = ['10.0.0.0/8'] }"),
+        ("auth.rate_limit.token_verifications", "3"),
+        ("auth.hook.before_user_created", "{ enabled = true, uri = 'http://localhost:3000/a' }"),
+    ] {
+        project.write(CONFIG, &format!("auth.enable_signup = false\n{key} = {value}"))?;
+        for command in [DEPLOY, "migration up"] {
+            assert_contains(&project.run(command, 2).await?, key);
+        }
+    }
+    assert_eq!(project.read_definitions().await?["tables"], json!([]));
+    assert!(project.can_sign_up().await);
+
+    let bucket = json!({ "name": "covers", "allowed_mime_types": ["image/*", "text/html"] });
+    project.service.post("/storage/v1/bucket", &bucket).await?.ok()?;
+    let types = "storage.buckets.covers.allowed_mime_types";
+    project.write(CONFIG, &format!("{types} = ['video/mp4']"))?;
+    assert_contains(&project.run(DEPLOY, 2).await?, types);
+    project
+        .write(CONFIG, &format!("{types} = ['video/mp4', 'image/png']\nauth.enabled = false"))?;
+    project.run(DEPLOY, 0).await?;
+    let bucket = project.service.get("/storage/v1/bucket/covers").await?.ok()?.body;
+    assert_eq!(bucket["allowed_mime_types"], json!(["image/png"]));
+    assert_eq!(project.service.get(AUTH_SETTINGS).await?.body["signup"], false);
+    Ok(())
+}

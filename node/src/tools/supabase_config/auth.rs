@@ -126,8 +126,14 @@ pub(super) fn read_rules(values: &ConfigValues) -> Result<Vec<AuthRule>, String>
     let mut add = |key, setting, bound: Option<AuthBound>| {
         rules.extend(bound.map(|bound| AuthRule { key, setting, bound }));
     };
+    // A project without the auth service has no users, so it must not get any through sign-ups.
+    let has_auth = values.read_bool("auth.enabled")? != Some(false);
     for (key, restrictive, setting, value) in SWITCHES {
-        let key = values.choose_name(key);
+        let key = if setting == "/signup" && !has_auth {
+            "auth.enabled"
+        } else {
+            values.choose_name(key)
+        };
         let choose = |it| {
             if it == restrictive { AuthBound::Equal(value) } else { AuthBound::Unwanted(value) }
         };

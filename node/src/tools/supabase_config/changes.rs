@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::{BucketConfig, DeploymentStage, SupabaseConfig};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
+use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::admin_requests::{DEFINITIONS, read_json};
 
@@ -179,15 +180,29 @@ impl<'a> ConfigChanges<'a> {
                 self.warn(&key, "the bucket does not exist; create it, and run the command again");
                 continue;
             };
-            let types = &current["allowed_mime_types"];
-            if !wanted.mime_types.is_empty()
-                && !types.is_null()
+            let mut update = tighten_bucket(wanted, current);
+            let known: Option<Vec<String>> =
+                serde_json::from_value(current["allowed_mime_types"].clone()).unwrap_or_default();
+            if let Some(known) = known.filter(|it| !it.is_empty())
+                && !wanted.mime_types.is_empty()
                 && !config.values.is_remote(&format!("{key}.allowed_mime_types"))
-                && *types != json!(wanted.mime_types)
             {
-                self.warn(&key, "the bucket keeps its own allowed_mime_types");
+                let common = intersect_mime_types(&known, &wanted.mime_types);
+                if common.is_empty() {
+                    let file = config.file_name;
+                    let what = format!("{file}: cannot apply {key}.allowed_mime_types");
+                    let error = UserError::usage(what).why("the bucket allows only other types");
+                    return Err(error
+                        .remedy("to replace them, set the key in [remotes.NAME]")
+                        .into());
+                }
+                if common != BTreeSet::from_iter(&wanted.mime_types) {
+                    self.warn_of_stricter(&format!("{key}.allowed_mime_types"), "the bucket");
+                }
+                if common != BTreeSet::from_iter(&known) {
+                    update.insert("allowed_mime_types".to_owned(), json!(common));
+                }
             }
-            let update = tighten_bucket(wanted, current);
             if !update.is_empty() {
                 self.add_bucket_update(&key, id, &update.into());
             }
@@ -367,6 +382,18 @@ fn list_exposed(definitions: &Value) -> Vec<String> {
 pub(super) fn find_bucket<'a>(buckets: &'a Value, name: &str) -> Option<&'a str> {
     let mut ids = buckets.as_array()?.iter().filter_map(|bucket| bucket["id"].as_str());
     ids.find(|id| id.to_lowercase() == name)
+}
+
+/// The MIME types, or patterns such as `image/*`, that both lists allow.
+fn intersect_mime_types<'a>(one: &'a [String], other: &'a [String]) -> BTreeSet<&'a String> {
+    let allows = |list: &[String], wanted: &str| {
+        list.iter().any(|it| {
+            it == wanted
+                || it == "*/*"
+                || it.strip_suffix('*').is_some_and(|prefix| wanted.starts_with(prefix))
+        })
+    };
+    one.iter().chain(other).filter(|it| allows(one, it) && allows(other, it)).collect()
 }
 
 pub(super) fn tighten_bucket(wanted: &BucketConfig, current: &Value) -> Map<String, Value> {

@@ -7,11 +7,17 @@ use serde_json::json;
 
 use super::changes::{AUTH_SETTINGS, ConfigChanges};
 use super::{DeploymentStage, HookConfig};
+use crate::shared::exit::UserError;
 
 const NOT_APPLIED: &str =
     "the hook is not applied; `aerodb deploy` reads its uri and secrets from [remotes.NAME]";
 
 impl HookConfig {
+    /// Whether the hook can refuse a sign-up or sign-in.
+    fn can_restrict(&self) -> bool {
+        !self.name.starts_with("send_")
+    }
+
     fn is_sql(&self) -> bool {
         self.uri.starts_with("pg-functions://")
     }
@@ -37,6 +43,26 @@ impl ConfigChanges<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Fails if the cluster lacks a hook that calls a URL and can restrict who signs in, for a
+    /// command that deploys no functions.
+    pub(crate) async fn require_http_hooks(&self) -> anyhow::Result<()> {
+        let settings = self.read(AUTH_SETTINGS).await?;
+        let mut required = self.config.hooks.iter().filter(|it| !it.is_sql() && it.can_restrict());
+        match required.find(|hook| settings["hooks"][&hook.name].is_null()) {
+            Some(hook) => Err(self.describe_missing_hook(hook).into()),
+            None => Ok(()),
+        }
+    }
+
+    fn describe_missing_hook(&self, hook: &HookConfig) -> UserError {
+        UserError::usage(format!("{}: cannot apply auth.hook.{}", self.config.file_name, hook.name))
+            .why("the hook can restrict who signs in, and the cluster lacks it")
+            .remedy(
+                "run `aerodb deploy`. Unless the hook calls a function of the project, first add \
+                 its uri and secrets to [remotes.NAME]",
+            )
     }
 
     /// Reports the missing hooks that have a URL, for a command that deploys no functions.
@@ -67,8 +93,7 @@ impl ConfigChanges<'_> {
             }
 
             let is_first_deployment = self.stage == DeploymentStage::First;
-            let may_set_function =
-                is_remote || is_first_deployment || !hook.name.starts_with("send_");
+            let may_set_function = is_remote || is_first_deployment || hook.can_restrict();
             // The section may override only the secret of an existing hook.
             let keeps_uri = current.is_object() && !config.values.is_remote(&format!("{key}.uri"));
             let uri = match hook.find_function_name() {
@@ -77,6 +102,9 @@ impl ConfigChanges<'_> {
                 _ => config.read_remote(&format!("{key}.uri"))?,
             };
             let Some(uri) = uri else {
+                if hook.can_restrict() {
+                    return Err(self.describe_missing_hook(hook).into());
+                }
                 self.warn(&key, NOT_APPLIED);
                 continue;
             };

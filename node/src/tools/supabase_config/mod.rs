@@ -20,6 +20,7 @@ mod stage;
 mod templates;
 #[cfg(test)]
 mod tests;
+mod unenforced;
 mod values;
 
 use std::collections::BTreeMap;
@@ -203,6 +204,22 @@ impl SupabaseConfig {
 
     pub(crate) fn get_function(&self, name: &str) -> FunctionConfig {
         self.functions.get(&name.to_lowercase()).copied().unwrap_or_default()
+    }
+
+    /// Fails if the file restricts a function of a native project, whose own files decide that.
+    pub(crate) fn check_native_functions(&self) -> Result<(), UserError> {
+        let mut functions = self.functions.iter();
+        match functions.find(|(_, it)| it.is_disabled || it.verifies_jwt == Some(true)) {
+            Some((name, _)) => {
+                let what = format!(
+                    "{}: [functions.{name}] does not apply to this project",
+                    self.file_name
+                );
+                Err(UserError::usage(what)
+                    .remedy(format!("remove it, and use functions/{name}.json")))
+            }
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn has_functions(&self) -> bool {

@@ -176,6 +176,19 @@ impl ConfigChanges<'_> {
         Ok(())
     }
 
+    /// Removes the OAuth providers that the section disables.
+    pub(crate) async fn remove_providers(&mut self) -> anyhow::Result<()> {
+        let config = self.config;
+        let settings = self.read(AUTH_SETTINGS).await?;
+        for name in config.values.list_tables("auth.external") {
+            let table = format!("auth.external.{name}");
+            if config.is_disabled_remotely(&table) && settings["providers"][name].is_object() {
+                self.add_auth(&table, &json!({ "providers": { name: null } }));
+            }
+        }
+        Ok(())
+    }
+
     /// Reports the tables of the section that only `aerodb deploy` applies.
     pub(crate) fn report_deployed_tables(&mut self) {
         for table in [SMTP, "auth.external"] {
@@ -290,7 +303,7 @@ impl ConfigChanges<'_> {
         Ok(())
     }
 
-    /// Sets or removes the OAuth providers in `auth.external`.
+    /// Sets the OAuth providers in `auth.external`.
     pub(crate) async fn set_providers(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -305,8 +318,6 @@ impl ConfigChanges<'_> {
             if config.values.read_bool(&key("enabled")).map_err(invalid)? != Some(true) {
                 if !config.is_disabled_remotely(&table) {
                     self.warn(&table, "the provider is not applied without enabled = true");
-                } else if current.is_object() {
-                    self.add_auth(&table, &json!({ "providers": { name: null } }));
                 }
                 continue;
             }

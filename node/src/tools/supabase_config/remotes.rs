@@ -9,6 +9,7 @@ use clap::Args;
 use reqwest::Url;
 
 use super::other_project::ProjectTraits;
+use super::unenforced::is_unenforced;
 use super::values::ConfigValues;
 use super::{AUTH_SETTINGS, SupabaseConfig, auth, describe_invalid, keys, read_environment};
 use crate::shared::client::{ClusterClient, Error};
@@ -60,7 +61,9 @@ impl RemoteSection {
     fn find_restriction(&self) -> Option<&str> {
         let rules = auth::read_rules(&self.values).unwrap_or_default();
         let is_permissive = |key: &str| rules.iter().any(|it| it.key == key && it.is_permissive());
-        self.values.list_keys().find(|key| keys::can_restrict(key) && !is_permissive(key))
+        self.values.list_keys().find(|key| {
+            (keys::can_restrict(key) && !is_permissive(key)) || is_unenforced(key, &self.values)
+        })
     }
 }
 
@@ -126,6 +129,19 @@ impl SupabaseConfig {
             }
         };
         Err(error.remedy(remedy).into())
+    }
+
+    /// The configuration with the section for the cluster of `client`, for a project whose
+    /// migrations are next to the file.
+    pub(crate) async fn select_remote(
+        self,
+        args: &RemoteArgs,
+        client: &ClusterClient,
+        output: CommandOutput,
+    ) -> anyhow::Result<Self> {
+        let migrations = self.directory.join("migrations");
+        let name = self.choose_remote(args, &migrations, client, output).await?;
+        Ok(self.with_remote(name.as_deref(), output)?)
     }
 
     /// Asks before a section without a URL is applied to the cluster of another project.

@@ -86,6 +86,26 @@ fn the_template_of_the_supabase_cli_needs_no_attention() {
     assert_eq!(config.schemas, Some(vec!["public".to_owned()]));
     assert_eq!(config.file_bytes_max, Some(50 << 20));
     assert_eq!(config.exposes_new_tables, None);
+    config.check_enforceable().unwrap();
+}
+
+#[test]
+fn only_restrictive_values_of_unapplied_keys_are_refused() {
+    for (text, is_refused) in [
+        ("auth.captcha.enabled = true", true),
+        ("auth.captcha.enabled = 'env(UNSET)'", true),
+        ("auth.captcha.enabled = true\nremotes.live.auth.captcha.enabled = false", false),
+        ("remotes.live.db.network_restrictions.enabled = true", true),
+        ("auth.rate_limit.sign_in_sign_ups = 5", true),
+        ("auth.rate_limit.sign_in_sign_ups = 500", false),
+        ("auth.email.otp_length = 8", true),
+        ("realtime.enabled = false", false),
+        ("remotes.live.realtime.enabled = false", true),
+    ] {
+        let text = format!("{text}\nremotes.live.project_id = 'a'");
+        let config = read(&[("config.toml", &text)], Some("live")).unwrap();
+        assert_eq!(config.check_enforceable().is_err(), is_refused, "{text}");
+    }
 }
 
 #[test]

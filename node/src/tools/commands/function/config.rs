@@ -27,13 +27,11 @@ pub(super) async fn apply_config(
     });
     let Some((root, listed)) = located else { return Ok(None) };
     let Some(config) = SupabaseConfig::read(root, output)? else { return Ok(None) };
-    let remote = if config.has_remote_function(&listed) {
-        let migrations = root.join("migrations");
-        config.choose_remote(&RemoteArgs::from_environment(), &migrations, client, output).await?
+    let config = if config.has_remote_function(&listed) {
+        config.select_remote(&RemoteArgs::from_environment(), client, output).await?
     } else {
-        None
+        config.with_remote(None, output)?
     };
-    let config = config.with_remote(remote.as_deref(), output)?;
     let function = config.get_function(&listed);
     if function.is_disabled {
         let error =

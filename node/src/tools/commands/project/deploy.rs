@@ -95,7 +95,8 @@ impl<'a> FileDeployment<'a> {
                 }
                 (folder, files, choice)
             }
-            _ => {
+            (_, config) => {
+                config.iter().try_for_each(SupabaseConfig::check_native_functions)?;
                 let folder = ProjectFolder::open(directory)?;
                 let mut files = folder.files()?;
                 let choice = PushChoiceArgs::for_deployment(except);

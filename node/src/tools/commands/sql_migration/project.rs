@@ -148,6 +148,9 @@ impl MigrationProject {
             // A caller who lacks this permission must fail before anything changes.
             let settings = read_json(client, AUTH_SETTINGS).await;
             settings.with_context(|| format!("cannot apply {}", config.file_name))?;
+            if !self.is_development {
+                config.check_enforceable()?;
+            }
         }
         let stage = DeploymentStage::read(client).await?;
         let Some(mut config) = config else {
@@ -215,7 +218,11 @@ impl MigrationProject {
     async fn plan_before_files(&self, changes: &mut ConfigChanges<'_>) -> anyhow::Result<()> {
         if self.scope != ConfigScope::Local {
             changes.restrict_auth().await?;
+            changes.remove_providers().await?;
             changes.set_urls().await?;
+        }
+        if self.scope != ConfigScope::Deployment && !self.is_development {
+            changes.require_http_hooks().await?;
         }
         changes.restrict_api().await?;
         if self.has_defaults {

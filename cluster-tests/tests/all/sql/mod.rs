@@ -12,6 +12,7 @@ mod execution;
 mod exposed_schemas;
 mod extensions;
 mod filters;
+mod final_moves;
 mod indexes;
 mod large_transactions;
 mod migration_files;

@@ -91,8 +91,11 @@ async fn a_move_applies_or_reports_each_restriction() -> Result<()> {
     assert_eq!(large.body["statusCode"], "413");
 
     project.write(CONFIG, "auth.captcha.enabled = true\napi.enabled = false")?;
-    let output = project.run(MOVE, 0).await?;
-    assert!(output.contains("auth.captcha.enabled") && !output.contains(UNCHANGED), "{output}");
+    assert!(project.run(MOVE, 2).await?.contains("auth.captcha.enabled"));
+    assert_eq!(project.count("/api/books").await?, 1);
+    project.write(CONFIG, "remotes.live.api.enabled = false")?;
+    assert!(project.run(MOVE, 2).await?.contains("--remote"));
+    project.run("move dump.sql --yes --remote live", 0).await?;
     assert_eq!(project.count("/api/books").await?, 0);
     Ok(())
 }

@@ -146,6 +146,8 @@ pub enum NoteCause {
     GeometryAsText,
     /// No query can use an index.
     UnusedIndex,
+    /// Users can sign in without a check of the source, such as MFA.
+    WeakerSignIn,
     /// Something else that does not affect the app's behavior.
     Informational,
     /// Anything else.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::collections::ProjectCollection;
 use super::database::{ProjectDatabase, quoted_name};
 use crate::providers::describe_providers;
-use crate::{NoteKind, PlanNote, SourceError};
+use crate::{NoteCause, NoteKind, PlanNote, SourceError};
 
 /// Whether users could sign in without verifying their email address. Any rule that mentions
 /// `verified` counts as requiring it.
@@ -32,20 +32,20 @@ pub(super) fn describe_auth_options(
         database.number(&format!("SELECT count(*) FROM {table} WHERE {condition}"), [])
     };
     let mut notes = Vec::new();
-    let mut note = |kind: NoteKind, text: &str, advice: &str| {
+    let note = |kind: NoteKind, text: &str, advice: &str| {
         let subject = format!("sign-in of `{}`", collection.name);
-        notes.push(PlanNote::new(kind, subject, text).at("data.db").advise(advice));
+        PlanNote::new(kind, subject, text).at("data.db").advise(advice)
     };
 
     let unverified = count("email != '' AND verified IS NOT 1")?;
     if unverified > 0 && admits_unverified(collection) {
         let users = format!("users with an unverified email address ({unverified})");
         if confirms_emails {
-            note(NoteKind::Differs, &format!("{users} are migrated as verified"), "");
+            notes.push(note(NoteKind::Differs, &format!("{users} are migrated as verified"), ""));
         } else {
             let text = format!("{users} could sign in, but must now verify it first");
             let advice = "add --confirm-emails to treat these addresses as verified";
-            note(NoteKind::Differs, &text, advice);
+            notes.push(note(NoteKind::Differs, &text, advice));
         }
     }
 
@@ -62,17 +62,24 @@ pub(super) fn describe_auth_options(
             names.join("`, `"),
             count("email = ''")?
         );
-        note(NoteKind::Differs, &text, "assign an email address to each of these users");
+        notes.push(note(
+            NoteKind::Differs,
+            &text,
+            "assign an email address to each of these users",
+        ));
     }
     if options["passwordAuth"]["enabled"] == false
         || (options["allowEmailAuth"] == false && options["allowUsernameAuth"] != true)
     {
         let text = "password sign-in was disabled, but the stored passwords now work";
-        note(NoteKind::Differs, text, "");
+        notes.push(note(NoteKind::Differs, text, "").because(NoteCause::WeakerSignIn));
     }
     if options["mfa"]["enabled"] == true {
         let text = "MFA is no longer required: a password alone signs in";
-        note(NoteKind::Missing, text, "ask users to enroll, and require MFA in policies");
+        notes.push(
+            note(NoteKind::Missing, text, "ask users to enroll, and require MFA in policies")
+                .because(NoteCause::WeakerSignIn),
+        );
     }
 
     let is_set = |name: &&str| match &options[*name] {
@@ -84,7 +91,7 @@ pub(super) fn describe_auth_options(
     let dropped: Vec<&str> = others.into_iter().filter(is_set).collect();
     if !dropped.is_empty() {
         let text = format!("options are not migrated: `{}`", dropped.join("`, `"));
-        note(NoteKind::Missing, &text, "");
+        notes.push(note(NoteKind::Missing, &text, ""));
     }
     Ok(notes)
 }

@@ -73,7 +73,7 @@ pub(crate) fn describe_sign_in(
     }
     if verified > 0 {
         let text = format!("MFA factors ({verified}) are not migrated: a password alone signs in");
-        let note = PlanNote::new(NoteKind::Missing, "MFA", text);
+        let note = PlanNote::new(NoteKind::Missing, "MFA", text).because(NoteCause::WeakerSignIn);
         notes.push(note.advise("ask these users to enroll again"));
     }
     notes

@@ -1,18 +1,20 @@
-//! Stops a migration that would lose a trigger that restricts account changes. Denying those
-//! changes instead would also deny sign-ins, which update the account.
+//! Stops a migration that would lose a protection of accounts: MFA, or a trigger that restricts
+//! account changes. Denying those changes instead would also deny sign-ins, which update the
+//! account.
 
-use aerodb_migration::ProjectPlan;
+use aerodb_migration::{NoteCause, ProjectPlan};
 
 use super::options::MoveCommand;
 use super::sql_tables::SqlMigration;
 use crate::shared::exit::UserError;
 
-/// Fails unless `command` names every such trigger of `plan`.
+/// Fails unless `command` accepts every such loss of `plan`.
 pub(super) fn check_account_guards(
     command: &MoveCommand,
     plan: &ProjectPlan,
     sql: Option<&SqlMigration>,
 ) -> Result<(), UserError> {
+    check_sign_in(command, plan)?;
     let mut lost = plan.lost_account_guards.clone();
     lost.retain(|name| !command.allow_lost_trigger.contains(name));
     // A cluster with outdated definitions keeps the triggers of the earlier run.
@@ -26,4 +28,15 @@ pub(super) fn check_account_guards(
             "rewrite them in the source, or pass --allow-lost-trigger {names} and replace them \
              before users can reach the cluster"
         )))
+}
+
+fn check_sign_in(command: &MoveCommand, plan: &ProjectPlan) -> Result<(), UserError> {
+    let lost = plan.notes.iter().filter(|note| note.cause == NoteCause::WeakerSignIn);
+    let lost: Vec<&str> = lost.map(|note| note.text.as_str()).collect();
+    if lost.is_empty() || !command.is_whole() || command.allow_weaker_sign_in {
+        return Ok(());
+    }
+    Err(UserError::failed("cannot migrate the source's sign-in restrictions")
+        .why(lost.join("; "))
+        .remedy("pass --allow-weaker-sign-in, and have users with MFA enroll again"))
 }

@@ -71,6 +71,7 @@ pub(super) async fn describe_config(
     if let Some(client) = client {
         let mut changes = ConfigChanges::new(config, client, stage);
         changes.restrict_auth().await?;
+        changes.report_deployed_tables();
         changes.restrict_api().await?;
         changes
             .restrict_buckets(plan.buckets.iter().map(|it| json!(it.definition)).collect())
@@ -88,6 +89,7 @@ impl ProjectMove<'_> {
         let Some(config) = self.config else { return Ok(()) };
         let mut changes = ConfigChanges::new(config, self.transfer.client(), self.stage);
         changes.restrict_auth().await?;
+        changes.remove_providers().await?;
         // The report has already listed these warnings.
         changes.take_warnings();
         changes.apply(false, self.transfer.output).await

@@ -13,10 +13,11 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStoreExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::deletions::{AbsentRecords, RecordKind};
 use super::ledger::{EarlierMoves, MoveLedger};
 use super::reader::{ProjectReader, unreadable};
 use super::result::{MoveResult, RecordCounts, RefusedRecord, one_line};
@@ -27,7 +28,7 @@ use crate::shared::client::{ApiRequest, ClusterClient, Error, Problem, segment};
 
 const BUCKETS: &str = "/storage/v1/bucket";
 /// The name under which the ledger records files.
-const FILES: &str = "_files";
+pub(super) const FILES: &str = "_files";
 /// Maximum concurrent uploads. Concurrent writes share Raft log entries.
 const IN_FLIGHT_MAX: usize = 24;
 /// Maximum file names held in memory.
@@ -78,7 +79,8 @@ enum FileContent {
     Stored(StoredFile),
 }
 
-/// Creates the missing buckets. Existing ones keep their settings.
+/// Creates the missing buckets. Existing ones keep their settings, but do not stay public if they
+/// are private in the source.
 pub(super) async fn create_buckets(
     client: &ClusterClient,
     buckets: &[BucketPlan],
@@ -101,6 +103,13 @@ pub(super) async fn create_buckets(
             }
         }
         let described: Value = found?.json()?;
+        if described["public"] == true
+            && bucket.definition.get("public") == Some(&Value::Bool(false))
+        {
+            let update = ApiRequest::put(format!("{BUCKETS}/{}", segment(id)));
+            client.send(&update.json(&json!({ "public": false }))?).await?;
+            result.remark(format!("bucket {id} is now private, as in the source"));
+        }
         let created_at = described["created_at"].as_str().unwrap_or_default();
         times.insert(id.to_owned(), created_at.to_owned());
     }
@@ -129,6 +138,7 @@ impl ProjectTransfer {
         let bar = progress(self.output, "files", known);
         let mut counts = RecordCounts { name: "(files)".to_owned(), ..RecordCounts::default() };
         let (mut kept, mut without_content, mut listed) = (Vec::new(), 0, 0);
+        let mut has_unreadable = false;
         let moved = 'all: loop {
             let files = match self.reader.run(move |project| list_files(project, listed)).await? {
                 Ok(files) if files.is_empty() => break Ok(()),
@@ -168,6 +178,8 @@ impl ProjectTransfer {
                     Some(Err(error)) => break 'all Err(error),
                     Some(Ok(settled)) => settled,
                 };
+                has_unreadable |= key.is_empty();
+                earlier.note_in_source(&key);
                 if outcome.is_there() && !earlier.have_moved(&key) {
                     ledger.note_document(&key);
                 }
@@ -206,6 +218,8 @@ impl ProjectTransfer {
         self.result.remark_kept(&counts, &kept);
         self.result.records.push(counts);
         moved?;
+        let kind = RecordKind::Files(times.clone());
+        self.absent.push(AbsentRecords { kind, digests: earlier.list_absent(), has_unreadable });
         saved
     }
 }
@@ -230,7 +244,7 @@ impl FileSender<'_> {
     /// The file's key in the ledger.
     fn key(&self, file: &SourceFile) -> String {
         let created_at = self.times.get(&file.bucket).map(String::as_str).unwrap_or_default();
-        format!("{created_at} {}/{}", file.bucket, file.name)
+        format_file_key(created_at, &file.bucket, &file.name)
     }
 
     async fn send(&self, client: &ClusterClient, file: &SourceFile) -> anyhow::Result<FileOutcome> {
@@ -297,6 +311,11 @@ impl FileSender<'_> {
         let Some(storage) = self.storage else { return Ok(Ok(None)) };
         Ok(storage.find(file, is_needed).await.map(|found| Some(FileContent::Stored(found))))
     }
+}
+
+/// The ledger key of a file in the bucket that was created at `created_at`.
+pub(super) fn format_file_key(created_at: &str, bucket: &str, name: &str) -> String {
+    format!("{created_at} {bucket}/{name}")
 }
 
 /// Looks for a file in the cluster.

@@ -11,11 +11,11 @@
 //! together, because other documents of that revision may differ from the source.
 
 use std::cell::RefCell;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
@@ -52,6 +52,10 @@ struct LedgerEntry {
     /// Concatenated digests of the ID and revision of documents that already equaled the source.
     #[serde(default)]
     same: String,
+    /// Whether `documents` were deleted because the source had deleted them. They count as new if
+    /// they return to the source.
+    #[serde(default)]
+    has_removed: bool,
     /// See [`SettledParts::policies`].
     #[serde(default)]
     is_open: bool,
@@ -90,6 +94,8 @@ pub(super) struct EarlierMoves {
     written: RefCell<HashSet<u64>>,
     /// Sorted digests of the migrated IDs.
     documents: Vec<u64>,
+    /// For each of `documents`, whether the current run has found it in the source.
+    is_in_source: RefCell<Vec<bool>>,
     /// Whether `documents` was truncated at [`DOCUMENTS_MAX`].
     is_cut: bool,
     /// Sorted digests from [`LedgerEntry::same`].
@@ -115,36 +121,34 @@ impl EarlierMoves {
         created_revision: u64,
     ) -> anyhow::Result<Self> {
         let mut earlier = Self { created_revision, ..Self::default() };
-        let mut cursor: Option<String> = None;
-        loop {
-            let call = entries(collection, created_revision)
-                .query("limit", PAGE)
-                .maybe_query("cursor", cursor.as_deref());
-            let page: EntryPage = match client.send(&call).await {
-                Ok(answer) => answer.json()?,
-                // The ledger does not exist before the first run.
-                Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => break,
-                Err(error) => return Err(error.into()),
-            };
-            for entry in page.items {
-                earlier.settled.policies |= entry.is_open;
-                earlier.settled.all |= entry.is_settled;
-                earlier.revisions.extend(entry.has_written.then_some(entry.revision));
-                let room = DOCUMENTS_MAX.saturating_sub(earlier.documents.len());
-                earlier.documents.extend(digests(&entry.documents).take(room));
-                let room = DOCUMENTS_MAX.saturating_sub(earlier.same.len());
-                earlier.same.extend(digests(&entry.same).take(room));
+        let mut filter = build_filter(collection, created_revision);
+        filter["has_removed"] = true.into();
+        // The last revision at which each ID was removed.
+        let mut removals = HashMap::<u64, u64>::new();
+        read_entries(client, &filter, |entry| {
+            for digest in digests(&entry.documents) {
+                let last = removals.entry(digest).or_default();
+                *last = entry.revision.max(*last);
             }
-            cursor = page.next_cursor;
-            if cursor.is_none() {
-                break;
-            }
-        }
+        })
+        .await?;
+        read_entries(client, &build_filter(collection, created_revision), |entry| {
+            earlier.settled.policies |= entry.is_open;
+            earlier.settled.all |= entry.is_settled;
+            earlier.revisions.extend(entry.has_written.then_some(entry.revision));
+            let room = DOCUMENTS_MAX.saturating_sub(earlier.documents.len());
+            let is_current = |it: &u64| removals.get(it).is_none_or(|last| *last < entry.revision);
+            earlier.documents.extend(digests(&entry.documents).filter(is_current).take(room));
+            let room = DOCUMENTS_MAX.saturating_sub(earlier.same.len());
+            earlier.same.extend(digests(&entry.same).take(room));
+        })
+        .await?;
         earlier.is_cut = earlier.documents.len() >= DOCUMENTS_MAX;
         for digests in [&mut earlier.documents, &mut earlier.same] {
             digests.sort_unstable();
             digests.dedup();
         }
+        earlier.is_in_source = RefCell::new(vec![false; earlier.documents.len()]);
         Ok(earlier)
     }
 
@@ -154,8 +158,9 @@ impl EarlierMoves {
         collection: &str,
         created_revision: u64,
     ) -> anyhow::Result<bool> {
-        let call =
-            entries(collection, created_revision).query("limit", "1").query("select", "collection");
+        let call = entries(&build_filter(collection, created_revision))
+            .query("limit", "1")
+            .query("select", "collection");
         match client.send(&call).await {
             Ok(answer) => Ok(!answer.json::<SelectedPage>()?.items.is_empty()),
             Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => Ok(false),
@@ -221,11 +226,53 @@ impl EarlierMoves {
     pub(super) fn have_moved(&self, id: &str) -> bool {
         self.documents.binary_search(&digest(id)).is_ok()
     }
+
+    /// Records that the source has this ID.
+    pub(super) fn note_in_source(&self, id: &str) {
+        // A first run need not hash its IDs for this.
+        if !self.documents.is_empty()
+            && let Ok(position) = self.documents.binary_search(&digest(id))
+        {
+            self.is_in_source.borrow_mut()[position] = true;
+        }
+    }
+
+    /// The digests of the migrated IDs that the current run has not found in the source.
+    pub(super) fn list_absent(&self) -> HashSet<u64> {
+        let is_in_source = self.is_in_source.borrow();
+        let documents = self.documents.iter().zip(is_in_source.iter());
+        documents.filter(|(_, is_found)| !**is_found).map(|(digest, _)| *digest).collect()
+    }
 }
 
-fn entries(collection: &str, created_revision: u64) -> ApiRequest {
-    let filter = json!({ "collection": collection, "created_revision": created_revision });
+fn build_filter(collection: &str, created_revision: u64) -> Value {
+    json!({ "collection": collection, "created_revision": created_revision })
+}
+
+fn entries(filter: &Value) -> ApiRequest {
     ApiRequest::get(format!("/api/{}", segment(MOVES))).query("filter", filter.to_string())
+}
+
+async fn read_entries(
+    client: &ClusterClient,
+    filter: &Value,
+    mut visit: impl FnMut(LedgerEntry),
+) -> anyhow::Result<()> {
+    let mut cursor: Option<String> = None;
+    loop {
+        let call = entries(filter).query("limit", PAGE).maybe_query("cursor", cursor.as_deref());
+        let page: EntryPage = match client.send(&call).await {
+            Ok(answer) => answer.json()?,
+            // The ledger does not exist before the first run.
+            Err(error) if error.problem().is_some_and(|it| it.status == 404) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        };
+        page.items.into_iter().for_each(&mut visit);
+        cursor = page.next_cursor;
+        if cursor.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 impl MoveLedger {
@@ -256,6 +303,18 @@ impl MoveLedger {
     pub(super) fn note_same(&mut self, id: &str, revision: u64) {
         self.new.same.push_str(&digits(version_digest(id, revision)));
         self.new_digests += 1;
+    }
+
+    /// Records that the documents with the ID `digests` were removed, and flushes.
+    pub(super) async fn save_removal(
+        &mut self,
+        client: &ClusterClient,
+        digests: &[u64],
+    ) -> anyhow::Result<()> {
+        self.save(client).await?;
+        self.new.has_removed = true;
+        self.new.documents = digests.iter().copied().map(digits).collect();
+        self.write(client).await
     }
 
     /// Records which definitions are complete, and flushes.

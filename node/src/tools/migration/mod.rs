@@ -14,6 +14,7 @@ mod cluster;
 mod compare;
 mod config;
 mod definitions;
+mod deletions;
 mod documents;
 mod early_keys;
 mod files;
@@ -72,7 +73,13 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     let (named, beside) = (command.functions.as_deref(), source.folders());
     let working = std::env::current_dir().ok().filter(|_| is_postgres);
     let searched: Vec<_> = beside.iter().cloned().chain(working).collect();
-    let mut config = config::find_config(named, &searched, output)?;
+    let found = if is_postgres { read_stage(&command).await } else { Ok(DeploymentStage::Later) };
+    let mut config = match config::find_config(named, &searched, output)? {
+        Some(config) if found.is_ok() => {
+            Some(config.select_remote(&command.remote, &command.connect.client()?, output).await?)
+        }
+        config => config,
+    };
     let functions = if command.is_whole() || named.is_some() {
         functions::find_functions(named, &beside, config.as_ref())?
     } else {
@@ -82,7 +89,6 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     let function_names: Vec<&str> = enabled.map(|function| function.name.as_str()).collect();
     let hooks = config.as_ref().filter(|_| command.is_whole());
     let hooks = hooks.map(|it| auth_hooks::list_hooks(it, &function_names)).unwrap_or_default();
-    let found = if is_postgres { read_stage(&command).await } else { Ok(DeploymentStage::Later) };
     // A report without a cluster assumes an empty one.
     let stage = found.as_ref().map_or(DeploymentStage::First, |stage| *stage);
     if config.is_none() && stage == DeploymentStage::First {
@@ -166,7 +172,8 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     if let Some(error) = &unreachable {
         output.hint(format!("\nCould not check the cluster for existing data: {error:#}"));
     }
-    let guarded = check_account_guards(&command, plan, sql.as_ref());
+    let guarded = check_account_guards(&command, plan, sql.as_ref())
+        .and_then(|()| config.iter().try_for_each(SupabaseConfig::check_enforceable));
     let blocks = conflicts.iter().any(|conflict| conflict.blocks);
     let may_ask = !command.report && !blocks && !output.is_json() && unreachable.is_none();
     let goes_on = command.yes || (may_ask && output.confirm("\nMigrate the project?")?);
@@ -200,6 +207,7 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         waiting: Vec::new(),
         waiting_bytes: 0,
         taken: TakenIds::default(),
+        absent: Vec::new(),
     };
     let mut project = ProjectMove {
         command: &command,

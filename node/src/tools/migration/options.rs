@@ -3,10 +3,20 @@
 use std::path::PathBuf;
 
 use aerodb_migration::ProjectPlan;
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::shared::client::ConnectArgs;
 use crate::shared::exit::UserError;
+use crate::tools::supabase_config::RemoteArgs;
+
+/// What to do with the records that an earlier run has migrated, and that the source no longer has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum DeletedRecords {
+    /// Delete them in the cluster too
+    Remove,
+    /// Keep them, because they came from another source or this one is partial
+    Keep,
+}
 
 /// Arguments of `aerodb move`.
 #[derive(Debug, Args)]
@@ -42,6 +52,13 @@ pub(crate) struct MoveCommand {
     /// Proceed although these triggers, which restrict account changes, cannot be migrated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(super) allow_lost_trigger: Vec<String>,
+    /// Proceed although MFA or other sign-in restrictions of the source cannot be migrated
+    #[arg(long)]
+    pub(super) allow_weaker_sign_in: bool,
+    /// What to do with migrated rows, users and files that the source no longer has [default: list
+    /// them and fail]
+    #[arg(long, value_name = "ACTION")]
+    pub(super) deleted: Option<DeletedRecords>,
     /// Expose these PostgreSQL schemas in addition to `public`, with their grants and policies. By
     /// default, users can access only the schemas that config.toml lists
     #[arg(long, value_name = "SCHEMA", value_delimiter = ',')]
@@ -67,6 +84,8 @@ pub(crate) struct MoveCommand {
     /// deleted data. Documents created in the cluster are kept
     #[arg(long)]
     pub(super) replace: bool,
+    #[command(flatten)]
+    pub(super) remote: RemoteArgs,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
 }

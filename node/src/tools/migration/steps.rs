@@ -54,7 +54,11 @@ impl ProjectMove<'_> {
         let is_there = |planned: &&CollectionPlan| !missing.contains(&planned.name);
         let collections: Vec<&CollectionPlan> = plan.collections.iter().filter(is_there).collect();
         if self.command.is_whole() {
-            self.transfer.move_users(plan.users).await?;
+            let absent = self.transfer.move_users(plan.users).await?;
+            // A source without a table of users says nothing about those of the cluster.
+            if plan.users.is_some_and(|count| count > 0 || self.is_postgres) {
+                self.transfer.absent.push(absent);
+            }
         }
         let settled = self.move_documents(&collections).await?;
         let is_new = |one: &&&CollectionPlan| !settled[&one.name].all;
@@ -65,6 +69,7 @@ impl ProjectMove<'_> {
         if !plan.buckets.is_empty() {
             self.transfer.move_files(&plan.buckets, &times, storage).await?;
         }
+        self.transfer.settle_deletions(self.command.deleted).await?;
         let deploying = deploy_client(&self.command.connect)?;
         let (replaces, output) = (self.command.replace, self.transfer.output);
         let result = &mut self.transfer.result;
@@ -119,6 +124,11 @@ impl ProjectMove<'_> {
         let Some(sql) = &mut self.sql else { return Ok(()) };
         let is_pending = sql.state == SqlState::Pending;
         let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+        if sql.is_outdated() {
+            let why = "they differ from the cluster's, which are kept, so a new policy or REVOKE \
+                       would not apply; make the same change in the cluster, or use a new one";
+            result.refuse("the source's SQL definitions", why);
+        }
         if is_pending {
             sql.install(&clients[0], missing).await?;
             if let SqlState::Refused(reason) = &sql.state {

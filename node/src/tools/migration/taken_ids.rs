@@ -64,6 +64,27 @@ impl SourceReference {
     }
 }
 
+/// Calls `visit` with the ID and revision of each document of a collection.
+pub(super) async fn scan_ids(
+    client: &ClusterClient,
+    collection: &str,
+    mut visit: impl FnMut(String, u64),
+) -> anyhow::Result<()> {
+    let mut cursor: Option<String> = None;
+    loop {
+        let call = ApiRequest::get(format!("/api/{}", segment(collection)))
+            .query("select", "id")
+            .query("limit", PAGE)
+            .maybe_query("cursor", cursor.as_deref());
+        let page: IdPage = client.send(&call).await?.json()?;
+        page.items.into_iter().for_each(|item| visit(item.id, item.revision));
+        cursor = page.next_cursor;
+        if cursor.is_none() {
+            return Ok(());
+        }
+    }
+}
+
 impl TakenIds {
     /// Marks the IDs of the documents that were created in the cluster as taken.
     pub(super) async fn find(
@@ -85,21 +106,13 @@ impl TakenIds {
         }
         let created_revision = description["created_revision"].as_u64().unwrap_or_default();
         let earlier = EarlierMoves::read(client, collection, created_revision).await?;
-        let (mut found, mut cursor) = (HashSet::new(), None::<String>);
-        loop {
-            let call = ApiRequest::get(format!("/api/{path}"))
-                .query("select", "id")
-                .query("limit", PAGE)
-                .maybe_query("cursor", cursor.as_deref());
-            let page: IdPage = client.send(&call).await?.json()?;
-            let made_here =
-                page.items.iter().filter(|one| !earlier.have_brought(&one.id, one.revision));
-            found.extend(made_here.map(|one| digest(&one.id)));
-            cursor = page.next_cursor;
-            if cursor.is_none() || found.len() >= IDS_MAX {
-                break;
+        let mut found = HashSet::new();
+        scan_ids(client, collection, |id, revision| {
+            if found.len() < IDS_MAX && !earlier.have_brought(&id, revision) {
+                found.insert(digest(&id));
             }
-        }
+        })
+        .await?;
         self.0.borrow_mut().insert(collection.to_owned(), found);
         Ok(())
     }

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
+use super::deletions::{AbsentRecords, RecordKind};
 use super::documents::{
     BatchOutcome, DocumentSender, MovedDocument, ReadDocuments, read_documents,
 };
@@ -39,7 +40,7 @@ const RETRIED_DOCUMENTS_MAX: usize = 1_000;
 /// Maximum IDs collected as examples of documents modified in the cluster.
 const NAMED_MAX: usize = 10;
 /// The name under which the ledger records users.
-const USERS: &str = "_users";
+pub(super) const USERS: &str = "_users";
 
 /// The connections and progress of one run.
 pub(super) struct ProjectTransfer {
@@ -55,6 +56,8 @@ pub(super) struct ProjectTransfer {
     pub(super) waiting_bytes: usize,
     /// IDs that identify different documents in the cluster and the source.
     pub(super) taken: TakenIds,
+    /// What earlier runs have migrated and this one has not found, in the order of copying.
+    pub(super) absent: Vec<AbsentRecords>,
 }
 
 /// One collection's deferred documents, and the state needed to retry them.
@@ -114,6 +117,7 @@ impl ProjectTransfer {
             .unwrap_or_default();
         let references = SourceReference::all_of(planned);
         let greatest = Cell::new(0_u64);
+        let has_unreadable = Cell::new(false);
         let sender = DocumentSender {
             collection: &name,
             defaults: &defaults,
@@ -134,8 +138,12 @@ impl ProjectTransfer {
         let moved = {
             let send = |(number, read): (usize, ReadDocuments)| {
                 let (client, sender) = (&self.clients[number % self.clients.len()], &sender);
-                if let ReadDocuments::Batch(batch) = &read {
-                    greatest.set(greatest.get().max(new_numbers::greatest(batch)));
+                match &read {
+                    ReadDocuments::Batch(batch) => {
+                        greatest.set(greatest.get().max(new_numbers::greatest(batch)));
+                        batch.iter().for_each(|document| earlier.note_in_source(&document.id));
+                    }
+                    ReadDocuments::Refused(_) => has_unreadable.set(true),
                 }
                 async move {
                     match read {
@@ -173,6 +181,11 @@ impl ProjectTransfer {
         moved?;
         saved?;
         reading.await?.map_err(unreadable)?;
+        self.absent.push(AbsentRecords {
+            kind: RecordKind::Documents { collection: name.clone(), created_revision },
+            digests: earlier.list_absent(),
+            has_unreadable: has_unreadable.get(),
+        });
         let settled = earlier.settled;
         self.waiting_bytes = totals.waiting_bytes;
         if !totals.waiting.is_empty() {
@@ -266,14 +279,15 @@ impl ProjectTransfer {
         group.ledger.save(&self.clients[0]).await
     }
 
-    /// Copies the users.
-    pub(super) async fn move_users(&mut self, users: Option<u64>) -> anyhow::Result<()> {
+    /// Copies the users, and returns those that only earlier runs have found.
+    pub(super) async fn move_users(&mut self, users: Option<u64>) -> anyhow::Result<AbsentRecords> {
         let earlier = EarlierMoves::read(self.client(), USERS, 0).await?;
         let mut ledger = MoveLedger::new(USERS, 0);
         let (batches, mut read) = mpsc::channel(READ_AHEAD_MAX);
         let reading = self.reader.run(move |project| read_users(project, &batches));
         let bar = progress(self.output, "users", users);
         let mut totals = StreamTotals::default();
+        let mut has_unreadable = false;
         let moved = loop {
             let batch = tokio::select! {
                 batch = read.recv() => batch,
@@ -281,8 +295,12 @@ impl ProjectTransfer {
             };
             let sent = match batch {
                 None => break Ok(()),
-                Some(Err(refused)) => Ok((refusal(refused), Vec::new())),
+                Some(Err(refused)) => {
+                    has_unreadable = true;
+                    Ok((refusal(refused), Vec::new()))
+                }
                 Some(Ok(batch)) => {
+                    batch.iter().for_each(|user| earlier.note_in_source(&user.id));
                     send_users(&self.clients[0], &batch, &earlier, self.replaces).await
                 }
             };
@@ -309,7 +327,11 @@ impl ProjectTransfer {
         moved?;
         saved?;
         reading.await?.map_err(unreadable)?;
-        Ok(())
+        Ok(AbsentRecords {
+            kind: RecordKind::Users,
+            digests: earlier.list_absent(),
+            has_unreadable,
+        })
     }
 }
 

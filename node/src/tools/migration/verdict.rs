@@ -19,7 +19,10 @@ fn needs_work(note: &PlanNote) -> bool {
         NoteCause::Informational | NoteCause::RowSecurityOff | NoteCause::DerivedIds => true,
         // The source denies the same operations. Other denials are `Missing`.
         NoteCause::AccessDenied => note.kind == NoteKind::Differs,
-        NoteCause::GeometryAsText | NoteCause::UnusedIndex | NoteCause::Other => false,
+        NoteCause::GeometryAsText
+        | NoteCause::UnusedIndex
+        | NoteCause::WeakerSignIn
+        | NoteCause::Other => false,
     };
     // An index that is not unique cannot change a result.
     let is_plain_index = matches!(note.subject, NoteSubject::Index(_));

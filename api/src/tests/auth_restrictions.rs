@@ -32,7 +32,7 @@ async fn required_confirmation_fails_closed_without_an_smtp_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn email_change_is_verified_despite_autoconfirm() {
-    let settings = json!({ "autoconfirm": true, "verify_email_change": true });
+    let settings = json!({ "autoconfirm": true });
     let api = TestApi::with_mails(settings).await;
     let session = api.done("POST", "/auth/v1/signup", None, &build_login(ADA)).await;
     let (token, change) = (Some(token_of(&session)), json!({ "email": "new@x.example" }));

@@ -59,8 +59,7 @@ pub(crate) struct AuthSettings {
     /// fail while emails cannot be sent.
     #[serde(skip_serializing_if = "is_false")]
     pub(crate) require_email_confirmation: bool,
-    /// Whether permanent users must confirm a new email address even if sign-ups are confirmed
-    /// automatically.
+    /// Ignored: permanent users must always confirm a new email address.
     #[serde(skip_serializing_if = "is_false")]
     pub(crate) verify_email_change: bool,
     /// Disables sign-up and sign-in by email address. Admins can still sign in with a password.

@@ -4662,8 +4662,7 @@ export interface components {
                 [key: string]: components["schemas"]["TrustedIssuer"];
             };
             /**
-             * @description Whether permanent users must confirm a new email address even if sign-ups are confirmed
-             *     automatically.
+             * @description Ignored: permanent users must always confirm a new email address.
              * @default false
              */
             verify_email_change: boolean;

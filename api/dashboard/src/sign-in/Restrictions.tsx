@@ -13,11 +13,6 @@ const SWITCHES = [
     description: 'Email sign-ups fail while emails cannot be sent.',
   },
   {
-    name: 'verify_email_change',
-    label: 'Always verify email changes',
-    description: 'Applies even if sign-ups are confirmed automatically.',
-  },
-  {
     name: 'disable_email_sign_in',
     label: 'Disable email sign-up and sign-in',
     description: 'Admins can still sign in to the dashboard.',

@@ -14,7 +14,6 @@ const base: GeneralSettings = {
   secure_email_change: true,
   operators_need_factor: false,
   require_email_confirmation: false,
-  verify_email_change: false,
   disable_email_sign_in: false,
   disable_manual_linking: false,
   disable_mfa_enrollment: false,

@@ -44,7 +44,6 @@ const GENERAL = [
   'secure_email_change',
   'operators_need_factor',
   'require_email_confirmation',
-  'verify_email_change',
   'disable_email_sign_in',
   'disable_manual_linking',
   'disable_mfa_enrollment',

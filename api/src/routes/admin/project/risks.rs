@@ -272,7 +272,6 @@ impl ChangeRisks {
             ("anonymous_users", true, "anyone can sign in anonymously"),
             ("autoconfirm", true, "email addresses are no longer verified"),
             ("require_email_confirmation", false, "email confirmation is no longer required"),
-            ("verify_email_change", false, "email changes are no longer always verified"),
             ("disable_email_sign_in", false, "users can sign in by email address"),
             ("disable_manual_linking", false, "users can link and unlink identities"),
             ("disable_mfa_enrollment", false, "users can enroll an MFA factor"),

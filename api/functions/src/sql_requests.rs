@@ -1,6 +1,5 @@
 //! HTTP requests that SQL has queued with `net.http_post` or a database webhook. They are sent
-//! after their transaction has committed. Under PostgreSQL's rules, a receiver gets each at most
-//! once, as with pg_net. Otherwise it gets each at least once.
+//! after their transaction has committed. A receiver gets each at most once, as with pg_net.
 //!
 //! URLs, headers and bodies often contain secrets, and receivers repeat them. Errors therefore name
 //! only the host and the status.
@@ -114,8 +113,7 @@ fn percent_encode(text: &str) -> String {
 /// Sends the request of a job.
 pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
-        let is_sent_once = state.catalog().behavior().sends_requests_once;
-        if is_sent_once && job.was_interrupted() {
+        if job.was_interrupted() {
             let error = "the attempt was interrupted, and the request may have been sent";
             return JobOutcome::Hopeless(error.to_owned());
         }
@@ -123,7 +121,6 @@ pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOut
             Ok::<_, Problem>(Delivery {
                 serving: FunctionHost::of(&state).serving()?,
                 own_url: OwnUrl::read(&*state.local()?)?,
-                is_sent_once,
                 is_sealed: job.sealed_data.is_some(),
             })
         };
@@ -135,12 +132,11 @@ pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOut
     .boxed()
 }
 
-/// How a request is sent.
+/// How a request is sent. As with pg_net, it follows redirects, and is not retried if the receiver
+/// may have got it.
 struct Delivery {
     serving: HostServices,
     own_url: OwnUrl,
-    /// As with pg_net, it follows redirects, and is not retried if the receiver may have got it.
-    is_sent_once: bool,
     /// It can contain Vault secrets.
     is_sealed: bool,
 }
@@ -165,8 +161,8 @@ impl Delivery {
                 drop(timeout_at(deadline, body.try_for_each(|_| ready(Ok(())))).await);
             }
             match next {
-                Some(next) if self.is_sent_once => request = next,
-                _ => return Some(judge_status(status, |error| self.fail_after_sending(error))),
+                Some(next) => request = next,
+                None => return Some(judge_status(status)),
             }
         }
         Some(JobOutcome::Hopeless(format!("there were more than {REDIRECTS_MAX} redirects")))
@@ -185,14 +181,10 @@ impl Delivery {
         let message = error.to_string();
         match error {
             OutgoingError::Url | OutgoingError::Private(_) => JobOutcome::Hopeless(message),
-            OutgoingError::Http(_) => self.fail_after_sending(message),
-            _ if redirects > 0 => self.fail_after_sending(message),
+            OutgoingError::Http(_) => JobOutcome::Hopeless(message),
+            _ if redirects > 0 => JobOutcome::Hopeless(message),
             _ => JobOutcome::Failed(message),
         }
-    }
-
-    fn fail_after_sending(&self, error: String) -> JobOutcome {
-        if self.is_sent_once { JobOutcome::Hopeless(error) } else { JobOutcome::Failed(error) }
     }
 }
 
@@ -207,7 +199,7 @@ async fn send_with(delivery: Delivery, id: &str, data: Value) -> JobOutcome {
     let timeout_ms = queued.timeout_ms;
     let deadline = Instant::now() + Duration::from_millis(timeout_ms);
     delivery.follow(request, deadline).await.unwrap_or_else(|| {
-        delivery.fail_after_sending(format!("the receiver did not respond within {timeout_ms} ms"))
+        JobOutcome::Hopeless(format!("the receiver did not respond within {timeout_ms} ms"))
     })
 }
 
@@ -221,12 +213,11 @@ fn hide_host(error: OutgoingError) -> OutgoingError {
     }
 }
 
-fn judge_status(status: StatusCode, fail_temporarily: impl Fn(String) -> JobOutcome) -> JobOutcome {
+fn judge_status(status: StatusCode) -> JobOutcome {
     let error = format!("the receiver returned {status}");
     match status.as_u16() {
         200..300 => JobOutcome::Done,
         300..400 => JobOutcome::Hopeless(format!("{error}; the redirect was not followed")),
-        408 | 425 | 429 | 500.. => fail_temporarily(error),
         _ => JobOutcome::Hopeless(error),
     }
 }
@@ -344,7 +335,7 @@ mod tests {
             threads: tokio::runtime::Handle::current(),
             outgoing,
         };
-        Delivery { serving, own_url: OwnUrl::default(), is_sent_once: false, is_sealed: false }
+        Delivery { serving, own_url: OwnUrl::default(), is_sealed: false }
     }
 
     fn queue(url: &str) -> Value {
@@ -375,8 +366,7 @@ mod tests {
         assert!(matches!(&refused, JobOutcome::Hopeless(why) if why.contains("private_networks")));
         assert!(listener.accept().now_or_never().is_none());
 
-        let head =
-            format!("HTTP/1.1 307 Moved\r\nlocation: {url}\r\ncontent-length: 6\r\n\r\nsesame");
+        let head = "HTTP/1.1 307 Moved\r\ncontent-length: 6\r\n\r\nsesame";
         let receiver = tokio::spawn(async move {
             let (mut connection, _) = listener.accept().await.unwrap();
             let _ = connection.read(&mut [0; 1_000]).await;

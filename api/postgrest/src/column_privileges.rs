@@ -34,7 +34,7 @@ pub(super) fn is_limited_service_write(
     collection: &str,
     action: AccessOperation,
 ) -> bool {
-    if !caller.is_service() || !catalog.behavior().enforces_service_grants {
+    if !caller.is_service() {
         return false;
     }
     let has_columns = |operation| has_service_columns(catalog, collection, operation);
@@ -119,8 +119,7 @@ fn check_selected(
 
 impl Embedder<'_> {
     fn needs_privileges(&self) -> bool {
-        self.caller.is_bound_by_policies()
-            || (self.caller.is_service() && self.state.catalog().behavior().enforces_service_grants)
+        self.caller.is_bound_by_policies() || self.caller.is_service()
     }
 
     /// Checks everything that `items` select from `collection` and from embedded resources.

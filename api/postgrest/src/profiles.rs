@@ -240,11 +240,10 @@ pub(super) fn attach_request(
     collection: &str,
 ) -> Caller {
     let time_zone = find_time_zone(&parts.headers);
-    if !catalog.behavior().exposes_request && !catalog.sql().reads_request() && time_zone.is_none()
-    {
+    if catalog.sql_definitions().is_none() && time_zone.is_none() {
         return caller;
     }
     let path = format!("/{}", split_name(catalog, collection).1);
-    let settings = describe_request(catalog, &caller, parts, &path, time_zone);
+    let settings = describe_request(&caller, parts, &path, time_zone);
     caller.with_request_settings(settings.into_iter().collect())
 }

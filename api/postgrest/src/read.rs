@@ -22,7 +22,7 @@ use super::request::{
 };
 use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, check_columns};
-use super::settings::{cap_rows, check_aggregates};
+use super::settings::{AggregateSource, cap_rows, check_aggregates};
 use super::sql_queries::{QueryRoute, choose_route};
 use super::stored_queries::StoredQuery;
 use aerodb_api_core::access::DocumentReader;
@@ -101,7 +101,8 @@ async fn answer(
     let parse_query = || -> Result<UrlQuery, RestFailure> {
         let mut asked = UrlQuery::parse(&parts)?;
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut asked.items)?;
-        check_aggregates(&state.catalog(), &asked.items)?;
+        let catalog = state.catalog();
+        check_aggregates(&catalog, &asked.items, || AggregateSource::of_relation(&catalog, &name))?;
         Ok(asked)
     };
     let asked = parse_query()?;

@@ -104,10 +104,6 @@ impl SqlAdoption {
         empty.is_below_level_9 = catalog.is_below_level_9;
         empty.is_below_level_10 = catalog.is_below_level_10;
         empty.is_below_level_11 = catalog.is_below_level_11;
-        if catalog.definitions.postgres_rules {
-            // The setting changes how policies are translated.
-            empty.definitions.source = aerodb_ddl::POSTGRES_RULES_ON.to_owned();
-        }
         let plan = self.plan_creation(empty)?;
         let translated = read_translations(catalog).map_err(|error| convert_error(&error))?;
         if translated.get("_objects").is_some_and(|it| it.policies != plan.file_policies_after) {

@@ -64,7 +64,7 @@ fn attach_sql_settings(state: &ApiState, request: Request) -> Request {
         && let Some(caller) = parts.extensions.remove::<Caller>()
     {
         let path = parts.uri.path().strip_prefix(PREFIX).unwrap_or_default();
-        let mut settings = describe_request(&catalog, &caller, &parts, path, None);
+        let mut settings = describe_request(&caller, &parts, path, None);
         let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
         if let Some(name) = name_operation(parts.method.as_str(), route) {
             settings.push((STORAGE_OPERATION_SETTING.to_owned(), format!("storage.{name}")));

@@ -4,7 +4,7 @@
 //!
 //! Usage: `definitions add_column|create_policy TABLES`
 
-use aerodb_ddl::{POSTGRES_RULES_ON, StoredCatalog, apply_plan, classify_script, plan_statements};
+use aerodb_ddl::{StoredCatalog, apply_plan, classify_script, plan_statements};
 
 /// The number of statements that warm up the planner's cache. As many are then measured.
 const STATEMENTS: usize = 10;
@@ -49,7 +49,7 @@ fn main() {
     let tables: usize = arguments.next().map_or(10, |it| it.parse().expect("a number of tables"));
     let schema: String = (0..tables).map(render_table).collect();
     let mut stored = StoredCatalog::default();
-    apply(&mut stored, &format!("{POSTGRES_RULES_ON}; {schema}"));
+    apply(&mut stored, &schema);
 
     let mut run = |name: &str| {
         for step in 0..STATEMENTS {

@@ -44,8 +44,8 @@ pub use catalog::temporary_functions::TemporaryFunctions;
 pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
     EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, ScanFunction,
-    SqlBehavior, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition,
-    TableField, TablePartition, TriggerMode, TriggerState, ViewDefinition,
+    SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition, TableField,
+    TablePartition, TriggerMode, TriggerState, ViewDefinition,
 };
 pub use plan::host::{
     AccessCounts, AccessedObject, AdvisoryKey, BlockQuery, CascadeAction, CatalogHost,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, ColumnChange, SqlDefinitions, StateMeta};
-use aerodb_sql::{RowOperation, SqlBehavior};
+use aerodb_sql::RowOperation;
 use prost::Message;
 
 use crate::catalog::credential::{SESSIONS, USERS};
@@ -172,13 +172,6 @@ impl Catalog {
         self.get(SQL_COLLECTION)?.sql_definitions.as_deref()
     }
 
-    /// The behaviors that `aerodb.postgres_rules` selects.
-    pub fn behavior(&self) -> &'static SqlBehavior {
-        SqlBehavior::of(
-            self.sql_definitions().is_some_and(|definitions| definitions.postgres_rules),
-        )
-    }
-
     /// Whether this kind of write must go through the SQL interpreter, because of typed columns,
     /// checks, foreign keys or triggers. Also returns true if a trigger does not compile, so that
     /// the write is refused.
@@ -212,11 +205,7 @@ impl Catalog {
         let fires_on = |operation| self.sql().has_triggers(collection.id, operation);
         // Inserting a user can also fire update triggers, because confirming the new user counts as
         // an update.
-        let may_confirm = || {
-            operation == RowOperation::Insert
-                && collection.name == USERS.name
-                && self.behavior().confirms_users_by_update
-        };
+        let may_confirm = || operation == RowOperation::Insert && collection.name == USERS.name;
         // `auth.identities` and `auth.mfa_factors` are stored in the user's document, so any write
         // to it can fire their triggers.
         let has_identity_or_factor_triggers = || {

@@ -89,7 +89,7 @@ fn check_email_verified(
     let claimed = profile.data.get("email").and_then(Value::as_str);
     let is_unverified = profile.email.is_none() && claimed.is_some_and(|email| !email.is_empty());
     let is_required = settings.providers.get(name).is_some_and(|provider| {
-        provider.require_verified_email.unwrap_or_else(|| view.behavior().requires_verified_email)
+        provider.require_verified_email.unwrap_or(true)
             && provider.reports_verification(name, &profile.data)
     });
     if is_unverified && is_required && settings.confirms(view)? {

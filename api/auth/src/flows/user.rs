@@ -122,9 +122,7 @@ impl AuthService {
                 let email = usable.ok_or_else(|| invalid_email(email))?;
                 let is_new = account.email.as_ref() != Some(&email);
                 // An anonymous user's first address is confirmed like a sign-up.
-                let must_verify = (settings.verify_email_change
-                    || view.behavior().requires_verified_email)
-                    && !account.is_anonymous;
+                let must_verify = !account.is_anonymous;
                 mails = is_new && (must_verify || settings.confirms(&view)?);
                 moves = is_new && account.new_email.as_ref() != Some(&email);
                 match mails {

@@ -32,7 +32,7 @@ pub(crate) struct OidcProvider {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     trust_email: bool,
     /// Whether an unverified email address is refused while confirmations are on. Defaults to
-    /// `aerodb.postgres_rules`.
+    /// true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) require_verified_email: Option<bool>,
     /// For `apple`: the team ID. With `key_id`, it makes `client_secret` the `.p8` private key.

@@ -225,8 +225,7 @@ impl DatabaseSession {
         let mut value = self.read_setting(name);
         // This setting belongs to the database instead of the session.
         if name == "aerodb.postgres_rules" {
-            let is_on = self.view()?.sql_definitions().postgres_rules;
-            value = Some(if is_on { "on" } else { "off" }.to_owned());
+            value = Some("on".to_owned());
         }
         if name == aerodb_sql::EXPOSE_CONNECTION_OBJECTS {
             let grants = self.view()?.choose_initial_grants(self.caller.login());

@@ -24,7 +24,7 @@ use self::results::{CallSite, ResultQuery};
 use crate::error::{RestError, RestFailure};
 use crate::profiles::{check_exposed, get_schema, resolve_embedded};
 use crate::request::{RequestPreferences, UrlQuery, find_time_zone, freshness};
-use crate::settings::check_aggregates;
+use crate::settings::{AggregateSource, check_aggregates};
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::request::as_of;
 use aerodb_api_core::request::authenticate::authorize_request;
@@ -104,7 +104,7 @@ impl SqlCall<'_> {
         let time_zone =
             find_time_zone(&parts.headers).filter(|_| planned.site != CallSite::OldLeader);
         let path = format!("/rpc/{name}");
-        let settings = describe_request(&state.catalog(), caller, parts, &path, time_zone);
+        let settings = describe_request(caller, parts, &path, time_zone);
         let call = proto::RunSql {
             call: Some(proto::SqlCall { schema, name, arguments: planned.arguments }),
             settings: settings.into_iter().collect(),
@@ -149,7 +149,7 @@ impl SqlCall<'_> {
         check_exposed(catalog, selected)?;
         let mut asked = UrlQuery::of_request(given.row_parameters.clone(), headers)?;
         resolve_embedded(catalog, selected, &mut asked.items)?;
-        check_aggregates(catalog, &asked.items)?;
+        check_aggregates(catalog, &asked.items, || AggregateSource::Sql)?;
         let preferences = RequestPreferences::of(headers);
         let (function, arguments) =
             given.choose_overload(schema.catalog(), selected, self.name).map_err(|error| {

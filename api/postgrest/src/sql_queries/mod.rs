@@ -84,7 +84,7 @@ impl RowReader<'_> {
         check_readable(state, caller, &tables).await?;
         let path = format!("/{}", split_name(&state.catalog(), name).1);
         let time_zone = find_time_zone(&parts.headers);
-        let settings = describe_request(&state.catalog(), caller, parts, &path, time_zone);
+        let settings = describe_request(caller, parts, &path, time_zone);
         let settings = settings.into_iter().collect();
         let sql = proto::RunSql {
             statements,

@@ -22,7 +22,7 @@ use crate::profiles::{build_idempotency_key, get_schema, resolve_embedded, split
 use crate::read::content_range;
 use crate::request::{ConflictResolution, RequestPreferences, RowFormat, UrlQuery, find_time_zone};
 use crate::row_formats::respond_with_rows;
-use crate::settings::check_aggregates;
+use crate::settings::{AggregateSource, check_aggregates};
 use crate::sql_calls::describe_request;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{QueryParameters, SelectItem, quote_name, split_order};
@@ -286,7 +286,7 @@ pub(crate) async fn write_view(
     let (mut asked, preferences) =
         (UrlQuery::parse(&parts)?, RequestPreferences::of(&parts.headers));
     resolve_embedded(&state.catalog(), get_schema(&parts), &mut asked.items)?;
-    check_aggregates(&state.catalog(), &asked.items)?;
+    check_aggregates(&state.catalog(), &asked.items, || AggregateSource::Sql)?;
     let body = read_body(state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let mut write = ViewWrite { action, asked, preferences, given: GivenRows::default() };
     if action != AccessOperation::Delete {
@@ -309,7 +309,7 @@ pub(crate) async fn write_view(
     check_readable(state, caller, &tables).await?;
     let path = format!("/{}", split_name(&state.catalog(), name).1);
     let time_zone = find_time_zone(&parts.headers);
-    let mut settings = describe_request(&state.catalog(), caller, &parts, &path, time_zone);
+    let mut settings = describe_request(caller, &parts, &path, time_zone);
     settings.push((WRITTEN_ROWS_SETTING.to_owned(), std::mem::take(&mut write.given.json)));
     let sql = proto::RunSql {
         statements: vec![statement],

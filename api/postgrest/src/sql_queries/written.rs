@@ -51,7 +51,7 @@ impl WrittenRowsQuery {
         builder.parameters = QueryParameters::starting_at(1);
         let (statement, tables) = builder.build_for_written(collection)?;
         let path = format!("/{}", split_name(catalog, collection).1);
-        let settings = describe_request(catalog, caller, parts, &path, asked.time_zone.as_deref());
+        let settings = describe_request(caller, parts, &path, asked.time_zone.as_deref());
         Ok(Some(Self { statement, parameters: builder.parameters.into_values(), settings, tables }))
     }
 

@@ -27,7 +27,7 @@ use crate::error::{RestError, RestFailure};
 use crate::function_rows::{FunctionRowQuery, OF_ROWS, turn};
 use crate::read::{FoundRows, RowReader};
 use crate::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery};
-use crate::settings::{cap_rows, check_aggregates};
+use crate::settings::{AggregateSource, cap_rows, check_aggregates};
 use aerodb_api_core::access::SystemDocuments;
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::postgrest_query::{
@@ -168,7 +168,7 @@ pub(super) async fn call(
         return Err(not_callable(name, &arguments, &known).into());
     }
     let asked = UrlQuery::of_request(pairs, &parts.headers)?;
-    check_aggregates(&state.catalog(), &asked.items)?;
+    check_aggregates(&state.catalog(), &asked.items, || AggregateSource::Documents)?;
     let reader = RowReader::of(state, &caller, &parts.headers)?;
     reader.answer_stored(name, stored, arguments, asked).await
 }

@@ -94,12 +94,6 @@ impl<'a> RowWrite<'a> {
         {
             return Ok(None);
         }
-        // Without PostgreSQL's rules, the statement would evaluate the failing read policies.
-        if matches!(self.scope, WriteScope::Unread(_))
-            && !self.state.catalog().behavior().allows_blind_writes
-        {
-            return Ok(None);
-        }
         let members = self.body.as_object().unwrap_or_default();
         let columns: Vec<&str> = match &self.query.columns {
             Some(named) => named.iter().map(String::as_str).collect(),

@@ -20,7 +20,7 @@ use crate::query_checks::check_filters;
 use crate::read::with_table;
 use crate::request::{RequestPreferences, UrlQuery};
 use crate::rows::check_columns;
-use crate::settings::check_aggregates;
+use crate::settings::{AggregateSource, check_aggregates};
 use crate::sql_queries::WrittenRowsQuery;
 use crate::stored_queries::StoredQuery;
 use aerodb_api_core::access::{WriteScope, authorize_table_write};
@@ -81,7 +81,8 @@ impl<'a> RowWrite<'a> {
         state.acquire_write()?;
         let mut query = UrlQuery::parse(&parts)?;
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut query.items)?;
-        check_aggregates(&state.catalog(), &query.items)?;
+        let find_source = || AggregateSource::of_relation(&state.catalog(), collection);
+        check_aggregates(&state.catalog(), &query.items, find_source)?;
         let mut body =
             body::read_body(state, &parts.headers, body, state.limits().command_bytes_max).await?;
         let key = build_idempotency_key(&parts, &body.bytes)?;

@@ -60,9 +60,7 @@ impl RowWrite<'_> {
         written: WrittenRows,
     ) -> Result<(Response, usize), RestFailure> {
         let WrittenRows { mut revision, mut rows, mut is_forgotten, .. } = written;
-        if self.caller.is_bound_by_policies()
-            && self.state.catalog().behavior().restricts_changes_and_history
-        {
+        if self.caller.is_bound_by_policies() {
             // A repeated request must not embed rows as they were at the first one.
             revision = revision.max(self.caller.arrival_revision());
         }

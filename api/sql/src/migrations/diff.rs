@@ -2,8 +2,8 @@
 //! declarative schema files. Files are only planned, on an empty catalog.
 
 use aerodb_ddl::{
-    DefinitionPlan, MigrationInputs, POSTGRES_RULES_ON, SchemaDiff, StoredCatalog,
-    StoredCollection, describe_remainder, diff_catalogs, plan_migration,
+    DefinitionPlan, MigrationInputs, SchemaDiff, StoredCatalog, StoredCollection,
+    describe_remainder, diff_catalogs, plan_migration,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::SqlResult;
@@ -49,10 +49,8 @@ pub(super) fn diff_schemas(
     view: &StateView,
     files: &[SqlMigrationFile],
     schemas: &[SqlMigrationFile],
-    postgres_rules: bool,
 ) -> Result<SqlMigrationStatus, Problem> {
-    let mut current = read_catalog(view);
-    current.definitions.postgres_rules |= postgres_rules;
+    let current = read_catalog(view);
     let wanted = ReplayedFiles::plan(&current, schemas)?;
     ReplayedFiles::plan(&current, files)?.diff(&wanted.catalog)
 }
@@ -70,9 +68,6 @@ impl ReplayedFiles {
         catalog.collections.iter_mut().for_each(|collection| collection.table = None);
         let mut replayed = Self { catalog, inputs: MigrationInputs::default() };
         replayed.inputs.blocks.now_micros = current.now_micros;
-        if current.definitions.postgres_rules {
-            replayed.simulate(POSTGRES_RULES_ON).map_err(|error| convert_error(&error))?;
-        }
         for file in files {
             replayed
                 .simulate(file.sql.trim_start_matches('\u{feff}'))

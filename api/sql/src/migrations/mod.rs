@@ -80,13 +80,8 @@ pub(crate) enum SqlMigrationRequest {
     Check { files: Vec<SqlMigrationFile> },
     /// Returns the statements that turn the result of the files into the current definitions.
     Diff { files: Vec<SqlMigrationFile> },
-    /// Like `diff`, but the target is the result of `schemas`. With `postgres_rules`, both are
-    /// planned under PostgreSQL's rules even if the cluster does not have them yet.
-    DiffSchemas {
-        files: Vec<SqlMigrationFile>,
-        postgres_rules: bool,
-        schemas: Vec<SqlMigrationFile>,
-    },
+    /// Like `diff`, but the target is the result of `schemas`.
+    DiffSchemas { files: Vec<SqlMigrationFile>, schemas: Vec<SqlMigrationFile> },
     /// Binds all functions and views, and the `DO` statements in `blocks`, without running them.
     Inspect { blocks: Vec<String> },
     /// Records the files as applied without running them.
@@ -225,8 +220,8 @@ pub(crate) async fn change(
             check_idle(&view)?;
             status = run_planner(&state, &caller, move || diff::diff_files(&view, &files)).await?;
         }
-        SqlMigrationRequest::DiffSchemas { files, postgres_rules, schemas } => {
-            let compare = move || diff::diff_schemas(&view, &files, &schemas, postgres_rules);
+        SqlMigrationRequest::DiffSchemas { files, schemas } => {
+            let compare = move || diff::diff_schemas(&view, &files, &schemas);
             status = run_planner(&state, &caller, compare).await?;
         }
         SqlMigrationRequest::Inspect { blocks } => {

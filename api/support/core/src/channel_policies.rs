@@ -30,10 +30,7 @@ pub async fn evaluate_channel_policies(
     topic: &str,
 ) -> Result<Option<ChannelVerdict>, Problem> {
     let (view, (schema, name)) = (state.local()?, CHANNEL_POLICY_FUNCTION);
-    if !caller.is_bound_by_policies()
-        || !view.behavior().applies_service_policies
-        || !view.sql_schema().has_function(schema, name)
-    {
+    if !caller.is_bound_by_policies() || !view.sql_schema().has_function(schema, name) {
         return Ok(None);
     }
     let (who, now_ms, topic) = (caller.who(&view)?, state.now_ms(), quote_string(topic));

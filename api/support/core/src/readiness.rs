@@ -28,8 +28,6 @@ pub enum ReadinessKind {
     LoginRoles,
     /// An upgraded cluster still opens the objects that connections create.
     ConnectionObjects,
-    /// `aerodb.postgres_rules` is off.
-    PostgresRules,
     /// Clients connect without HTTPS.
     Tls,
     /// Emails are not delivered, or email addresses are not verified.

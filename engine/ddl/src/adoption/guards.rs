@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::{CodeFacts, FullName};
 
-use super::routines::depends_on_caller;
 use super::skipped::TableCheck;
 use super::source::SourceDatabase;
 use super::tables::SourceTable;
@@ -143,23 +142,10 @@ impl<'s> GuardSearch<'s> {
         guards.map(|trigger| trigger.name.clone()).collect()
     }
 
-    /// Returns the restrictions for the check constraints in `lost`, which are not migrated. Unless
-    /// the migration fails closed, only checks that depend on the caller are guards.
+    /// Returns the restrictions for the check constraints in `lost`, which are not migrated.
     pub(super) fn list_check_guards(&self, lost: &[TableCheck]) -> Vec<AccessRestriction> {
-        let fails_closed = self.source.settings.fails_closed;
-        let reason = if fails_closed {
-            "the constraint is not migrated"
-        } else {
-            "the constraint depends on the caller and is not migrated"
-        };
-        let guards = lost.iter().filter(|check| {
-            fails_closed
-                || depends_on_caller(
-                    &self
-                        .source
-                        .collect_reachable_facts(CodeFacts::of_expression(&check.expression)),
-                )
-        });
+        let reason = "the constraint is not migrated";
+        let guards = lost.iter();
         let restrict = |check: &TableCheck| AccessRestriction {
             operations: vec!["insert", "update"],
             role: None,
@@ -203,7 +189,7 @@ impl<'s> GuardSearch<'s> {
         let name = match &trigger.action {
             _ if trigger.is_disabled => return None,
             TriggerAction::Instead => return Some("the rule replaces the write".to_owned()),
-            TriggerAction::Also if self.source.settings.fails_closed => {
+            TriggerAction::Also => {
                 return Some("the rule can reject the write".to_owned());
             }
             TriggerAction::Function(FullName { schema, name }) if is_app_schema(schema) => name,

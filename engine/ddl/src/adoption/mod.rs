@@ -45,7 +45,6 @@ use crate::commands::reader::DefinitionReader;
 use crate::commands::script::classify_script;
 use crate::derivation::foreign_keys::is_service_key;
 use crate::derivation::records::{describe_definitions, describe_table, list_sequences};
-use crate::derivation::validate::refuse_level_9_forms;
 use crate::export::comments::render_app_comments;
 use crate::model::is_key;
 use crate::model::plan::{CollectionPlan, ProjectPlan};
@@ -201,14 +200,11 @@ impl AdoptionPlanner<'_> {
         }
         self.skip_service_keys();
         self.close_unknown_grants();
-        // A move under PostgreSQL's rules implies feature level 9, and some definitions need it.
-        let is_below_level_9 = !self.source.settings.fails_closed
-            && refuse_level_9_forms(&self.lenient.reader.model).is_ok();
-        let mut catalog = StoredCatalog { is_below_level_9, ..StoredCatalog::default() };
+        let mut catalog = StoredCatalog::default();
         self.reduce(&StoredState::load(&catalog)?)?;
         self.relax_plain_columns();
         self.close_guarded_writes()?;
-        self.close_view_writes(is_below_level_9)?;
+        self.close_view_writes()?;
         let native = self.list_native();
         catalog.collections.extend(native.iter().map(|(name, has_integer_ids)| {
             StoredCollection { name: name.clone(), table: None, has_integer_ids: *has_integer_ids }
@@ -252,12 +248,6 @@ impl AdoptionPlanner<'_> {
         let settings = &self.source.settings;
         settings.lacks_grants
             || (settings.pre_request.is_some() && !self.source.applies_pre_request)
-            || self.hides_public()
-    }
-
-    /// Whether the source does not serve `public`, although the cluster will.
-    fn hides_public(&self) -> bool {
-        !self.source.settings.fails_closed && !self.source.settings.is_exposed("public")
     }
 
     fn close(&mut self, key: &FullName, operations: &[&'static str], reason: &str) {
@@ -303,9 +293,6 @@ impl AdoptionPlanner<'_> {
             }
         }
         for (key, table) in &source.lenient.reader.model.tables {
-            if key.schema == "public" && self.hides_public() {
-                self.close(key, &ROW_OPERATIONS, "`pgrst.db_schemas` does not list this schema");
-            }
             // The source need not be a Supabase project, so its tables are not opened to everyone.
             let mut operations = Vec::new();
             for operation in
@@ -434,7 +421,7 @@ impl AdoptionPlanner<'_> {
     }
 
     /// Denies the writes to views whose trigger or rule is left out. They would reach the table.
-    fn close_view_writes(&mut self, is_below_level_9: bool) -> SqlResult<()> {
+    fn close_view_writes(&mut self) -> SqlResult<()> {
         let lenient = &self.lenient;
         let parts =
             lenient.list_current(ObjectKind::Trigger).chain(lenient.list_current(ObjectKind::Rule));
@@ -442,14 +429,11 @@ impl AdoptionPlanner<'_> {
         views.retain(|key| lenient.reader.model.views.contains_key(key));
         for key in views {
             self.close(&key, &WRITE_OPERATIONS, "a trigger or rule of the view is not migrated");
-            // Below that level, nobody can write to a view.
-            if !is_below_level_9 {
-                self.lenient.reader.apply(&format!(
-                    "create or replace trigger {CLOSING_TRIGGER} instead of insert or update or \
+            self.lenient.reader.apply(&format!(
+                "create or replace trigger {CLOSING_TRIGGER} instead of insert or update or \
                      delete on {} for each row execute function aerodb_guards.refuse_write()",
-                    quote_key(&key)
-                ))?;
-            }
+                quote_key(&key)
+            ))?;
         }
         Ok(())
     }

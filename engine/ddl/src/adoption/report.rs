@@ -383,7 +383,7 @@ impl AdoptionPlanner<'_> {
             let note = PlanNote::new(NoteKind::Differs, NoteSubject::Schema(name.clone()), text);
             notes.push(note.because(NoteCause::Informational));
         }
-        let lacks_memberships = settings.fails_closed && settings.memberships.is_empty();
+        let lacks_memberships = settings.memberships.is_empty();
         for role in settings.user_roles.iter().filter(|it| lacks_memberships && is_policy_role(it))
         {
             let text = "they have no access, because the source lists no role memberships";

@@ -13,9 +13,6 @@ use crate::rendering::settings::{SCHEMAS, render_api_setting};
 /// What is known about a source besides its definitions.
 #[derive(Clone, Debug, Default)]
 pub struct SourceSettings {
-    /// Whether the migration denies access that depends on an object or setting that it cannot
-    /// migrate.
-    pub fails_closed: bool,
     /// Whether the source lists all grants, as a dump or a live database does. Migration files omit
     /// Supabase's default grants.
     pub has_all_grants: bool,
@@ -61,13 +58,9 @@ impl SourceSettings {
 /// The statement that exposes the source's schemas.
 fn render_exposure(settings: &SourceSettings) -> String {
     let others = settings.exposed_schemas.iter().map(String::as_str).filter(|it| *it != "public");
-    // Unless the migration fails closed, `public` stays exposed, because the target cluster may
-    // already have an app that needs it.
-    let public = (settings.is_exposed("public") || !settings.fails_closed).then_some("public");
+    let public = settings.is_exposed("public").then_some("public");
     let mut names: Vec<&str> = public.into_iter().chain(others).collect();
-    if settings.fails_closed
-        && let Some(served) = &settings.served_schemas
-    {
+    if let Some(served) = &settings.served_schemas {
         // Keep the source's order, since the first schema is the API's default.
         names.sort_by_key(|name| served.iter().position(|it| it == name).unwrap_or(usize::MAX));
     }
@@ -90,14 +83,10 @@ pub(super) fn apply_settings(
     model.database_settings.clone_from(&settings.custom_settings);
     // Have the catalog recompiled from the changed model.
     reader.is_stale = true;
-    if settings.fails_closed {
-        // `supabase db dump` omits event triggers, but has their functions.
-        secure_new_tables(reader);
-        for (name, value) in &settings.api_limits {
-            reader.apply(&render_api_setting(name, value))?;
-        }
-    } else {
-        model.api_settings = Default::default();
+    // `supabase db dump` omits event triggers, but has their functions.
+    secure_new_tables(reader);
+    for (name, value) in &settings.api_limits {
+        reader.apply(&render_api_setting(name, value))?;
     }
     reader.apply(&render_exposure(settings))
 }

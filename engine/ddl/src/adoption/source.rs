@@ -80,8 +80,6 @@ pub struct AccessOptions {
     pub configured_schemas: Option<Vec<String>>,
     /// The project does not grant new tables to the app's callers.
     pub has_no_default_grants: bool,
-    /// The cluster follows PostgreSQL's rules.
-    pub has_postgres_rules: bool,
     /// The cluster makes even a deferrable primary key the document ID.
     pub is_below_level_10: bool,
 }
@@ -144,13 +142,10 @@ fn read_statements(
     let settings = SourceSettings {
         has_all_grants: kind != SourceKind::Files && !lacks_grants,
         lacks_grants,
-        has_no_default_grants: options.has_no_default_grants
-            || (lacks_grants && options.has_postgres_rules),
-        fails_closed: options.has_postgres_rules,
+        has_no_default_grants: options.has_no_default_grants || lacks_grants,
         ..SourceSettings::default()
     };
-    let model = DefinitionModel { postgres_rules: settings.fails_closed, ..DefinitionModel::new() };
-    let mut lenient = LenientReader::new(DefinitionReader::new(model));
+    let mut lenient = LenientReader::new(DefinitionReader::new(DefinitionModel::new()));
     lenient.reader.is_below_level_10 = options.is_below_level_10;
     lenient.reader.author = DefinitionAuthor::Import;
     lenient.has_foreign_rows = true;
@@ -506,8 +501,6 @@ impl SourceReader {
             return;
         }
         let is_applied = lenient.try_apply(text).is_ok();
-        // The cluster decides this setting.
-        lenient.reader.model.postgres_rules = settings.fails_closed;
         if name == "pgrst.db_pre_request" {
             let place = statements[origin].place.clone();
             settings.pre_request =
@@ -649,7 +642,7 @@ impl SourceReader {
             // The others stay, so that the report names them.
             served.retain(|name| name != "public" || configured.contains(name));
             let shared = configured.iter().filter(|name| served.contains(name)).cloned();
-            settings.exposed_schemas.extend(shared.filter(|_| options.has_postgres_rules));
+            settings.exposed_schemas.extend(shared);
         }
     }
 
@@ -673,9 +666,7 @@ impl SourceReader {
         source.routines = source.list_routines();
         source.triggers = source.list_triggers();
         source.tables = source.list_tables();
-        if options.has_postgres_rules {
-            record_omitted_settings(&mut source, self.kind);
-        }
+        record_omitted_settings(&mut source, self.kind);
         source
     }
 }

@@ -112,7 +112,7 @@ impl SourceDatabase {
     /// Returns a copy of the reader's model, with the unsupported tables and column types added.
     fn complete_model(&self) -> DefinitionModel {
         let accepted = &self.lenient.reader.model;
-        let mut model = DefinitionModel { postgres_rules: false, ..accepted.clone() };
+        let mut model = accepted.clone();
         for (key, table) in &mut model.tables {
             table.origin =
                 Some(self.lenient.find_origin(&StatementSubject::new(ObjectKind::Table, key, "")));
@@ -208,6 +208,7 @@ impl SourceDatabase {
     /// all of its rows, only explicit grants are copied.
     fn add_grants(&self, layout: &mut TableLayout) {
         let TableLayout { key, access, .. } = layout;
+        access.assumes_membership = true;
         let has_defaults = !self.settings.has_all_grants && !self.settings.has_no_default_grants;
         // Unlike the method of the same name, this flag is independent of row-level security.
         access.assumes_grants =

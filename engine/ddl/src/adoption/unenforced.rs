@@ -16,7 +16,7 @@ pub(super) fn describe_unenforced(source: &SourceDatabase, notes: &mut Vec<PlanN
             if source.lenient.reader.is_below_level_10 { describe_deferral(cursor) } else { None };
         let note = deferral
             .or_else(|| describe_foreign_table(cursor))
-            .or_else(|| describe_service_policy(cursor, source.settings.fails_closed));
+            .or_else(|| describe_service_policy(cursor));
         if let Some(note) = note
             && notes.iter().all(|known| known.subject != note.subject)
         {
@@ -76,17 +76,13 @@ fn describe_foreign_table(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
     Some(note.advise("call the remote service from an Edge Function"))
 }
 
-fn describe_service_policy(
-    mut cursor: TokenCursor<'_>,
-    applies_service_policies: bool,
-) -> Option<PlanNote> {
+fn describe_service_policy(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
     cursor.eat("create policy").then_some(())?;
     cursor.take_until(&["on"]);
     cursor.eat("on");
     let FullName { schema, name: table } = cursor.qualified_name()?.resolve();
     let advice = match (schema.as_str(), table.as_str()) {
-        ("storage", "objects") => return None,
-        ("realtime", "messages") if applies_service_policies => return None,
+        ("storage", "objects") | ("realtime", "messages") => return None,
         ("realtime", _) => "set policies on the collection `_messages`",
         ("auth" | "storage", _) => "use the service key, or a security definer function",
         _ => return None,

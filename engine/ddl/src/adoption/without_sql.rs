@@ -74,18 +74,18 @@ impl SourceDatabase {
         let mut plan = translator.plan_tables();
         translator.add_services(&mut plan);
         plan.notes.extend(role_notes);
-        plan.notes.extend(self.settings.lacks_grants.then(|| describe_absent_grants(self)));
+        plan.notes.extend(self.settings.lacks_grants.then(describe_absent_grants));
         plan
     }
 
-    /// Returns an unprivileged replacement for `role` if AeroDB cannot store that role and the
-    /// migration fails closed. Its users would otherwise gain the rights of `authenticated`.
+    /// Returns an unprivileged replacement for `role` if AeroDB cannot store that role. Its users
+    /// would otherwise gain the rights of `authenticated`.
     pub fn find_substitute_role(&self, role: &str) -> Option<&'static str> {
         let is_safe = role.is_empty()
             || is_user_role(role)
             || SERVICE_ROLES.contains(&role)
             || role == "authenticated";
-        (self.settings.fails_closed && !is_safe).then_some("unmigrated")
+        (!is_safe).then_some("unmigrated")
     }
 
     /// The roles that users have or policies name, besides `authenticated`, with notes about them.
@@ -110,13 +110,6 @@ impl SourceDatabase {
                     &format!("they get the role `{substitute}`, which has no privileges"),
                     "assign them another role",
                 );
-            } else {
-                note(
-                    "they become ordinary users, and all policies for `authenticated` apply to \
-                     them",
-                    "assign them another role in the source before you migrate, or ban them in \
-                     AeroDB",
-                );
             }
         }
         notes.extend(roles.iter().map(|role| describe_user_role(role)));
@@ -126,7 +119,6 @@ impl SourceDatabase {
     /// The model with the settings that native policies assume.
     fn configure_model(&self, user_roles: &BTreeSet<String>) -> DefinitionModel {
         let mut model = self.lenient.reader.model.clone();
-        model.postgres_rules = false;
         for role in CLIENT_ROLES {
             model.roles.change_membership(role, AUTHENTICATOR, true);
         }
@@ -267,47 +259,20 @@ impl SourceTranslator<'_> {
             let subject = NoteSubject::Policies(format!("{schema}.{name}"));
             plan.notes.push(PlanNote::new(NoteKind::Missing, subject, text).advise(advice));
         }
-        if self.source.settings.fails_closed {
-            // A sign-up inserts a user and an identity. An identity can also be added to an
-            // existing account, so its guards are in both lists.
-            plan.lost_sign_up_guards = self.guards.list_auth_guards(|table, operation| {
-                matches!(table, "users" | "identities") && operation == "insert"
-            });
-            plan.lost_account_guards = self
-                .guards
-                .list_auth_guards(|table, operation| table != "users" || operation != "insert");
-        }
+        // A sign-up inserts a user and an identity. An identity can also be added to an
+        // existing account, so its guards are in both lists.
+        plan.lost_sign_up_guards = self.guards.list_auth_guards(|table, operation| {
+            matches!(table, "users" | "identities") && operation == "insert"
+        });
+        plan.lost_account_guards = self
+            .guards
+            .list_auth_guards(|table, operation| table != "users" || operation != "insert");
     }
 }
 
 /// Returns the single note that covers all tables of a dump without grants.
-fn describe_absent_grants(source: &SourceDatabase) -> PlanNote {
-    if source.settings.has_no_default_grants {
-        let text = "the dump contains no grants, so the app's callers get no privileges";
-        return PlanNote::new(NoteKind::Missing, NoteSubject::Grants, text)
-            .advise("dump without `--no-privileges`, or run GRANT with `aerodb sql` afterwards");
-    }
-    let closed =
-        source.list_app_tables().filter(|it| !it.has_row_security || !it.access.is_granted());
-    let closed: Vec<_> = closed.map(|table| table.collection.as_str()).collect();
-    let mut text = "the dump contains no grants, so Supabase's defaults are assumed: `anon` and \
-         `authenticated` can access every table in `public`, subject to its policies"
-        .to_owned();
-    if !closed.is_empty() {
-        text.push_str(&format!(
-            ". Inaccessible to users, because row-level security is disabled or the table is in \
-             another schema: {}",
-            closed.join(", ")
-        ));
-    }
-    let advice = "if the source grants less, include the grants in the dump: use `supabase db dump`, or \
-         `pg_dump` without `--no-privileges`, `--no-acl` and `-x`";
-    PlanNote {
-        kind: NoteKind::Differs,
-        cause: NoteCause::Other,
-        subject: NoteSubject::Grants,
-        place: String::new(),
-        text,
-        advice: advice.to_owned(),
-    }
+fn describe_absent_grants() -> PlanNote {
+    let text = "the dump contains no grants, so the app's callers get no privileges";
+    PlanNote::new(NoteKind::Missing, NoteSubject::Grants, text)
+        .advise("dump without `--no-privileges`, or run GRANT with `aerodb sql` afterwards")
 }

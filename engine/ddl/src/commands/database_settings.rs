@@ -6,6 +6,7 @@ use aerodb_sql::SqlResult;
 
 use super::api_settings::DATABASE_SETTINGS;
 use super::connection_objects::{is_at_exposure, read_exposure};
+use super::postgres_rules::read_postgres_rules;
 use super::reader::DefinitionReader;
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::translation::custom_settings::is_custom_setting;
@@ -40,7 +41,7 @@ impl DefinitionReader {
             self.is_stale = true;
             return self.change_parameter_default(cursor, None);
         }
-        if self.read_postgres_rules(cursor)? {
+        if read_postgres_rules(cursor)? {
             return Ok(());
         }
         let start = *cursor;

@@ -2,8 +2,7 @@
 //! `role` of `None` stands for the database.
 //!
 //! The defaults of the database and of logins apply to new PostgreSQL connections. An API role,
-//! such as `anon`, stores only `statement_timeout`. That is enforced, and an invalid value is
-//! rejected, only if `aerodb.postgres_rules` is on.
+//! such as `anon`, stores only `statement_timeout`.
 
 use aerodb_proto::SqlParameterDefault;
 use aerodb_sql::{
@@ -95,10 +94,9 @@ impl DefinitionReader {
         // difference, because the parameter has no effect or the value is its built-in default.
         let no_effect_check = accept_setting(&mut { assignment });
         let applies_to_connections = role.is_none_or(can_be_login);
-        // An API role stores only its timeout. An invalid one is an error only if it would apply.
+        // An API role stores only its timeout.
         if !applies_to_connections && name == STATEMENT_TIMEOUT {
-            let stored = self.store_default(role, assignment);
-            return if self.model.behavior().applies_role_timeouts { stored } else { Ok(()) };
+            return self.store_default(role, assignment);
         }
         if !applies_to_connections || !ConnectionSettings::can_have_default(&name) {
             return no_effect_check;

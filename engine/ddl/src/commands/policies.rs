@@ -48,13 +48,10 @@ impl DefinitionReader {
         policies.push(policy);
         let is_for_channels = is_key(&key, "realtime", "messages");
         let lists_buckets = is_key(&key, "storage", "buckets") && is_for_select;
-        let is_applied =
-            (is_for_channels || lists_buckets) && self.model.behavior().applies_service_policies;
+        let is_applied = is_for_channels || lists_buckets;
         if self.model.service_policies.contains_key(&key) && !is_applied {
-            let alternative = if is_for_channels {
-                "turn on aerodb.postgres_rules, or use policies on the collection _messages"
-            } else if is_key(&key, "storage", "buckets") {
-                "only reads apply, and only under aerodb.postgres_rules"
+            let alternative = if is_key(&key, "storage", "buckets") {
+                "only reads apply"
             } else {
                 "only operators and the service key can use that table"
             };

@@ -1,5 +1,5 @@
-//! DDL for the publication `supabase_realtime`. With `aerodb.postgres_rules`, realtime sends
-//! clients only the changes of its tables. `inert_publications` handles all others.
+//! DDL for the publication `supabase_realtime`. Realtime sends clients only the changes of its
+//! tables. `inert_publications` handles all others.
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
@@ -58,11 +58,6 @@ impl DefinitionReader {
         if name != PUBLICATION {
             return self.alter_inert_publication(cursor, &name, action);
         }
-        if action != "add" && !self.model.behavior().restricts_changes_and_history {
-            let message = "without aerodb.postgres_rules, realtime serves every table to the \
-                           callers that its policies allow";
-            self.notify("warning", message.to_owned());
-        }
         if action == "set" && cursor.is_at("(") {
             return self.read_publication_options(cursor);
         }
@@ -114,22 +109,14 @@ impl DefinitionReader {
         if !self.has_table(&key) {
             return Err(report_missing_relation(&key));
         }
-        let is_partial = cursor.is_at("(") || cursor.is_at("where");
-        if is_partial && self.model.behavior().restricts_changes_and_history {
+        if cursor.is_at("(") || cursor.is_at("where") {
             let what = "a publication with a column list or a row filter";
             return Err(cursor.locate(refuse(what, "Use column privileges and policies.")));
         }
-        if is_partial {
-            cursor.take_until(&[",", "with"]);
-            let message = "realtime ignores the column lists and row filters of publications";
-            self.notify("warning", message.to_owned());
-        } else if let Some(table) = self.model.tables.get_mut(&key) {
+        if let Some(table) = self.model.tables.get_mut(&key) {
             table.is_published = is_added;
         }
-        if !is_added
-            && self.model.behavior().restricts_changes_and_history
-            && self.model.is_published(&key)
-        {
+        if !is_added && self.model.is_published(&key) {
             let name = describe_key(&key);
             let message = format!("{PUBLICATION} publishes all tables of the schema of {name}");
             return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

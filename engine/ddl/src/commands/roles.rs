@@ -95,10 +95,7 @@ impl DefinitionReader {
                 for role in read_roles(cursor, &self.author)? {
                     self.change_membership(&role, name, true)?;
                 }
-            } else if name == "postgres"
-                && self.model.behavior().enforces_service_grants
-                && cursor.is_at("nobypassrls")
-            {
+            } else if name == "postgres" && cursor.is_at("nobypassrls") {
                 return Err(cursor.refuse_next("Use security invoker functions and views."));
             } else if cursor.eat("nobypassrls") {
                 self.model.roles.edit(name, |role| role.bypasses_policies = false);
@@ -189,7 +186,6 @@ impl DefinitionReader {
     fn change_membership(&mut self, role: &str, member: &str, is_granted: bool) -> SqlResult<()> {
         let is_default = matches!(role, "anon" | "authenticated");
         let is_for_clients = is_default || !is_built_in(role) && !role.starts_with("pg_");
-        let resolves_membership = self.model.behavior().resolves_role_membership;
         if member == AUTHENTICATOR && is_for_clients {
             self.model.roles.change_membership(role, member, is_granted);
         }
@@ -198,11 +194,10 @@ impl DefinitionReader {
                 return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
             }
         } else if member == AUTHENTICATOR {
-            if is_default || (is_for_clients && resolves_membership) {
+            if is_for_clients {
                 self.warn_of_native_collections();
             } else {
-                let unless = if is_for_clients { " without aerodb.postgres_rules" } else { "" };
-                let message = format!("revoking {role} from authenticator has no effect{unless}");
+                let message = format!("revoking {role} from authenticator has no effect");
                 self.notify("warning", message);
             }
         }
@@ -214,11 +209,6 @@ impl DefinitionReader {
         } else if is_built_in(member) || !is_for_clients {
             let alternative = "Grant privileges on objects directly to each role.";
             return Err(refuse("this role membership", alternative));
-        }
-        // Without `aerodb.postgres_rules`, every custom role is a member of `authenticated` only.
-        let is_implied = is_granted && role == "authenticated";
-        if !resolves_membership && !is_implied && !self.model.roles.get(member).is_for_logins() {
-            return Err(refuse("this role membership", "Turn aerodb.postgres_rules on."));
         }
         self.model.roles.change_membership(role, member, is_granted);
         if self.model.roles.list_memberships().len() > MEMBERSHIPS_MAX {

@@ -1,5 +1,5 @@
-//! The table privileges of `supabase_auth_admin`, the role of triggers on the `auth` tables under
-//! PostgreSQL's rules. No client has this role, so it gets no native policies.
+//! The table privileges of `supabase_auth_admin`, the role of triggers on the `auth` tables. No
+//! client has this role, so it gets no native policies.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +25,7 @@ pub(super) fn describe_auth_grants(
     let usage = model.grants.list_usage().filter(|(_, role)| grantees.contains(*role));
     let schemas: BTreeSet<_> = usage.map(|(schema, _)| schema).collect();
     for &(key, table) in tables {
-        if !model.behavior().enforces_service_grants
-            || !table.grants.list_roles().any(|role| GRANTEES.contains(&role))
+        if !table.grants.list_roles().any(|role| GRANTEES.contains(&role))
             || !schemas.contains(key.schema.as_str())
         {
             continue;

@@ -226,7 +226,6 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         exposed_schemas,
         api_settings,
         database_settings,
-        postgres_rules,
         extensions,
         roles,
         grants,
@@ -265,7 +264,6 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *exposed_schemas == after.exposed_schemas
         && *api_settings == after.api_settings
         && *database_settings == after.database_settings
-        && *postgres_rules == after.postgres_rules
         && *extensions == after.extensions
         && *roles == after.roles
         && *grants == after.grants

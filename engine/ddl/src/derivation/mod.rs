@@ -42,7 +42,7 @@ pub(crate) use native_table::TableTranslation;
 
 use crate::model::plan::{NoteKind, PlanNote};
 use crate::model::{DefinitionModel, format_origin};
-use crate::translation::policies::{DatabaseFacts, FilterUse, describe_user_role, list_user_roles};
+use crate::translation::policies::{DatabaseFacts, FilterUse, list_user_roles};
 use crate::translation::references::{REFERRERS_MAX, list_distinct_keys, report_too_many};
 use differences::{TableDifferences, list_triggers};
 use names::{NameGraph, NameHash};
@@ -113,10 +113,6 @@ impl CatalogDerivation {
             file_inputs: BTreeSet::new(),
             has_reached_limit: !excess_references.is_empty(),
         };
-        // Without `aerodb.postgres_rules`, note that `authenticated` policies skip custom roles.
-        if !derivation.model.behavior().resolves_role_membership {
-            derivation.notes.extend(derivation.user_roles.iter().map(|it| describe_user_role(it)));
-        }
         let affected = if let Some((earlier, differences)) = &base
             && earlier.user_roles == derivation.user_roles
             && earlier.compiled.problems() == compilation.compiled.problems()

@@ -16,7 +16,7 @@ use super::foreign_keys::{is_service_key, stores_numbers};
 use super::index_forms::{note_unused, request_forms};
 use super::role_access::{add_grants, exclude_custom_roles};
 use super::row_constraints::{adapt_constraints, lacks_native_form};
-use super::search_indexes::{add_lexeme_indexes, add_search_indexes};
+use super::search_indexes::add_search_indexes;
 use crate::model::grants::GrantObject;
 use crate::model::plan::PlanNote;
 use crate::model::table_parts::{ForeignKey, ROW_OPERATIONS};
@@ -49,9 +49,8 @@ pub(super) fn translate_table(facts: &DatabaseFacts<'_>, table: &TableLayout) ->
     let mut translation = TableTranslation { native, notes, ..TableTranslation::default() };
     add_policies(facts, table, &mut translation);
     translation.notes.extend_from_slice(&table.key_notes);
-    add_search_indexes(model, &table.declaration, &mut translation);
+    add_search_indexes(&table.declaration, &mut translation);
     adapt_constraints(model, &table.declaration, &mut translation);
-    add_lexeme_indexes(&mut translation);
     note_unused(model, facts.catalog, &table.declaration, &mut translation);
     translation
 }
@@ -110,9 +109,7 @@ fn add_policies(
     let granting_policies: &[_] = if is_storage_objects { &[] } else { &native.policies };
     *closed_access = list_closed_access(facts, table, &native.name, &access, granting_policies);
     // In PostgreSQL, `authenticated` does not include the users with custom roles.
-    if facts.model.behavior().resolves_role_membership {
-        exclude_custom_roles(&mut native.policies);
-    }
+    exclude_custom_roles(&mut native.policies);
 }
 
 /// The layout of a table, of a native collection or of `storage.objects`.

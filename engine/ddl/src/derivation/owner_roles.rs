@@ -99,8 +99,6 @@ impl DefinitionModel {
     fn describe_role_rights(&self, role: &str, file_operations: &[&'static str]) -> SqlOwnerRole {
         let grantees = self.list_grantees(role);
         let is_subject_to_policies = !self.roles.get(role).bypasses_policies;
-        let needs_sequence_grants = self.behavior().enforces_sequence_grants
-            || (self.roles.get(role).can_log_in && self.is_confined(role));
         let usage = self.grants.list_usage().filter(|(_, holder)| grantees.contains(*holder));
         let schemas: BTreeSet<_> =
             usage.map(|(schema, _)| schema).chain([EXTENSIONS_SCHEMA]).collect();
@@ -118,10 +116,7 @@ impl DefinitionModel {
                 };
                 // An insert also needs the privilege on the sequence that generates the table's
                 // IDs.
-                if operation == "insert"
-                    && needs_sequence_grants
-                    && !self.can_use_id_counter(key, &grantees)
-                {
+                if operation == "insert" && !self.can_use_id_counter(key, &grantees) {
                     continue;
                 }
                 let mut grant = SqlOwnerGrant {

@@ -21,7 +21,6 @@ use crate::model::names::{free_name, name_field};
 use crate::model::roles::SERVICE_ROLE;
 use crate::model::table_parts::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelFunction, ModelTable, ValueSource};
-use crate::rendering::settings::list_timeouts;
 use crate::rendering::{quote_always, render_next_value, render_type};
 use crate::translation::references::has_integer_ids;
 
@@ -80,7 +79,7 @@ pub(crate) fn describe_definitions(
     SqlDefinitions {
         schemas,
         enums: enums.collect(),
-        statement_timeouts_ms: list_timeouts(model),
+        statement_timeouts_ms: model.statement_timeouts_ms.clone(),
         parameter_defaults: model.parameter_defaults.clone(),
         domains: describe_domains(model),
         composite_types: describe_composite_types(model),
@@ -93,12 +92,8 @@ pub(crate) fn describe_definitions(
             .then(|| model.api_settings.clone()),
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
         database_settings: model.database_settings.iter().cloned().collect(),
-        postgres_rules: model.postgres_rules,
-        extensions: if model.behavior().tracks_extensions {
-            model.extensions.iter().cloned().collect()
-        } else {
-            Vec::new()
-        },
+        postgres_rules: true,
+        extensions: model.extensions.iter().cloned().collect(),
         closed_access: Vec::new(),
         has_file_policies: !model.file_policies.is_empty(),
         roles: model.describe_roles(),
@@ -201,10 +196,7 @@ pub(super) fn extend_table(
         .collect();
     checks.extend(table.columns.iter().flat_map(|column| list_domain_checks(model, column)));
 
-    let standalone = table
-        .indexes
-        .iter()
-        .filter(|it| model.behavior().records_key_details && it.is_unique && !it.is_constraint);
+    let standalone = table.indexes.iter().filter(|it| it.is_unique && !it.is_constraint);
     let triggers = list_triggers(model, &model.name_collection(key));
     SqlTableSchema {
         schema,
@@ -261,10 +253,7 @@ fn list_constraint_names(
         // A repeated key shares the reference, but PostgREST takes it for another relationship.
         if let Some(native) = targets.get(&(column, &foreign_key.table)) {
             let name = &foreign_key.name;
-            return model
-                .behavior()
-                .records_key_details
-                .then(|| (format!("{native} {name}"), name));
+            return Some((format!("{native} {name}"), name));
         }
         let field = find_own_field(table, column).unwrap_or_else(|| column.clone());
         let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };

@@ -1,8 +1,7 @@
 //! Works out the privileges and policies of each role that a client can have.
 //!
-//! Native policies know nothing of role membership. So with the setting `aerodb.postgres_rules`,
-//! inheritance is resolved before translation: after `GRANT editor TO chief`, each grant and policy
-//! for `editor` is also given to `chief`.
+//! Native policies know nothing of role membership. So inheritance is resolved before translation:
+//! after `GRANT editor TO chief`, each grant and policy for `editor` is also given to `chief`.
 
 use std::collections::BTreeSet;
 
@@ -25,11 +24,8 @@ impl DefinitionModel {
         custom.chain([ANON, AUTHENTICATED]).collect()
     }
 
-    /// The custom roles that get their own native policies under PostgreSQL's rules.
+    /// The custom roles that get their own native policies .
     fn list_resolved_roles(&self) -> Vec<&str> {
-        if !self.behavior().resolves_role_membership {
-            return Vec::new();
-        }
         self.list_client_roles().into_iter().filter(|role| is_policy_role(role)).collect()
     }
 
@@ -67,12 +63,8 @@ impl DefinitionModel {
     /// Whether `role` has `USAGE` on the schema `storage`. A custom role needs a grant only if it
     /// inherits from a role that has lost the privilege.
     pub(crate) fn can_use_storage(&self, role: &str) -> bool {
-        let mut grantees = self.list_grantees(role);
-        if role != ANON && !self.behavior().resolves_role_membership {
-            grantees.insert(AUTHENTICATED);
-        }
         let mut is_revoked = false;
-        for grantee in grantees {
+        for grantee in self.list_grantees(role) {
             if self.is_usage_revoked("storage", grantee) {
                 is_revoked = true;
             } else if [ANON, AUTHENTICATED].contains(&grantee)
@@ -89,7 +81,7 @@ impl DefinitionModel {
     pub(super) fn describe_storage_usage(&self) -> Option<SqlSchemaUsage> {
         let is_revoked = |role: &str| self.is_usage_revoked("storage", role);
         let is_restricted = is_revoked(ANON) || is_revoked(AUTHENTICATED);
-        if !self.behavior().checks_call_privileges || !is_restricted {
+        if !is_restricted {
             return None;
         }
         let initial = [ANON, AUTHENTICATED, "service_role", AUTH_SERVICE_ROLE].into_iter();
@@ -104,33 +96,19 @@ impl DefinitionModel {
         let revoked = self.roles.list_revoked().into_iter().map(str::to_owned);
         let mut roles: Vec<_> =
             revoked.map(|name| SqlRole { name, grantees: Vec::new() }).collect();
-        if self.behavior().resolves_role_membership {
-            let others = self.list_client_roles().into_iter();
-            roles.extend(others.filter(|it| !self.roles.is_revoked(it)).map(|role| SqlRole {
-                name: role.to_owned(),
-                grantees: self.list_grantees(role).into_iter().map(str::to_owned).collect(),
-            }));
-        }
+        let others = self.list_client_roles().into_iter();
+        roles.extend(others.filter(|it| !self.roles.is_revoked(it)).map(|role| SqlRole {
+            name: role.to_owned(),
+            grantees: self.list_grantees(role).into_iter().map(str::to_owned).collect(),
+        }));
         roles
     }
 }
 
 /// Gives each role its privileges on a table.
 pub(super) fn add_grants(model: &DefinitionModel, layout: &mut TableLayout) {
-    if model.behavior().resolves_role_membership {
-        for role in [ANON, AUTHENTICATED].into_iter().chain(model.list_resolved_roles()) {
-            inherit_access(model, role, layout);
-        }
-        return;
-    }
-    let TableLayout { declaration, access, .. } = layout;
-    for (role, operation) in
-        declaration.grants.list(GrantObject::Itself).filter(|(role, _)| !is_server_role(role))
-    {
-        access.grant(role, operation);
-    }
-    for (role, operation, column) in declaration.grants.list_columns() {
-        access.grant_column(role, operation, column);
+    for role in [ANON, AUTHENTICATED].into_iter().chain(model.list_resolved_roles()) {
+        inherit_access(model, role, layout);
     }
 }
 

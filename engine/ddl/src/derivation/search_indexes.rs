@@ -1,21 +1,17 @@
 //! Translates `hnsw`, `ivfflat` and `gin` indexes into vector and text indexes.
 //!
-//! SQL and `/rest/v1` search a *lexeme index*, which has PostgreSQL's analysis. Without
-//! `aerodb.postgres_rules`, a text column also has an index with the analysis of the document API,
-//! whose searches take their meaning from it.
+//! SQL and `/rest/v1` search a *lexeme index*, which has PostgreSQL's analysis.
 
 use aerodb_engine::prepare::define_text_index;
-use aerodb_engine::search::text::{TextAnalysis, TextLanguage, TokenizerVersion};
+use aerodb_engine::search::text::{TextAnalysis, TextLanguage};
 use aerodb_proto::{Index, TextField, VectorIndex};
 use aerodb_sql::CodeFacts;
 use sqlparser::ast::Expr;
 
 use super::native_table::TableTranslation;
-use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::{
-    DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource,
-};
-use crate::translation::indexes::{INDEXES_MAX, add_index};
+use crate::model::plan::NoteSubject;
+use crate::model::{ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource};
+use crate::translation::indexes::add_index;
 use crate::translation::sql::{arguments, bare, name_of, parse_expression, parts_of};
 
 /// The maximum number of dimensions of a vector index.
@@ -25,13 +21,9 @@ const DEFAULT_LANGUAGE: &str = "english";
 
 /// Adds the table's text and vector indexes. The translation of ordinary indexes has noted them as
 /// unsupported, so those notes are removed.
-pub(super) fn add_search_indexes(
-    model: &DefinitionModel,
-    table: &ModelTable,
-    translation: &mut TableTranslation,
-) {
+pub(super) fn add_search_indexes(table: &ModelTable, translation: &mut TableTranslation) {
     for index in table.indexes.iter().filter(|index| !index.is_unique) {
-        let Some(built) = describe_index(model, table, index) else { continue };
+        let Some(built) = describe_index(table, index) else { continue };
         translation.notes.retain(|note| note.subject != NoteSubject::Index(index.name.clone()));
         let indexes = &mut translation.native.indexes;
 
@@ -42,47 +34,15 @@ pub(super) fn add_search_indexes(
     }
 }
 
-/// Adds a lexeme index for each text index that has the analysis of the document API. They come
-/// last, because a search of that API uses the first text index.
-pub(super) fn add_lexeme_indexes(translation: &mut TableTranslation) {
-    let table = &mut translation.native;
-    for position in 0..table.indexes.len() {
-        let index = &table.indexes[position];
-        if let Some(text) = &index.text
-            && let Some(version) = TokenizerVersion::from_number(text.analysis_version)
-            && !version.is_postgres()
-            && let Some(language) = TextLanguage::from_name(&text.language)
-        {
-            if table.indexes.len() + table.references.len() >= INDEXES_MAX {
-                let message = format!(
-                    "SQL and REST text searches need a second index, but a collection can have at \
-                     most {INDEXES_MAX} indexes and references; remove an index that no query uses"
-                );
-                let subject = NoteSubject::Index(index.name.clone());
-                let note = PlanNote::new(NoteKind::Differs, subject, message);
-                translation.notes.push(note.because(NoteCause::UnusedIndex));
-                continue;
-            }
-            let name = format!("{}_lexemes", index.name);
-            let text = define_text_index(language, TokenizerVersion::Postgres, text.fields.clone());
-            add_index(&mut table.indexes, &name, Index { text: Some(text), ..Index::default() });
-        }
-    }
-}
-
 /// The native index for `gin (to_tsvector('english', body))`, for `gin` on a `tsvector` column, or
 /// for `hnsw (embedding vector_cosine_ops)`. Returns `None` for other kinds of index.
-fn describe_index(
-    model: &DefinitionModel,
-    table: &ModelTable,
-    index: &ModelIndex,
-) -> Option<Index> {
+fn describe_index(table: &ModelTable, index: &ModelIndex) -> Option<Index> {
     let [key] = &index.keys[..] else { return None };
     let describe_text = |column: &ModelColumn, language: TextLanguage| {
         let analysis = if find_type(column) == Some("tsvector") {
             TextAnalysis::load_for_vectors(language)
         } else {
-            TextAnalysis::load(language, model.behavior().indexes_only_lexemes)
+            TextAnalysis::load(language, true)
         };
         let fields = vec![TextField { path: column.name.clone(), weight: 1 }];
         let text = define_text_index(analysis.language(), analysis.version(), fields);

@@ -1,6 +1,4 @@
-//! Which roles can call `nextval`, `currval` and `setval` on each sequence. Without the setting
-//! `aerodb.postgres_rules`, every role can use a sequence unless it is granted to [`BACKEND_ROLE`]
-//! or has a custom owner. A login role always needs a grant.
+//! Which roles can call `nextval`, `currval` and `setval` on each sequence.
 
 use std::collections::BTreeSet;
 
@@ -27,13 +25,6 @@ impl DefinitionModel {
         let mut records = Vec::new();
         for (key, sequence) in &self.sequences {
             let grants = &sequence.grants;
-            // Skip a sequence that every role can use, as the module header describes.
-            if !self.behavior().enforces_sequence_grants
-                && grants.list_roles().all(|role| role != BACKEND_ROLE)
-                && self.find_relation_owner(key).is_none()
-            {
-                continue;
-            }
             let owner = sequence.owner.as_ref();
             let owning_column =
                 owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));

@@ -79,8 +79,7 @@ pub(crate) fn render_channel_function(
     compiled: &SqlSchema,
 ) -> Option<(SqlFunctionSource, Option<String>)> {
     let policies = model.service_policies.get(&FullName::new("realtime", "messages"));
-    let policies =
-        policies.filter(|all| model.behavior().applies_service_policies && !all.is_empty())?;
+    let policies = policies.filter(|all| !all.is_empty())?;
     let [receives, sends] = CHANNEL_OPERATIONS.map(|operation| {
         let mut conditions = Vec::new();
         for (role, denied) in list_channel_denials(model) {
@@ -118,8 +117,7 @@ pub(crate) fn render_bucket_function(
     compiled: &SqlSchema,
 ) -> Option<Result<SqlFunctionSource, String>> {
     let policies = model.service_policies.get(&FullName::new("storage", "buckets"));
-    let policies =
-        policies.filter(|all| model.behavior().applies_service_policies && !all.is_empty())?;
+    let policies = policies.filter(|all| !all.is_empty())?;
     let condition = combine_policies(policies, "select");
     let (schema, name) = BUCKET_POLICY_FUNCTION;
     let select = |buckets: &str| {

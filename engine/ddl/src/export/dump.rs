@@ -317,13 +317,6 @@ fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
     let settings = model.database_settings.iter();
     let mut omissions: Vec<_> =
         settings.map(|name| format!("setting {name}: its value is not stored")).collect();
-    if !model.behavior().resolves_role_membership {
-        omissions.extend(model.roles.names().map(|role| {
-            format!(
-                "the rights that role {role} has from authenticated: grant them if it needs them"
-            )
-        }));
-    }
     for (name, _) in model.identities.list_inert_publications() {
         omissions.push(format!("publication {name}: create it again if you need it"));
     }

@@ -76,12 +76,11 @@ impl DefinitionModel {
         self.grants.is_revoked(GrantObject::schema(schema), role, "usage")
     }
 
-    /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only with
-    /// `aerodb.postgres_rules`. Even then it needs none for `public` unless that was revoked, for
-    /// `extensions`, or for the schema that holds the queries of materialized views.
+    /// Whether `service_role` has `USAGE` on `schema`. It needs no grant for `public` unless that
+    /// was revoked, for `extensions`, or for the schema that holds the queries of materialized
+    /// views.
     pub(crate) fn can_service_use(&self, schema: &str) -> bool {
-        !self.behavior().enforces_service_grants
-            || (schema == "public" && !self.is_usage_revoked(schema, SERVICE_ROLE))
+        (schema == "public" && !self.is_usage_revoked(schema, SERVICE_ROLE))
             || [EXTENSIONS_SCHEMA, aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
             || self.grants.has_usage(schema, SERVICE_ROLE)
             || self.grants.has_usage(schema, "public")

@@ -8,7 +8,6 @@
 //!   store rather than to SQL, so a native collection is one that SQL did not create.
 //! - A *service* table is a built-in one, such as `auth.users` or `storage.objects`.
 //! - *Stored* is the state before the *current statements*, which are those being planned.
-//! - *PostgreSQL's rules* are the stricter behavior that `aerodb.postgres_rules` turns on.
 
 pub(crate) mod api_bodies;
 pub(crate) mod collations;
@@ -45,7 +44,7 @@ use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{SqlApiSettings, SqlCollation, SqlEventTrigger, SqlSequenceBounds};
 use aerodb_sql::base::{SharedMap, sqlstate};
 pub(crate) use aerodb_sql::catalog::names::choose_name;
-use aerodb_sql::{FullName, SqlBehavior, SqlError, SqlResult};
+use aerodb_sql::{FullName, SqlError, SqlResult};
 
 pub use copy_on_write::CopyOnWrite;
 pub(crate) use functions::ModelFunction;
@@ -77,8 +76,6 @@ pub(crate) struct DefinitionModel {
     pub(crate) api_settings: SqlApiSettings,
     /// The names of the custom settings of the database, in lowercase.
     pub(crate) database_settings: BTreeSet<String>,
-    /// The setting `aerodb.postgres_rules`.
-    pub(crate) postgres_rules: bool,
     /// The extensions that statements have created.
     pub(crate) extensions: BTreeSet<String>,
     pub(crate) roles: RoleSet,
@@ -91,7 +88,7 @@ pub(crate) struct DefinitionModel {
     pub(crate) publication: publications::RealtimePublication,
     /// The defaults of connections that `statement_timeouts_ms` lacks, sorted by role and name.
     pub(crate) parameter_defaults: Vec<aerodb_proto::SqlParameterDefault>,
-    /// The `statement_timeout` of roles. That of an API role is stored only with `postgres_rules`.
+    /// The `statement_timeout` of roles.
     pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
     pub(crate) enums: BTreeMap<FullName, Vec<String>>,
     pub(crate) domains: BTreeMap<FullName, ModelDomain>,
@@ -274,11 +271,6 @@ impl DefinitionModel {
     /// The state of a new Supabase project.
     pub(crate) fn new() -> Self {
         Self { grants: GrantSet::of_new_project(), ..Self::default() }
-    }
-
-    /// The behaviors that `aerodb.postgres_rules` selects.
-    pub(crate) fn behavior(&self) -> &'static SqlBehavior {
-        SqlBehavior::of(self.postgres_rules)
     }
 
     pub(crate) fn is_exposed(&self, schema: &str) -> bool {

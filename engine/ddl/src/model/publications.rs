@@ -34,15 +34,15 @@ impl DefinitionModel {
     }
 
     /// For each table whose changes or history clients can read, the published operations and the
-    /// columns of the old row that an event includes. Empty without `aerodb.postgres_rules`.
+    /// columns of the old row that an event includes.
     pub(crate) fn describe_client_rules(
         &self,
         tables: &[(&FullName, &ModelTable)],
     ) -> Vec<SqlClientRules> {
-        let tables = tables.iter().copied().filter(|(key, table)| {
-            self.behavior().restricts_changes_and_history
-                && (table.has_client_history || self.is_published(key))
-        });
+        let tables = tables
+            .iter()
+            .copied()
+            .filter(|(key, table)| table.has_client_history || self.is_published(key));
         let records = tables.map(|(key, table)| {
             let list_columns = |includes_all_columns: bool| {
                 let names = table.columns.iter().map(|column| &column.name);

@@ -15,7 +15,6 @@ use aerodb_sql::{FullName, SqlError};
 use super::index_forms::choose_forms;
 use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
-use super::policy_time_zones::list_time_zone_warnings;
 use super::sequence_moves::list_sequence_moves;
 use super::stored_state::StoredState;
 use super::table_changes::{CollectionOrigins, TableComparison, WantedTable, list_renamed};
@@ -37,7 +36,7 @@ use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::{SERVICE_ROLE, is_server_role};
 use crate::model::table_parts::ConstraintTiming;
-use crate::model::{API_ROLES, DefinitionModel, ModelTable, StatementOrigin, describe_key};
+use crate::model::{DefinitionModel, ModelTable, StatementOrigin, describe_key};
 use crate::rendering::{quote_key, render_definitions, render_table};
 use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::system_catalog::refuse_catalog_uses;
@@ -76,9 +75,6 @@ pub(crate) fn plan_changes(
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
-    for warning in list_time_zone_warnings(old, &derivation) {
-        reader.notify("warning", warning);
-    }
     add_service_functions(&derivation, &mut wanted, &mut reader);
     let unverified = add_row_constraints(old, &derivation, &mut wanted)?;
     let model = &reader.model;
@@ -170,7 +166,6 @@ pub(crate) fn plan_changes(
         reader.notify(level, message);
     }
     add_routine_notices(old, &wanted, &mut reader);
-    add_role_notice(old, &mut reader);
     let recreated_sequences = list_recreated_sequences(old, &wanted, &mut reader);
     let sequence_moves = if is_incremental {
         list_sequence_moves(old, &mut reader, &wanted.definitions, &collections)
@@ -579,7 +574,6 @@ pub(super) fn list_table_notices(
     model: &DefinitionModel,
 ) -> Vec<(&'static str, String)> {
     let name = describe_key(key);
-    let resolves_membership = model.behavior().resolves_role_membership;
     let is_client = |role: &str| {
         let is_backend =
             model.roles.get(role).is_for_logins() || model.find_relation_owner(key) == Some(role);
@@ -588,17 +582,7 @@ pub(super) fn list_table_notices(
     let list = |(table, is_exposed): (&ModelTable, bool)| {
         let mut notices = Vec::new();
         let roles: BTreeSet<_> = table.grants.list_roles().filter(|role| is_client(role)).collect();
-        let (roles, others): (Vec<_>, Vec<_>) =
-            roles.into_iter().partition(|role| resolves_membership || API_ROLES.contains(role));
-        if let Some(role) = others.first()
-            && !table.has_row_security
-        {
-            let message = format!(
-                "the grant on table {name} to the role {role} has no effect without row-level \
-                 security; enable it, and create a policy for the role"
-            );
-            notices.push(("warning", message));
-        }
+        let roles = Vec::from_iter(roles);
         if key.schema == "public" && table.name_collection(key) != key.name {
             let collection = table.name_collection(key);
             notices.push(("notice", format!("/api serves table {name} as {collection}")));
@@ -622,20 +606,6 @@ pub(super) fn list_table_notices(
     };
     let known = old.map(list).unwrap_or_default();
     list(new).into_iter().filter(|notice| !known.contains(notice)).collect()
-}
-
-/// Warns when custom roles come to exist without PostgreSQL's rules.
-fn add_role_notice(old: &StoredState<'_>, reader: &mut DefinitionReader) {
-    let is_affected = |role: &String| {
-        old.model.behavior().resolves_role_membership || !old.model.roles.contains(role)
-    };
-    if !reader.model.behavior().resolves_role_membership
-        && reader.model.roles.select(|role| role.is_created && !role.can_log_in).any(is_affected)
-    {
-        let message = "without aerodb.postgres_rules, users with a custom role also have the \
-                       privileges and policies of authenticated";
-        reader.notify("warning", message.to_owned());
-    }
 }
 
 /// Warns of new functions that call something unavailable.

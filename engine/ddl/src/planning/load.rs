@@ -387,7 +387,7 @@ fn add_shared_objects(
     add_routines(model, stored);
 
     // An earlier release accepted these functions, so exempt them from strict type checks.
-    if definitions.declaration.is_none() && !model.behavior().checks_policy_types {
+    if definitions.declaration.is_none() && !definitions.postgres_rules {
         model.lenient_helpers = model.functions.iter().map(|it| it.source.clone()).collect();
     }
     Ok(decode_identities(&mut model.identities, &definitions.identities)?)

@@ -14,7 +14,6 @@ pub(crate) mod lenient;
 pub(crate) mod load;
 pub(crate) mod local_times;
 mod ownership;
-mod policy_time_zones;
 mod rebound_calls;
 pub(crate) mod restrictions;
 pub(crate) mod rewrites;
@@ -225,9 +224,7 @@ fn plan_replacement(
         statements
             .retain(|(_, it)| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
         let mut reader = DefinitionReader::new(load::load_native(stored));
-        // Files that were written before the setting was turned on must not turn it off.
-        reader.model.postgres_rules = old.model.postgres_rules;
-        // Nor must they open the objects that connections create.
+        // Files that lack these settings must not open the objects that connections create.
         let settings = &mut reader.model.api_settings;
         settings.exposes_connection_objects = old.model.api_settings.exposes_connection_objects;
         settings.private_logins.clone_from(&old.model.api_settings.private_logins);

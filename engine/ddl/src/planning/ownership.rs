@@ -276,8 +276,7 @@ fn remove_place(policy: &PolicyStatement) -> PolicyStatement {
 /// Whether nothing has changed that a policy of `old` could depend on. The dependencies of an
 /// untranslatable policy are unknown, so everything that affects access is compared.
 fn has_same_access(old: &DefinitionModel, new: &DefinitionModel) -> bool {
-    old.postgres_rules == new.postgres_rules
-        && old.exposed_schemas == new.exposed_schemas
+    old.exposed_schemas == new.exposed_schemas
         && old.api_settings.hides_public == new.api_settings.hides_public
         && old.roles.has_same_memberships(&new.roles)
         && old.grants.list(GrantObject::Files).eq(new.grants.list(GrantObject::Files))

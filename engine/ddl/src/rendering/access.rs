@@ -20,8 +20,7 @@ impl ModelSequence {
         restored.retain(|privilege| !revoked.contains(privilege));
         if restored.is_empty()
             && self.grants == GrantSet::of_open_sequence()
-            && (!model.behavior().enforces_sequence_grants
-                || list_sequence_defaults(model, &key.schema) == self.grants)
+            && list_sequence_defaults(model, &key.schema) == self.grants
         {
             return Vec::new();
         }
@@ -43,7 +42,7 @@ impl ModelSequence {
     }
 }
 
-/// The grants that a new sequence in `schema` gets with `aerodb.postgres_rules`.
+/// The grants that a new sequence in `schema` gets .
 fn list_sequence_defaults(model: &DefinitionModel, schema: &str) -> GrantSet {
     let defaults = model.grants.list_defaults().filter(|it| {
         it.kind == FutureKind::Sequences && it.applies_in(schema) && it.role != SERVICE_ROLE

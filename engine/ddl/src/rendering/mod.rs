@@ -425,7 +425,7 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
     statements.extend(settings::render_api_settings(model));
     statements.extend(model.database_settings.iter().map(|name| render_database_setting(name)));
     statements.extend(render_privileges(model));
-    statements.extend(model.postgres_rules.then(|| POSTGRES_RULES_ON.to_owned()));
+    statements.push(POSTGRES_RULES_ON.to_owned());
     statements.extend(render_default_revocations(model));
     if model.is_usage_revoked("public", SERVICE_ROLE) {
         statements.push("revoke usage on schema public from service_role".to_owned());

@@ -1,32 +1,23 @@
 //! Renders the settings of the database, its roles and the API.
 
-use std::collections::BTreeMap;
-
 use aerodb_proto::SqlParameterDefault;
 use aerodb_sql::EXPOSE_CONNECTION_OBJECTS;
 
 use super::{quote_name, quote_string};
 use crate::model::DefinitionModel;
-use crate::model::roles::can_be_login;
 
 /// The storage parameter that names the collection of a table.
 pub(crate) const COLLECTION: &str = "aerodb.collection";
 pub(crate) const CLIENT_HISTORY: &str = "aerodb.client_history";
 /// Marks the ordinary table that stands for a temporary table of a migration.
 pub(crate) const TEMPORARY_MARK: &str = "aerodb.temporary";
-/// The statement that turns PostgreSQL's rules on.
+/// Tells stored definitions and project files from those that still need the
+/// [conversion](crate::planning::access_conversion) of their access rules.
 pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres_rules = on";
 
-/// The timeouts to store, in milliseconds by role.
-pub(crate) fn list_timeouts(model: &DefinitionModel) -> BTreeMap<String, u64> {
-    let mut timeouts = model.statement_timeouts_ms.clone();
-    timeouts.retain(|role, _| model.behavior().applies_role_timeouts || can_be_login(role));
-    timeouts
-}
-
 pub(crate) fn render_timeouts(model: &DefinitionModel) -> impl Iterator<Item = String> {
-    list_timeouts(model).into_iter().map(|(role, milliseconds)| {
-        format!("alter role {} set statement_timeout = {milliseconds}", quote_name(&role))
+    model.statement_timeouts_ms.iter().map(|(role, milliseconds)| {
+        format!("alter role {} set statement_timeout = {milliseconds}", quote_name(role))
     })
 }
 

@@ -73,7 +73,7 @@ impl TableLayout {
             place: format_origin(declaration.origin),
             references: Vec::new(),
             key_notes: Vec::new(),
-            access: TableAccess::new(model, &declaration),
+            access: TableAccess::new(&declaration),
             declaration,
         }
     }

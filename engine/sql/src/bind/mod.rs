@@ -210,8 +210,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         }
         plan => (plan, columns.into_iter().map(|(_, column)| column).collect()),
     };
-    let checks_calls =
-        binder.catalog.behavior().checks_call_privileges && !binder.program.is_resolved_early;
+    let checks_calls = !binder.program.is_resolved_early;
     Ok(BoundQuery {
         required_calls: if checks_calls {
             analysis::required_calls::list_required_calls(&plan, &outputs)

@@ -52,9 +52,9 @@ impl SqlCatalog {
         if self.find_view(name, path).is_some() {
             refuse!(format!("changing the view \"{name}\""), "Use the table that it reads.");
         }
-        // Report pgsodium tables as unsupported only if PostgreSQL may have them. If the app is
-        // known not to have created the extension, they are ordinary missing relations.
-        if !self.behavior().tracks_extensions || self.extensions.iter().any(|it| it == "pgsodium") {
+        // Report pgsodium tables as unsupported only if the app has created the extension.
+        // Otherwise they are ordinary missing relations.
+        if self.extensions.iter().any(|it| it == "pgsodium") {
             builtins::refuse_pgsodium_object(name)?;
         }
         if let Some(table) = expand_search_path(name, path).find_map(|key| self.tables.get(&key)) {

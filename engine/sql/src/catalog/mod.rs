@@ -5,7 +5,6 @@
 //! share it without changing its definitions.
 
 pub mod absent;
-mod behavior;
 mod call_analysis;
 mod condition_inputs;
 mod define;
@@ -33,7 +32,6 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, RwLock};
 
-pub use self::behavior::SqlBehavior;
 pub use self::expression_keys::ExpressionKey;
 pub use self::table::{
     ColumnDefinition, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, ScanFunction, SqlTable,
@@ -101,11 +99,9 @@ pub struct SqlCatalog {
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The lowercase names of the settings whose database-wide values are unknown.
     pub(crate) database_settings: BTreeSet<String>,
-    /// The setting `aerodb.postgres_rules`.
-    pub(crate) has_postgres_rules: bool,
     /// Whether a connection has ever run `LISTEN`. Until then, notifications are discarded.
     pub has_listeners: bool,
-    /// The extensions that the app has created. Known only under PostgreSQL's rules.
+    /// The extensions that the app has created.
     extensions: Vec<String>,
     /// Maps each role to the roles whose grants apply to it.
     pub(crate) role_grantees: BTreeMap<String, BTreeSet<String>>,
@@ -266,17 +262,6 @@ impl SqlCatalog {
     /// Gives `role` exactly the privileges of `grantees`.
     pub fn add_role(&mut self, role: &str, grantees: &[String]) {
         self.role_grantees.insert(role.to_owned(), grantees.iter().cloned().collect());
-    }
-
-    /// Sets `aerodb.postgres_rules`. While it is on, a user's role has no privileges unless
-    /// [`Self::add_role`] has defined it.
-    pub fn set_postgres_rules(&mut self, is_on: bool) {
-        self.has_postgres_rules = is_on;
-    }
-
-    /// The behaviors that `aerodb.postgres_rules` selects.
-    pub(crate) fn behavior(&self) -> &'static SqlBehavior {
-        SqlBehavior::of(self.has_postgres_rules)
     }
 
     /// Sets the extensions that the app has created.

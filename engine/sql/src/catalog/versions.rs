@@ -42,12 +42,11 @@ fn are_same_overloads(left: &[Arc<SqlFunction>], right: &[Arc<SqlFunction>]) -> 
 }
 
 impl SqlCatalog {
-    /// Whether both catalogs have the same extensions, domains and `aerodb.postgres_rules`. A
-    /// change of these can affect any definition.
+    /// Whether both catalogs have the same extensions and domains. A change of these can affect
+    /// any definition.
     fn has_same_environment(&self, other: &Self) -> bool {
         let mut domains = self.domains.values().zip(other.domains.values());
-        self.has_postgres_rules == other.has_postgres_rules
-            && self.extensions == other.extensions
+        self.extensions == other.extensions
             && self.declared_domains == other.declared_domains
             && self.domains.keys().eq(other.domains.keys())
             && domains.all(|(left, right)| {

@@ -8,15 +8,10 @@ use crate::catalog::{ColumnDefinition, IndexDefinition, TableDefinition, TableFi
 use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
-/// Returns false if `source` does not create a table, enum or sequence, or turn on PostgreSQL's
-/// rules.
+/// Returns false if `source` does not create a table, enum or sequence.
 pub(super) fn apply_schema_change(database: &mut MemoryDatabase, source: &str) -> SqlResult<bool> {
     let tokens = tokenize(source)?;
     let mut cursor = TokenCursor::new(&tokens);
-    if cursor.eat("alter database postgres set aerodb . postgres_rules = on") {
-        database.catalog.set_postgres_rules(true);
-        return Ok(true);
-    }
     let Some(kind) = cursor.eat_any(&[
         "create table",
         "create schemaless table",

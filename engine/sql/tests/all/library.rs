@@ -15,12 +15,11 @@ fn date_and_number_functions_return_what_postgresql_returns() {
 
 #[test]
 fn text_and_window_functions_return_what_postgresql_returns() {
-    let setup = "alter database postgres set aerodb.postgres_rules = on";
-    check_recorded_results(setup, include_str!("text_and_windows.txt"));
+    check_recorded_results("select 1", include_str!("text_and_windows.txt"));
 }
 
 #[test]
-fn without_postgresql_rules_a_string_can_be_ranked_and_weighted() {
+fn a_string_can_be_ranked_and_weighted() {
     let query = "select ts_rank(body, to_tsquery('fox')) > 0, length(setweight(body, 'A'))
         from lower('The red foxes') body";
     check(&mut set_up(""), query, "(t,2)");

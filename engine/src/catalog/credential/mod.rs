@@ -399,10 +399,7 @@ pub(crate) fn identify<E: From<Error>>(
             .ok_or(CredentialError::Login));
     }
     if !external_claims.is_empty() {
-        let requires_role = definitions.is_some_and(|it| {
-            aerodb_sql::SqlBehavior::of(it.postgres_rules).resolves_role_membership
-        });
-        return third_party::identify_third_party(external_claims, requires_role, find);
+        return third_party::identify_third_party(external_claims, find);
     }
     if !client_key_id.is_empty() {
         let Some(key) = find(CLIENT_KEYS.name, client_key_id)? else {

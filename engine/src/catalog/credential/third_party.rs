@@ -23,7 +23,6 @@ static SETTINGS_MEMBERS: LazyLock<MemberNames> = LazyLock::new(|| members(&["thi
 /// Identifies the user that the verified `claims` describe. That user is never an operator.
 pub(super) fn identify_third_party<E: From<Error>>(
     claims: &str,
-    requires_role: bool,
     find: impl Fn(&str, &str) -> Result<Option<Bytes>, E>,
 ) -> Result<Result<Principal, CredentialError>, E> {
     let claims = json::parse(claims.as_bytes(), &json::STORED).unwrap_or(Value::Null);
@@ -49,11 +48,10 @@ pub(super) fn identify_third_party<E: From<Error>>(
         }
     }
     let roles = read_strings(issuer, "roles").unwrap_or_default();
-    // The token's role counts only if the issuer may assign it. Otherwise the caller is
-    // `authenticated`, except under PostgreSQL's rules: there, a token without a role is anonymous,
-    // and any other unlisted role is refused.
+    // The token's role counts only if the issuer may assign it. A token without a role is
+    // anonymous, and any other unlisted role besides `authenticated` is refused.
     let role = text("role").filter(|role| *role != ADMIN && roles.iter().any(|it| it == role));
-    if requires_role && role.is_none() {
+    if role.is_none() {
         match text("role") {
             None => return Ok(Ok(Principal::Anonymous)),
             Some(AUTHENTICATED) => {}
@@ -155,7 +153,7 @@ fn copy_claims(claims: &Value, names: &[&str]) -> Vec<(String, Value)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use CredentialError::{Audience, Issuer, LocalSubject, Subject};
+    use CredentialError::{Audience, Issuer, LocalSubject, Role, Subject};
 
     const SETTINGS: &str = r#"{"third_party":{
         "a":{"issuer":"a","audiences":["app"],"roles":["editor","admin"]},
@@ -170,21 +168,25 @@ mod tests {
                 _ => None,
             })
         };
-        identify_third_party(&format!("{{{claims}}}"), false, find).unwrap().map(|who| {
+        identify_third_party(&format!("{{{claims}}}"), find).unwrap().map(|who| {
             assert!(who.is_bound_by_policies() && who.operator().is_none());
-            let Principal::User(user) = who else { panic!("{who:?}") };
-            user.role
+            match who {
+                Principal::User(user) => user.role,
+                Principal::Anonymous => ANON.to_owned(),
+                _ => panic!("{who:?}"),
+            }
         })
     }
 
     #[test]
     fn third_party_claims_are_checked_against_the_settings() {
         for (claims, expected) in [
-            (r#""iss":"a","aud":"app","sub":"u""#, Ok(AUTHENTICATED)),
+            (r#""iss":"a","aud":"app","sub":"u""#, Ok(ANON)),
+            (r#""iss":"b","azp":"web","sub":"u","role":"authenticated""#, Ok(AUTHENTICATED)),
             (r#""iss":"a","aud":["x","app"],"sub":"u","role":"editor""#, Ok("editor")),
-            (r#""iss":"a","aud":"app","sub":"u","role":"admin""#, Ok(AUTHENTICATED)),
-            (r#""iss":"a","aud":"app","sub":"u","role":"service_role""#, Ok(AUTHENTICATED)),
-            (r#""iss":"b","azp":"web","sub":"u","role":"editor""#, Ok(AUTHENTICATED)),
+            (r#""iss":"a","aud":"app","sub":"u","role":"admin""#, Err(Role)),
+            (r#""iss":"a","aud":"app","sub":"u","role":"service_role""#, Err(Role)),
+            (r#""iss":"b","azp":"web","sub":"u","role":"editor""#, Err(Role)),
             (r#""iss":"c","aud":"app","sub":"u""#, Err(Issuer)),
             (r#""aud":"app","sub":"u""#, Err(Issuer)),
             (r#""iss":"a","aud":"web","sub":"u""#, Err(Audience)),

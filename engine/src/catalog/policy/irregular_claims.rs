@@ -48,8 +48,8 @@ pub(super) struct ClaimReads {
 }
 
 /// Lists the ways of reading the claims for which a filter could give another result than SQL.
-/// `user` is the user of the caller `who`, and `checks_types` is set under `postgres_rules`.
-fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool) -> Vec<ClaimRead> {
+/// `user` is the user of the caller `who`.
+fn list_irregular_reads(who: &Principal, user: &SessionUser) -> Vec<ClaimRead> {
     let mut reads = Vec::new();
     // Only AeroDB's own access tokens have a session, and their claims are regular.
     if !user.session_id.is_empty() {
@@ -77,12 +77,8 @@ fn list_irregular_reads(who: &Principal, user: &SessionUser, checks_types: bool)
     }
     match SqlValue::parse(&user.id, &SqlType::Uuid).map(|id| id.to_string()) {
         Ok(id) if id == user.id => {}
-        Err(_) if !user.id.is_empty() => {
-            // The ID is not a UUID, so `auth.uid()` fails in SQL. Without `postgres_rules`, a
-            // third-party ID keeps the filters, which compare it as a string.
-            let is_strict = checks_types || user.assumed.is_some();
-            reads.extend(is_strict.then_some(ClaimRead::UserId));
-        }
+        // The ID is not a UUID, so `auth.uid()` fails in SQL.
+        Err(_) if !user.id.is_empty() => reads.push(ClaimRead::UserId),
         // The ID is empty, or a UUID that is not spelled canonically.
         _ => reads.extend([ClaimRead::UserId, ClaimRead::Token]),
     }
@@ -150,7 +146,7 @@ impl Catalog {
         let Some(translated) = self.list_translated_policies(collection) else {
             return Some(stored.clone());
         };
-        let irregular = list_irregular_reads(who, user, self.behavior().checks_policy_types);
+        let irregular = list_irregular_reads(who, user);
         if irregular.is_empty() {
             return Some(stored.clone());
         }

@@ -41,7 +41,7 @@ pub(crate) use user_rows::{
 };
 pub use vault::{VAULT_SECRETS, require_vault_key};
 
-/// The role of the triggers that the auth service fires under PostgreSQL's rules.
+/// The role of the triggers that the auth service fires.
 pub const AUTH_SERVICE_ROLE: &str = "supabase_auth_admin";
 
 /// The system collection whose record holds the SQL definitions, and whose documents hold the last

@@ -214,7 +214,6 @@ impl SqlSchema {
         for name in &definitions.database_settings {
             self.catalog.add_database_setting(name);
         }
-        self.catalog.set_postgres_rules(definitions.postgres_rules);
         self.catalog.set_extensions(&definitions.extensions);
         for role in &definitions.roles {
             self.catalog.add_role(&role.name, &role.grantees);

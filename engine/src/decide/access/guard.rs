@@ -508,9 +508,6 @@ impl OverlayWriter<'_> {
         operation: AccessOperation,
     ) -> Result<bool, DecideError> {
         let Some(guard) = self.guard(target) else { return Ok(true) };
-        if !self.overlay.catalog().behavior().policies_see_own_writes {
-            return Ok(true);
-        }
         let access = guard.access(self.overlay, target, operation, PolicySide::Before)?;
         Ok(!access.runs_sql() || guard.test_access(self.overlay, &access, document.body.view())?)
     }

@@ -53,7 +53,7 @@ impl StatementLookup<'_> {
         // As in PostgreSQL, volatile functions also see the current statement's own writes, and
         // the commits after the opening of a cursor.
         let has_later_writes = self.is_for_write || self.overlay.earlier_revision().is_some();
-        if has_later_writes && self.overlay.catalog().behavior().policies_see_own_writes {
+        if has_later_writes {
             run.current = Some(CurrentState { scans: &scans, is_written: &is_written });
         }
         let result = work(&run);

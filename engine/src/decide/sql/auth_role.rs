@@ -1,8 +1,8 @@
 //! Checks the privileges of the database role `supabase_auth_admin`.
 //!
-//! If the catalog follows PostgreSQL's rules, a trigger that fires when the auth service writes to
-//! an `auth` table runs as that role. Triggers that a foreign key action fires on other tables keep
-//! the owner's privileges, as in PostgreSQL 18.
+//! A trigger that fires when the auth service writes to an `auth` table runs as that role. Triggers
+//! that a foreign key action fires on other tables keep the owner's privileges, as in PostgreSQL
+//! 18.
 
 use std::sync::LazyLock;
 
@@ -29,10 +29,7 @@ fn is_auth_table(table: &SqlTable) -> bool {
 impl OverlayHost<'_, '_> {
     pub(super) fn is_written_by_auth_service(&self, table: &SqlTable) -> bool {
         let overlay = &*self.writer.overlay;
-        overlay.sql.native.writes_user
-            && self.request.is_none()
-            && overlay.catalog().behavior().enforces_service_grants
-            && is_auth_table(table)
+        overlay.sql.native.writes_user && self.request.is_none() && is_auth_table(table)
     }
 
     /// Returns true if `supabase_auth_admin` may apply `operation` to all rows, and false if

@@ -336,7 +336,7 @@ impl OverlayHost<'_, '_> {
         operation: RowOperation,
         body: BodyView<'_>,
     ) -> Result<(), HostError> {
-        if self.has_policies() && self.writer.overlay.catalog().behavior().policies_see_own_writes {
+        if self.has_policies() {
             let access = self.find_access(table, to_access(operation), PolicySide::Before)?;
             if access.runs_sql() && !self.test_access(&access, body)? {
                 return Err(violate_policy(table));

@@ -468,12 +468,7 @@ impl MembershipLookup for PredicateRun<'_> {
         source: Arc<str>,
     ) -> Result<PredicateOutcome, QueryError> {
         let described = sql::describe_caller(who);
-        // A caller can choose its time zone, which the policies of other apps do not expect.
-        let zone = if self.scans.catalog().behavior().policies_use_session_zone {
-            self.session.zone.clone()
-        } else {
-            SessionZone::default()
-        };
+        let zone = self.session.zone.clone();
         let caller = Arc::new(PredicateCaller { who: who.clone(), now_ms, described, zone });
         let for_each_row = |prepared: Arc<dyn RowTest>| {
             let caller: Arc<dyn CallerIdentity> = caller.clone();

@@ -19,7 +19,7 @@ const NOTIFICATION_OVERHEAD_BYTES: usize = 64;
 /// The state of the request's session.
 #[derive(Clone, Default)]
 pub(crate) struct PolicySession {
-    /// It applies only with `aerodb.postgres_rules`.
+    /// The time zone in which policies run.
     pub(crate) zone: SessionZone,
     /// Whether the response has notices.
     pub(crate) returns_notices: bool,

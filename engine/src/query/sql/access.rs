@@ -243,16 +243,12 @@ fn find_closed_access<'c>(
     if who.function_owner().is_some() {
         return None;
     }
-    // The roles to look up, in order of preference. A single role is repeated to fill the array.
-    let roles = match who {
-        Principal::Anonymous => [ANON; 2],
-        Principal::User(user) if user.is_assumed_anon() => [ANON; 2],
-        Principal::User(user)
-            if who.is_bound_by_policies() && catalog.behavior().resolves_role_membership =>
-        {
-            [find_custom_role(user).unwrap_or(AUTHENTICATED); 2]
+    let role = match who {
+        Principal::Anonymous => ANON,
+        Principal::User(user) if user.is_assumed_anon() => ANON,
+        Principal::User(user) if who.is_bound_by_policies() => {
+            find_custom_role(user).unwrap_or(AUTHENTICATED)
         }
-        Principal::User(user) if who.is_bound_by_policies() => [user.role.as_str(), AUTHENTICATED],
         _ => return None,
     };
     let known = &catalog.sql_definitions()?.closed_access;
@@ -260,12 +256,10 @@ fn find_closed_access<'c>(
     if policies.is_some_and(|policies| policies.has_permissive_policy(who, operation)) {
         return None;
     }
-    roles.into_iter().find_map(|role| {
-        known.iter().find(|closed| {
-            closed.collection == collection
-                && closed.role == role
-                && closed.operations.iter().any(|name| name == operation.name())
-        })
+    known.iter().find(|closed| {
+        closed.collection == collection
+            && closed.role == role
+            && closed.operations.iter().any(|name| name == operation.name())
     })
 }
 
@@ -318,7 +312,6 @@ pub fn check_privilege(
     if let Principal::User(user) = who
         && !user.is_assumed_anon()
         && let Some(role) = find_custom_role(user)
-        && catalog.behavior().resolves_role_membership
         && let Some(definitions) = catalog.sql_definitions()
         && definitions.roles.iter().all(|known| known.name != role)
         && let Some(table) = catalog.get(collection).filter(|it| it.is_sql_table())

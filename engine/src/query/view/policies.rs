@@ -165,11 +165,6 @@ impl StateView {
         crate::query::sql::is_delete_unread(&self.catalog, collection, who)
     }
 
-    /// The behaviors that `aerodb.postgres_rules` selects.
-    pub fn behavior(&self) -> &'static aerodb_sql::SqlBehavior {
-        self.catalog.behavior()
-    }
-
     /// Whether SQL has defined a policy on `storage.objects`.
     pub fn has_sql_file_policies(&self) -> bool {
         self.catalog.sql_definitions().is_some_and(|all| all.has_file_policies)

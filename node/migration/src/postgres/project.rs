@@ -4,8 +4,8 @@ use std::io::Read;
 use std::path::PathBuf;
 
 use aerodb_ddl::{
-    AccessOptions, AdoptionPlan, FullName, SourceDatabase, SourceKind, SourceTable,
-    describe_custom_settings, plan_adoption, read_source,
+    AccessOptions, AdoptionPlan, FullName, SourceDatabase, SourceKind, SourceTable, plan_adoption,
+    read_source,
 };
 
 use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
@@ -189,9 +189,6 @@ impl PostgresProject {
         let mut plan =
             ProjectPlan { origin: self.origin.clone(), ..plan_fallback(&self.source).plan };
         plan.notes.extend(self.notes.iter().cloned());
-        if !self.source.settings.fails_closed {
-            plan.notes.extend(describe_custom_settings(&self.source.statements));
-        }
         for collection in &mut plan.collections {
             let Some(table) = self.table_of(&collection.source) else { continue };
             let parts = self.parts(&table.key.schema, &table.key.name);

@@ -108,7 +108,6 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         has_no_default_grants: config
             .as_ref()
             .is_some_and(|it| it.exposes_new_tables == Some(false)),
-        has_postgres_rules: true,
         is_below_level_10: level.is_some_and(|it| it < u64::from(aerodb_proto::FEATURE_LEVEL_10)),
     };
     if let Some(schemas) = config.as_mut().and_then(|it| it.schemas.as_mut()) {

@@ -236,10 +236,6 @@ impl SqlPlanner<'_> {
             dangers.entry(DEFINITIONS_FILE).or_default().push(format!("drops function {name}"));
         }
         let current = self.view.sql_definitions();
-        if current.postgres_rules && !planned.definitions.postgres_rules {
-            let danger = "turns aerodb.postgres_rules off".to_owned();
-            dangers.entry(DEFINITIONS_FILE).or_default().push(danger);
-        }
         // The sequences of columns go with their tables.
         let is_standalone = |sequence: &&aerodb_proto::SqlSequence| match &current.declaration {
             Some(declaration) => {

@@ -2,11 +2,8 @@
 
 use aerodb_ddl::SchemaAdvisor;
 use aerodb_engine::StateView;
-use aerodb_engine::sql::{MIGRATION_LEDGER_ID, MIGRATIONS, TableKind};
-use serde::de::IgnoredAny;
 
 use crate::routes::cluster::ClusterNode;
-use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::readiness::{ReadinessIssue, ReadinessKind};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -20,7 +17,6 @@ pub(super) fn list_issues(
 ) -> Result<Vec<ReadinessIssue>, Problem> {
     let mut issues = aerodb_api_functions::list_readiness_issues(view, state.now_ms())?;
     issues.extend(super::access::list_issues(view, advisor)?);
-    issues.extend(check_postgres_rules(view)?);
     // A local node or a fork never becomes a production cluster.
     if state.options().local_mode.is_none() && !state.options().is_fork {
         issues.extend(aerodb_api_auth::list_readiness_issues(view)?);
@@ -31,24 +27,6 @@ pub(super) fn list_issues(
     // `ReadinessKind` declares its variants in order of importance.
     issues.sort_by_key(|issue| issue.kind);
     Ok(issues)
-}
-
-fn check_postgres_rules(view: &StateView) -> Result<Option<ReadinessIssue>, Problem> {
-    if view.sql_definitions().postgres_rules {
-        return Ok(None);
-    }
-    let has_tables = (view.sql_schema().tables())
-        .any(|it| it.kind == TableKind::Collection && !it.table.definition.is_schemaless);
-    let has_migrations = MIGRATIONS.get::<IgnoredAny>(view, MIGRATION_LEDGER_ID)?.is_some();
-    Ok((has_tables || has_migrations).then(|| {
-        ReadinessIssue::new(
-            ReadinessKind::PostgresRules,
-            "SQL is deployed with postgres_rules off",
-            "Clients can read earlier versions of rows, text search can match other rows than in \
-             PostgreSQL, and deployments do not apply all restrictions of the project's \
-             configuration. Unless an app relies on that, run `aerodb deploy --postgres-rules`.",
-        )
-    }))
 }
 
 fn check_tls(

@@ -1,7 +1,7 @@
 //! Restricts which earlier versions of a SQL table's rows users and anonymous callers can read.
 //!
-//! They never get a dropped column. Under PostgreSQL's rules, they also get no version that was
-//! replaced before their request arrived. One request can still read several times at one revision.
+//! They get no dropped column, and no version that was replaced before their request arrived. One
+//! request can still read several times at one revision.
 
 use aerodb_engine::StateView;
 use aerodb_engine::field_access::FieldAccess;

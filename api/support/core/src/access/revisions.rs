@@ -1,5 +1,5 @@
-//! Hides row revisions from clients under PostgreSQL's rules, also from preconditions. A revision
-//! would reveal the order in which rows were written, and when a hidden column changed.
+//! Hides row revisions from clients, also from preconditions. A revision would reveal the order in
+//! which rows were written, and when a hidden column changed.
 
 use aerodb_engine::StateView;
 use aerodb_proto::precondition::Kind;

@@ -61,8 +61,6 @@ pub struct TableSchema {
     date_times: Vec<String>,
     /// The value of `now` in a filter.
     pub(super) now_ms: Option<u64>,
-    /// Whether a text search of an array is an error.
-    pub(super) rejects_array_search: bool,
 }
 
 impl TableSchema {
@@ -78,8 +76,7 @@ impl TableSchema {
         collection: &proto::Collection,
         now_ms: Option<u64>,
     ) -> Self {
-        let rejects_array_search = catalog.behavior().rejects_lenient_sql;
-        let mut types = Self { now_ms, rejects_array_search, ..Self::of(collection) };
+        let mut types = Self { now_ms, ..Self::of(collection) };
         if types.sql_columns.is_empty() {
             types.date_times = collection.date_time_fields().to_vec();
         } else if let Some(stored) = catalog.get(&collection.name)

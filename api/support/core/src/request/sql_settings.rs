@@ -1,7 +1,6 @@
 //! The request settings that SQL functions and policies read with `current_setting`. The engine
 //! adds `request.jwt.claims`.
 
-use aerodb_engine::Catalog;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
@@ -19,7 +18,6 @@ const JWT_PREFIX: &str = "eyJ";
 
 /// The names and values of the settings.
 pub fn describe_request(
-    catalog: &Catalog,
     caller: &Caller,
     parts: &Parts,
     path: &str,
@@ -28,8 +26,7 @@ pub fn describe_request(
     let mut headers = describe_headers(&parts.headers, caller.has_app_credential());
     // Expose `Authorization`, because triggers forward it to functions. A preauthenticated request
     // is excluded, because its header was never verified.
-    if catalog.behavior().exposes_request
-        && caller.has_app_credential()
+    if caller.has_app_credential()
         && parts.extensions.get::<Preauthenticated>().is_none()
         && let Some(Ok(verified)) = parts.headers.get(AUTHORIZATION).map(|it| it.to_str())
     {

@@ -89,8 +89,6 @@ pub(super) struct BlockHost<'h> {
     sampled_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
     /// Whether the leader can repeat the running query.
     is_repeatable: bool,
-    /// Whether the running query calls `current_setting`.
-    reads_settings: bool,
     /// The scans of tables that the running query has made, each as a query.
     assumed_scans: BTreeSet<String>,
     /// Whether the running query has read the clock or drawn random bytes.
@@ -169,7 +167,6 @@ impl<'h> BlockHost<'h> {
             system_catalog: None,
             sampled_rows: BTreeMap::new(),
             is_repeatable: false,
-            reads_settings: false,
             assumed_scans: BTreeSet::new(),
             is_volatile: Cell::new(false),
             inexact_definition: None,
@@ -308,9 +305,7 @@ impl<'h> BlockHost<'h> {
     /// Most queries name nothing of the app, and so need not wait for its definitions to compile.
     fn run_query(&mut self, query: &BlockQuery<'_>, source: &str) -> SqlResult<QueryResult> {
         // An empty catalog would return null for a setting of the database.
-        let model = &self.reader.model;
-        let has_settings =
-            !model.database_settings.is_empty() || (model.postgres_rules && self.reads_settings);
+        let has_settings = !self.reader.model.database_settings.is_empty();
         if self.catalog.is_none() && !has_settings {
             match self.run_in(&SqlCatalog::default(), query, source) {
                 Err(error) if UNKNOWN_NAME_CODES.contains(&error.code) => {}
@@ -540,7 +535,6 @@ impl DefinitionHost for BlockHost<'_> {
             return build_result(None);
         }
         self.is_repeatable = !is_write && !uses_catalog(&facts);
-        self.reads_settings = !facts.read_settings.is_empty();
         let was_repeatable = self.is_repeatable;
         let result = self.run_query(query, source);
         self.check_inexact_definition(source)?;

@@ -67,9 +67,6 @@ impl DefinitionReader {
             let model = &self.model;
             objects.retain(|key| model.tables.contains_key(key) || model.views.contains_key(key));
         }
-        let mut column_roles = change.roles.clone();
-        column_roles
-            .retain(|role| self.model.behavior().enforces_service_grants || role != "service_role");
         let grants = change.list_table_grants();
         // A script that fits the budget below feature level 11 must still fit it.
         let enforced = grants.iter().filter(|(_, privilege)| !is_inert(privilege)).count();
@@ -82,7 +79,7 @@ impl DefinitionReader {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
             let entries = grants.iter().cloned().chain(change.list_service_grants(&key.schema));
             table.grants.change(GrantObject::Itself, entries, change.is_granted);
-            change.apply_to_columns(table, &column_roles)?;
+            change.apply_to_columns(table, &change.roles)?;
         }
         Ok(())
     }
@@ -90,7 +87,7 @@ impl DefinitionReader {
     /// Records what `service_role` loses or regains on tables and views.
     fn change_service_revocations(&mut self, objects: &[FullName], change: &PrivilegeChange) {
         let operations = change.list_service_privileges(&ROW_OPERATIONS);
-        if !self.model.behavior().enforces_service_grants || operations.is_empty() {
+        if operations.is_empty() {
             return;
         }
         // Outside `public`, the file of a table starts by undoing the default privileges.
@@ -120,11 +117,7 @@ impl DefinitionReader {
         is_named: impl Fn(&FullName) -> bool,
     ) -> SqlResult<()> {
         let entries = change.list_sequence_grants();
-        let service_privileges = if self.model.behavior().enforces_service_grants {
-            change.list_service_privileges(&SEQUENCE_PRIVILEGES)
-        } else {
-            Vec::new()
-        };
+        let service_privileges = change.list_service_privileges(&SEQUENCE_PRIVILEGES);
         let mut changed = 0;
         for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
             sequence.grants.change(GrantObject::Itself, entries.iter().cloned(), change.is_granted);
@@ -135,9 +128,6 @@ impl DefinitionReader {
                 change.is_granted,
             );
             changed += entries.len() + service_privileges.len();
-        }
-        if changed > 0 {
-            self.warn_of_unenforced(change);
         }
         self.spend(changed / 8)
     }
@@ -186,10 +176,7 @@ impl DefinitionReader {
                 roles.map(|role| (role, "usage")),
                 change.is_granted,
             );
-            if schema == "public"
-                && change.names("service_role")
-                && self.model.behavior().enforces_service_grants
-            {
+            if schema == "public" && change.names("service_role") {
                 self.model.grants.change_implied(
                     object,
                     SERVICE_ROLE,

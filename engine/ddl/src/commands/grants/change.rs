@@ -203,13 +203,13 @@ impl DefinitionReader {
     /// Whether all internal roles can have grants, and all roles can have default privileges.
     /// Older nodes would discard both.
     pub(in crate::commands) fn stores_all_grantees(&self) -> bool {
-        self.model.behavior().enforces_service_grants && !self.is_below_level_10
+        !self.is_below_level_10
     }
 
     fn stores_grants_of(&self, role: &str) -> bool {
         match role {
             "postgres" => false,
-            AUTH_SERVICE_ROLE => self.model.behavior().enforces_service_grants,
+            AUTH_SERVICE_ROLE => true,
             _ => !is_internal_role(role) || self.stores_all_grantees(),
         }
     }

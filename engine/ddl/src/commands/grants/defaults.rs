@@ -78,12 +78,6 @@ impl DefinitionReader {
         self.warn_of_grant_option(*cursor);
         let objects = FutureKind::read(cursor)?;
         change.read_grantees(cursor, self)?;
-        if !is_granted
-            && change.names("service_role")
-            && !self.model.behavior().enforces_service_grants
-        {
-            self.warn_of_service_role();
-        }
         for creator in creators.iter().filter(|role| !is_internal_role(role)) {
             self.change_role_defaults(creator, objects, &schemas, &change)?;
         }
@@ -104,9 +98,6 @@ impl DefinitionReader {
             if creators.iter().any(|role| is_internal_role(role)) {
                 self.remove_unstored_grantees(&mut change);
             }
-        }
-        if objects == FutureKind::Sequences {
-            self.warn_of_unenforced(&change);
         }
         // Every project starts with *built-in* default grants, such as those to `anon` in `public`.
         // By default they do not apply to objects that PostgreSQL connections create. Granting one
@@ -130,9 +121,7 @@ impl DefinitionReader {
                     self.model.grants.change(object.clone(), [(role, privilege)], is_granted);
                 }
             }
-            if self.model.behavior().enforces_service_grants {
-                self.change_service_defaults(objects, schema, &change);
-            }
+            self.change_service_defaults(objects, schema, &change);
         }
         Ok(())
     }
@@ -229,8 +218,8 @@ impl DefinitionReader {
         for role in unstored {
             if change.is_granted {
                 let message = format!(
-                    "default privileges for {role} have no effect without aerodb.postgres_rules \
-                     and feature level 10; grant each object"
+                    "default privileges for {role} have no effect below feature level 10; grant \
+                     each object"
                 );
                 self.notify("warning", message);
             }

@@ -25,18 +25,11 @@ impl DefinitionReader {
 
     /// The grants that a sequence in `schema` starts with.
     pub(in crate::commands) fn list_initial_sequence_grants(&self, schema: &str) -> GrantSet {
-        let is_enforced =
-            self.model.behavior().enforces_sequence_grants || self.author.login().is_some();
-        if self.is_loading() || (!is_enforced && self.initial_grants == InitialGrants::All) {
+        if self.is_loading() {
             return GrantSet::of_open_sequence();
         }
         let mut grants = self.list_initial_grants(FutureKind::Sequences, schema);
         grants.remove_if(|grant| grant.role == SERVICE_ROLE);
-        // Without `aerodb.postgres_rules`, every role can use a sequence unless it is granted to
-        // `BACKEND_ROLE`. Add that grant, so that this sequence's privileges are enforced.
-        if !is_enforced {
-            grants.grant(GrantObject::Itself, ["update", "usage"].map(|it| (BACKEND_ROLE, it)));
-        }
         grants
     }
 

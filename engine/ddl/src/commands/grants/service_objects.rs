@@ -68,11 +68,6 @@ impl DefinitionReader {
             }
         }
         self.is_stale = true;
-        let names_clients = change.names("anon") || change.names("authenticated");
-        if names_clients && !change.is_granted && !self.model.behavior().checks_call_privileges {
-            let message = "functions in storage need no USAGE without aerodb.postgres_rules";
-            self.notify("warning", message.to_owned());
-        }
         let keeps_access = |role: &String| !is_built_in(role) && self.model.can_use_storage(role);
         if !change.is_granted && change.roles.iter().any(keeps_access) {
             let message = "custom roles can still use the schema storage; revoke their privileges \

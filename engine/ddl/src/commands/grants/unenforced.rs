@@ -10,8 +10,6 @@ use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::roles::is_internal_role;
 use crate::syntax::cursor::{StatementCursor, refuse};
 
-const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced in SQL scripts and \
-    the native API; for tables, views, sequences and schemas, it needs aerodb.postgres_rules";
 /// The internal roles that have every privilege wherever their grants are not stored.
 const PRIVILEGED_ROLES: [&str; 3] = ["postgres", "supabase_admin", AUTH_SERVICE_ROLE];
 
@@ -32,9 +30,6 @@ impl DefinitionReader {
         cursor.expect("from")?;
         let roles = read_roles(&mut cursor, &self.author)?;
         let names = |role: &str| roles.iter().any(|it| it == role);
-        if names("service_role") && !self.model.behavior().enforces_service_grants {
-            self.warn_of_service_role();
-        }
         if !schemas.iter().any(|name| name == EXTENSIONS_SCHEMA || name == "net") {
             return Ok(());
         }
@@ -45,7 +40,7 @@ impl DefinitionReader {
         } else {
             names_clients || names("public")
         };
-        if closes && self.model.behavior().checks_call_privileges {
+        if closes {
             let alternative = "Revoke EXECUTE on your own functions that call them.";
             return Err(refuse("revoking access to the functions of extensions", alternative));
         }
@@ -91,29 +86,12 @@ impl DefinitionReader {
         }
     }
 
-    pub(super) fn warn_of_service_role(&mut self) {
-        // Generated project files revoke from all roles, which is no reason for a warning.
-        if !self.is_reading_files {
-            self.notify("warning", SERVICE_ROLE_WARNING.to_owned());
-        }
-    }
-
     pub(super) fn warn_of_omitted_roles(&mut self, change: &PrivilegeChange) {
         for role in &change.omitted_roles {
             if change.is_granted && !PRIVILEGED_ROLES.contains(&role.as_str()) {
                 let message = format!("grants to the internal role {role} have no effect");
                 self.notify("warning", message);
             }
-        }
-    }
-
-    pub(super) fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
-        if !change.is_granted
-            && !change.roles.is_empty()
-            && !self.model.behavior().enforces_sequence_grants
-        {
-            let message = "REVOKE on sequences is not enforced without aerodb.postgres_rules";
-            self.notify("warning", message.to_owned());
         }
     }
 

@@ -264,21 +264,6 @@ impl LoginChange<'_> {
         for partition in table.list_partitions().filter(|it| !former.has_partition(it)) {
             self.require_schema(&partition.schema, "create")?;
         }
-        // Without `aerodb.postgres_rules`, naming a custom role in one policy changes which
-        // policies apply to that role's users on all tables. Accept only roles for which that is
-        // harmless, or that this table already names.
-        for role in table.policies.iter().flat_map(|policy| &policy.roles) {
-            let is_known = self.before.behavior().resolves_role_membership
-                || is_built_in(role)
-                || self.grantees.contains(role.as_str())
-                || self.before.roles.get(role).is_for_logins()
-                || former.policies.iter().any(|policy| policy.roles.contains(role));
-            if !is_known {
-                return Err(deny(&format!(
-                    "to create a policy for {role} without aerodb.postgres_rules"
-                )));
-            }
-        }
         Ok(())
     }
 

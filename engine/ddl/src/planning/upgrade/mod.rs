@@ -125,7 +125,7 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
         let Some(mut record) = record.cloned() else { continue };
         encoder.complete_table(key, &mut record)?;
         if let Some(current) = &derived.collection.sql_table {
-            // Earlier versions stored these only under `aerodb.postgres_rules`.
+            // Earlier releases did not always store these.
             record.implied_keys.clone_from(&current.implied_keys);
             record.domain_columns.clone_from(&current.domain_columns);
         }

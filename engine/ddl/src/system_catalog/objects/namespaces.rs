@@ -151,7 +151,7 @@ impl CatalogSnapshot {
     }
 
     /// Returns the OID of a role, or 0 for `PUBLIC`. An unknown role gets a hash of its name,
-    /// because without `aerodb.postgres_rules`, a grant can name a role that was never created.
+    /// because a stored grant can name a role that was never created.
     pub(crate) fn find_role_oid(&self, name: &str) -> Oid {
         if name == "public" {
             return 0;

@@ -3,7 +3,6 @@
 
 use aerodb_sql::ConnectionSettings;
 
-use crate::rendering::settings::list_timeouts;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -20,7 +19,7 @@ pub(super) fn list_defaults(catalog: &CatalogSnapshot, role: Option<&str>) -> Ve
         let spelled = ConnectionSettings::list_names().find(|it| it.eq_ignore_ascii_case(name));
         listed.push(format!("{}={}", spelled.unwrap_or(name), default.value));
     }
-    let timeout = role.and_then(|role| list_timeouts(&catalog.model).remove(role));
+    let timeout = role.and_then(|role| catalog.model.statement_timeouts_ms.get(role).copied());
     listed.extend(timeout.map(|milliseconds| format!("statement_timeout={milliseconds}")));
     listed
 }

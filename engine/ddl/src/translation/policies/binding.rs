@@ -46,8 +46,8 @@ impl DatabaseFacts<'_> {
         }
         // PostgreSQL raises the type errors of a body when it runs. Earlier releases ignored them,
         // and the functions from that time (`lenient_helpers`) keep that behavior.
-        let is_strict = self.model.behavior().checks_policy_types
-            || (self.has_interpreter() && !self.model.lenient_helpers.contains(function.source()));
+        let is_strict =
+            self.has_interpreter() && !self.model.lenient_helpers.contains(function.source());
         let rules = if is_strict { TypeRules::Strict } else { TypeRules::Lenient };
         let key = (Arc::as_ptr(function).addr(), caller_path.map(<[String]>::to_vec));
         self.cache.bodies.find_or(key, || {

@@ -68,11 +68,11 @@ impl FilterTranslator<'_> {
     }
 
     /// The caller's role, which is a constant because each role is translated separately. The
-    /// exception is `authenticated` without the setting `aerodb.postgres_rules`: its policies also
-    /// apply to users with custom roles.
+    /// exception is `authenticated` on a plain collection, whose policies also apply to users with
+    /// custom roles.
     fn read_role(&self) -> FilterValue {
         let role = self.caller.role();
-        if role == "authenticated" && !self.facts.model.behavior().resolves_role_membership {
+        if role == "authenticated" && !self.facts.has_interpreter() {
             self.read_variable("$auth.role", VariableKind::Required)
         } else {
             FilterValue::Constant(SqlValue::text(role))

@@ -86,12 +86,10 @@ impl DatabaseFacts<'_> {
         self.find_table(key).filter(|table| !table.collection.is_empty())
     }
 
-    /// Whether `role` has a privilege. Without PostgreSQL's rules, custom roles count as members of
+    /// Whether `role` has a privilege. On a plain collection, custom roles count as members of
     /// `authenticated`.
     fn holds(&self, role: &str, is_granted: impl Fn(&str) -> bool) -> bool {
-        (role != "anon"
-            && !self.model.behavior().resolves_role_membership
-            && is_granted("authenticated"))
+        (role != "anon" && !self.has_interpreter() && is_granted("authenticated"))
             || list_inherited_roles(&self.memberships, role).into_iter().any(is_granted)
     }
 

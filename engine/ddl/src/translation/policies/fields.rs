@@ -123,8 +123,7 @@ impl FilterTranslator<'_> {
             _ => FieldContent::Other,
         };
         let is_policy_row = row.number == 0;
-        let can_be_new =
-            is_policy_row && self.is_exact() && self.facts.model.behavior().checks_policies_first;
+        let can_be_new = is_policy_row && self.is_exact() && self.facts.has_interpreter();
         Some(StoredField {
             row: row.number,
             path: field.name.clone(),

@@ -12,9 +12,9 @@ use super::denials::PolicyFailure;
 use super::formula::Formula;
 use super::restrictions::AccessRestriction;
 use super::{PolicyRule, add_policy};
+use crate::model::TableDeclaration;
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::ROW_OPERATIONS;
-use crate::model::{DefinitionModel, TableDeclaration};
 use crate::translation::layout::TableLayout;
 
 /// The roles of Supabase's clients.
@@ -37,8 +37,8 @@ pub(crate) struct TableAccess {
     pub(super) is_unexposed: bool,
     /// The callers have each privilege that is not revoked, as by Supabase's default grants.
     pub(crate) assumes_grants: bool,
-    /// Custom roles have the privileges of `authenticated`.
-    assumes_membership: bool,
+    /// Custom roles have the privileges of `authenticated`, as they do on a plain collection.
+    pub(crate) assumes_membership: bool,
 }
 
 /// Whether `restriction` denies `operation` to `role`.
@@ -49,7 +49,7 @@ fn closes(restriction: &AccessRestriction, role: &str, operation: &str) -> bool 
 
 impl TableAccess {
     /// Starts without any privileges.
-    pub(in crate::translation) fn new(model: &DefinitionModel, table: &TableDeclaration) -> Self {
+    pub(in crate::translation) fn new(table: &TableDeclaration) -> Self {
         Self {
             grants: BTreeMap::new(),
             column_grants: BTreeSet::new(),
@@ -58,7 +58,7 @@ impl TableAccess {
             failures: Vec::new(),
             is_unexposed: false,
             assumes_grants: false,
-            assumes_membership: !model.behavior().resolves_role_membership,
+            assumes_membership: false,
         }
     }
 

@@ -206,16 +206,15 @@ fn limit_to_grants(
     role: &str,
     rules: Vec<PolicyRule>,
 ) -> Vec<PolicyRule> {
-    // A native policy for `authenticated` applies to all users, but in PostgreSQL it excludes those
-    // who have a custom role.
-    let role_condition =
-        if role == "authenticated" && !facts.model.behavior().resolves_role_membership {
-            let other_roles = facts.user_roles.iter().filter(|it| !is_for(policy, it));
-            let is_wanted = false;
-            about_roles(other_roles, is_wanted)
-        } else {
-            Formula::ALWAYS
-        };
+    // On a plain collection, a policy for `authenticated` applies to all users, but in PostgreSQL
+    // it excludes those who have a custom role.
+    let role_condition = if role == "authenticated" && !facts.has_interpreter() {
+        let other_roles = facts.user_roles.iter().filter(|it| !is_for(policy, it));
+        let is_wanted = false;
+        about_roles(other_roles, is_wanted)
+    } else {
+        Formula::ALWAYS
+    };
     let granted = rules.into_iter().flat_map(|rule| access.bound(rule, role));
     granted.map(|rule| rule.restrict_to(&role_condition)).collect()
 }
@@ -291,7 +290,7 @@ pub(crate) fn list_user_roles<'p>(
     named.filter(|role| *role != "authenticated" && is_user_role(role)).cloned().collect()
 }
 
-/// The note for a custom role, which is needed only without `aerodb.postgres_rules`.
+/// The note for a custom role, in the plan for plain collections.
 pub(crate) fn describe_user_role(role: &str) -> PlanNote {
     let text = "policies for `authenticated` do not apply to them";
     PlanNote::new(NoteKind::Differs, NoteSubject::RoleUsers(role.to_owned()), text).advise(
@@ -372,7 +371,7 @@ fn sees_own_statement(
     table: &TableLayout,
     policy: &PolicyStatement,
 ) -> bool {
-    if !facts.model.behavior().policies_see_own_writes || policy.operation == "select" {
+    if !facts.has_interpreter() || policy.operation == "select" {
         return false;
     }
     let catalog = facts.catalog;

@@ -20,8 +20,8 @@ use crate::translation::layout::TableLayout;
 /// Translates a condition of a policy, if it can.
 type ConditionTranslator<'f> = &'f dyn Fn(&PolicyTranslation<'_>, &str) -> Option<Formula>;
 
-/// The callers that one added policy covers. Without `aerodb.postgres_rules`, the policy for
-/// `authenticated` also covers all custom roles.
+/// The callers that one added policy covers. On a plain collection, the policy for `authenticated`
+/// also covers all custom roles.
 struct UpdateScope<'s> {
     facts: &'s DatabaseFacts<'s>,
     table: &'s TableLayout,
@@ -42,7 +42,7 @@ pub(super) fn readable_updates<'t>(
     let users = std::iter::once("authenticated").chain(custom_roles);
     let to_class = |role: &str| CallerClass::User(role.to_owned());
     let mut kinds = vec![("anon", vec![CallerClass::Anonymous])];
-    if facts.model.behavior().resolves_role_membership {
+    if facts.has_interpreter() {
         let users: BTreeSet<&str> = users.collect();
         kinds.extend(users.into_iter().map(|role| (role, vec![to_class(role)])));
     } else {
@@ -131,7 +131,7 @@ impl UpdateScope<'_> {
                 let text = check.or(policy.using.as_deref());
                 let condition = text.and_then(|text| translate(&translation, text));
                 conditions.extend(condition.map(|condition| match caller {
-                    _ if facts.model.behavior().resolves_role_membership => condition,
+                    _ if facts.has_interpreter() => condition,
                     CallerClass::User(role) if role != "authenticated" => {
                         let has_role = Formula::test("$auth.role", json!({ "$eq": role }));
                         Formula::all([has_role, condition])

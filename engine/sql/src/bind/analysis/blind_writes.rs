@@ -8,12 +8,9 @@ impl QueryBinder<'_> {
     /// Sets `is_blind_write` on the scan of the target table, unless the statement needs its rows
     /// to be readable. `DELETE FROM logs` is an example of a blind write.
     pub(in crate::bind) fn mark_blind_write(&self, plan: &mut ModifyPlan) {
-        // The read policies still apply if the statement reads its rows (as with `RETURNING`), if
-        // `aerodb.postgres_rules` is off, or if the table is schemaless.
-        if plan.is_returned
-            || !(self.catalog.behavior().allows_blind_writes || plan.table.is_temporary)
-            || plan.table.definition.is_schemaless
-        {
+        // The read policies still apply if the statement reads its rows (as with `RETURNING`), or
+        // if the table is schemaless.
+        if plan.is_returned || plan.table.definition.is_schemaless {
             return;
         }
 

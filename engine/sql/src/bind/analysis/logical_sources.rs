@@ -186,7 +186,7 @@ impl QueryBinder<'_> {
         let is_resolved =
             !names.uses.iter().any(|used| matches!(used.target, NameTarget::Unresolved(_)));
         let mut uses = self.catalog.list_uses(names, outer_item_count);
-        if self.catalog.behavior().checks_call_privileges && !program.is_resolved_early {
+        if !program.is_resolved_early {
             uses.called_schemas = std::mem::take(&mut self.called_schemas);
         }
         // The binder allocates a buffer for each subquery.

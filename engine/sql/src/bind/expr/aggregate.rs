@@ -39,8 +39,7 @@ fn convert_range_offset(offset: BoundExpr, key: &SqlType) -> SqlResult<BoundExpr
     }
 }
 
-/// Rejects the calls that PostgreSQL rejects although they have a meaning here. Stored definitions
-/// can contain them, so this applies only under `aerodb.postgres_rules`.
+/// Rejects the calls that PostgreSQL rejects although they have a meaning here.
 fn reject_lenient_call(call: &CallSyntax, bound: &AggregateCall) -> SqlResult<()> {
     if matches!(bound.function.body, FunctionBody::Aggregate(_))
         && bound.arguments.is_empty()
@@ -132,11 +131,7 @@ impl QueryBinder<'_> {
                     "DISTINCT and ORDER BY are not implemented for window functions"
                 )
             }
-            Some(_)
-                if needs_window
-                    && call.filter.is_some()
-                    && self.catalog.behavior().rejects_lenient_sql =>
-            {
+            Some(_) if needs_window && call.filter.is_some() => {
                 bail!(
                     FEATURE_NOT_SUPPORTED,
                     "FILTER is not implemented for non-aggregate window functions"
@@ -190,9 +185,7 @@ impl QueryBinder<'_> {
         {
             refuse!("WITHIN GROUP over the columns of an outer query", "Compute it there.");
         }
-        if self.catalog.behavior().rejects_lenient_sql {
-            reject_lenient_call(call, &aggregate)?;
-        }
+        reject_lenient_call(call, &aggregate)?;
 
         for (at, direction) in &mut aggregate.directions {
             *direction = direction.for_key(&aggregate.order[*at]);

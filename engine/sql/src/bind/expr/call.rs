@@ -277,8 +277,7 @@ impl QueryBinder<'_> {
         let (mut bound, returns_set) = candidate.apply(arguments)?;
         if let ExprKind::Call(_, inputs) = &mut bound.kind {
             inputs.collation = collation;
-            inputs.is_resolved_early =
-                self.view.depth > 0 && self.catalog.behavior().checks_call_privileges;
+            inputs.is_resolved_early = self.view.depth > 0;
         }
         if name == "pg_column_size"
             && matches!(bound.kind, ExprKind::BuiltIn(_))
@@ -301,7 +300,7 @@ impl QueryBinder<'_> {
     }
 
     /// Applies `to_tsvector` to a string that is ranked or weighted. PostgreSQL rejects such calls,
-    /// but stored definitions can contain them if `aerodb.postgres_rules` is off.
+    /// but the stored generated columns and views of earlier releases can contain them.
     fn convert_searched_string(
         &mut self,
         call: &CallSyntax,
@@ -309,7 +308,6 @@ impl QueryBinder<'_> {
     ) -> SqlResult<()> {
         // An array of weights can precede the vector.
         if matches!(call.name.name.as_str(), "setweight" | "ts_rank" | "ts_rank_cd")
-            && !self.catalog.behavior().rejects_lenient_sql
             && self.catalog.find_functions(&call.name, self.path).is_empty()
             && let Some(searched) = arguments.iter_mut().find(|it| it.result.element().is_none())
             && matches!(searched.result, SqlType::Text | SqlType::Varchar(_) | SqlType::Dynamic)

@@ -106,11 +106,6 @@ impl QueryBinder<'_> {
     ) -> SqlResult<SelectedConstraints<'n>> {
         candidates.sort_unstable();
         candidates.dedup();
-        // Without `aerodb.postgres_rules`, a single matching constraint is accepted whatever the
-        // `WHERE` says, as in earlier releases of AeroDB.
-        if candidates.len() == 1 && !self.catalog.behavior().rejects_lenient_sql {
-            return Ok(SelectedConstraints { names: candidates, runtime_conditions: Vec::new() });
-        }
         self.scopes.push(scope.clone());
         let clause = self.bind_condition(conflict.predicate.as_ref(), "argument of WHERE")?;
         self.scopes.pop();

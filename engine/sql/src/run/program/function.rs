@@ -67,9 +67,9 @@ impl SqlSession<'_> {
         }
         let is_user = caller.role != "anon"
             && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some());
-        // With `aerodb.postgres_rules` on, a user with an undefined role has no privileges.
-        // Administrators are exempt: their role, `admin`, is never defined in SQL.
-        if is_user && catalog.behavior().resolves_role_membership && caller.role != "admin" {
+        // A user with an undefined role has no privileges. Administrators are exempt: their role,
+        // `admin`, is never defined in SQL.
+        if is_user && !["admin", "authenticated"].contains(&caller.role.as_str()) {
             return false;
         }
         grantees.contains("public")
@@ -111,7 +111,7 @@ impl SqlSession<'_> {
     pub(crate) fn authorize_argument(&self, declared: &TypeSyntax) -> SqlResult<()> {
         match declared {
             TypeSyntax::Array(element) => self.authorize_argument(element),
-            TypeSyntax::Named(name, _) if self.catalog.behavior().checks_call_privileges => {
+            TypeSyntax::Named(name, _) => {
                 name.schema.as_ref().map_or(Ok(()), |schema| self.authorize_schema(schema))
             }
             _ => Ok(()),

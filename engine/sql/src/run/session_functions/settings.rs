@@ -59,9 +59,7 @@ impl crate::run::SqlSession<'_> {
             }
             "request.jwt.claims" => self.host.caller().claims.as_ref().map(JsonValue::to_string),
             "role" => Some(self.host.caller().role.clone()),
-            "aerodb.postgres_rules" => {
-                Some(if self.catalog.has_postgres_rules { "on" } else { "off" }.to_owned())
-            }
+            "aerodb.postgres_rules" => Some("on".to_owned()),
             "timezone" => Some(self.meter.zone.name().to_owned()),
             "session_replication_role" => {
                 let is_replica = self.host.trigger_mode() == crate::catalog::TriggerMode::Replica;

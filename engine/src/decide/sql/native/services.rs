@@ -187,9 +187,7 @@ impl OverlayWriter<'_> {
         table: &MappedTable,
         write: RowWrite,
     ) -> Result<ServiceRow, DecideError> {
-        let splits_confirmation = table.kind == TableKind::AuthUsers
-            && write.old.is_none()
-            && self.overlay.catalog().behavior().confirms_users_by_update;
+        let splits_confirmation = table.kind == TableKind::AuthUsers && write.old.is_none();
         let row =
             ServiceRow { old: write.old.clone(), splits_confirmation, ..ServiceRow::default() };
         self.overlay.sql.budget.rows += 1;

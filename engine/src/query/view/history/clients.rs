@@ -1,8 +1,7 @@
 //! Restricts the history of SQL tables for clients (anonymous callers and users).
 //!
-//! With the setting `aerodb.postgres_rules`, clients cannot read earlier versions of a table's rows
-//! unless the table allows it. A pagination cursor names an earlier revision too, so this module
-//! can move one to the current revision.
+//! Clients cannot read earlier versions of a table's rows unless the table allows it. A pagination
+//! cursor names an earlier revision too, so this module can move one to the current revision.
 
 use std::borrow::Cow;
 
@@ -24,13 +23,11 @@ impl Catalog {
     /// Returns the table's rules for clients if they are restricted to its current rows and its
     /// published changes. Returns `None` if clients can read the history of `collection`.
     pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
-        let definitions = self.sql_definitions()?;
-        let behavior = aerodb_sql::SqlBehavior::of(definitions.postgres_rules);
-        if !behavior.restricts_changes_and_history || !collection.is_sql_table() {
+        if !collection.is_sql_table() {
             return None;
         }
-        let table_rules =
-            definitions.client_rules.iter().find(|it| it.collection == collection.name);
+        let mut all_rules = self.sql_definitions().into_iter().flat_map(|it| &it.client_rules);
+        let table_rules = all_rules.find(|it| it.collection == collection.name);
         let table_rules = table_rules.filter(|_| collection.dropped().is_none());
         Some(table_rules.map(Cow::Borrowed).unwrap_or_default()).filter(|rules| !rules.has_history)
     }

@@ -210,7 +210,7 @@ fn the_default_privileges_of_a_custom_role_follow_the_moved_tables() {
     let defaults = "alter default privileges grant select on tables to editor";
     let statements = ["create role editor", "create table public.t (id int primary key)", defaults]
         .map(|text| SqlStatement { text: text.to_owned(), place: "dump.sql:1".to_owned() });
-    let options = AccessOptions { has_postgres_rules: true, ..AccessOptions::default() };
+    let options = AccessOptions::default();
     let source = read_source(statements.to_vec(), SourceKind::Files, &options).unwrap();
     let fallback = plan_fallback(&source);
     let script = plan_adoption(&source, &fallback, &fallback.plan, &[]).unwrap().script;

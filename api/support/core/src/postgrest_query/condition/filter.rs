@@ -2,7 +2,6 @@
 //! fields use document filter semantics, which this module defines.
 
 use aerodb_engine::json::Value;
-use aerodb_engine::sql::interpreter::SqlType;
 use aerodb_engine::sql::translate_like;
 
 use super::reader::array_elements;
@@ -49,9 +48,7 @@ fn compare(
     if !is_index {
         types.check(path)?;
         let column = types.find_typed_column(compared.column())?;
-        // PostgreSQL cannot search an array. Without its rules, the native search does.
         if let Some(column) = column
-            && (types.rejects_array_search || !matches!(column.column_type, SqlType::Array(_)))
             && let Some(search) = compared.to_postgres_search(column.column_type)?
         {
             if let Some(comparison) = compared.to_json_search(column.column_type, &search) {

@@ -137,6 +137,16 @@ impl StateMeta {
     }
 }
 
+impl SqlDefinitions {
+    /// Whether anything outside tables is defined. If not, no declaration is stored.
+    pub fn has_objects(&self) -> bool {
+        !(self.source.is_empty()
+            && self.functions.is_empty()
+            && self.views.is_empty()
+            && self.service_triggers.is_empty())
+    }
+}
+
 impl SqlTableSchema {
     /// Whether it defines a table, instead of only adding triggers to a schemaless collection.
     #[inline]

@@ -20,6 +20,7 @@ use super::errors::convert_error;
 use super::online;
 use super::planned_change::DefinitionPlanner;
 use super::stored::{self, DEFINITIONS_FILE, SqlScripts};
+use super::upgrade::access_rules::plan_conversion;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
 use aerodb_api_core::request::params::NoQuery;
@@ -73,7 +74,14 @@ impl SqlBackupScripts {
 
     /// The definitions of `collections` in the backup `view`, or `None` if they have none.
     pub fn read(view: &StateView, collections: &[&str]) -> Option<Self> {
-        let mut tables = stored::render_scripts(&stored::read_catalog(view));
+        let mut catalog = stored::read_catalog(view);
+        // If the conversion fails, so does the restore, which reports the cause.
+        if catalog.awaits_access_conversion()
+            && let Ok(plan) = plan_conversion(&catalog)
+        {
+            catalog = stored::apply_plan(&catalog, &plan);
+        }
+        let mut tables = stored::render_scripts(&catalog);
         let definitions = tables.remove(DEFINITIONS_FILE).unwrap_or_default();
         tables.retain(|name, _| collections.contains(&name.as_str()));
         let layouts = tables.keys().filter_map(|name| {

@@ -15,6 +15,7 @@ use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 
 use super::errors::convert_error;
+use super::upgrade::access_rules::list_user_roles;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The name of the file for everything that belongs to no table. No collection can have it.
@@ -40,7 +41,7 @@ pub fn check_plan_level(view: &StateView, plan: &DefinitionPlan) -> Result<(), P
 
 /// The definitions and user collections in `view`.
 pub fn read_catalog(view: &StateView) -> StoredCatalog {
-    StoredCatalog {
+    let mut catalog = StoredCatalog {
         definitions: view
             .sql_collection()
             .map(|it| PLANNER_CACHE.convert_definitions(it))
@@ -54,7 +55,16 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         now_micros: view.time_ms().cast_signed() * 1_000,
         zone: Default::default(),
         cache: PLANNER_CACHE.clone(),
+        user_roles: Default::default(),
+    };
+    if catalog.awaits_access_conversion() {
+        // A role that is missing here gets no access.
+        catalog.user_roles = list_user_roles(view).unwrap_or_else(|problem| {
+            tracing::error!(cause = problem.cause(), "failed to read the roles of users");
+            Default::default()
+        });
     }
+    catalog
 }
 
 /// The author of the statements that `caller` sends itself, rather than from a file.

@@ -60,6 +60,8 @@ pub struct Catalog {
     /// collection's ID.
     column_changes: BTreeMap<u32, Arc<[ColumnChange]>>,
     sql: SchemaCache,
+    /// The result of [`Self::awaits_access_conversion`], which every request of a client needs.
+    awaits_access_conversion: OnceLock<bool>,
 }
 
 /// One version of a collection, which all catalogs share until it changes.
@@ -170,6 +172,16 @@ impl Catalog {
     /// The stored SQL definitions that belong to no collection.
     pub fn sql_definitions(&self) -> Option<&SqlDefinitions> {
         self.get(SQL_COLLECTION)?.sql_definitions.as_deref()
+    }
+
+    /// Whether an earlier release has stored SQL definitions with `aerodb.postgres_rules` off, and
+    /// they have not been converted yet.
+    pub fn awaits_access_conversion(&self) -> bool {
+        *self.awaits_access_conversion.get_or_init(|| match self.sql_definitions() {
+            Some(definitions) if definitions.postgres_rules => false,
+            Some(definitions) if definitions.has_objects() => true,
+            _ => self.iter().any(|it| it.sql_table.is_some() && !is_system(&it.name)),
+        })
     }
 
     /// Whether this kind of write must go through the SQL interpreter, because of typed columns,
@@ -484,6 +496,7 @@ impl Catalog {
         }
         self.by_id.insert(collection.id, collection);
         self.sql = self.sql.create_successor();
+        self.awaits_access_conversion.take();
         Ok(())
     }
 
@@ -499,6 +512,7 @@ impl Catalog {
             self.column_changes.remove(&collection.id);
             self.update_referrers(collection.id, true);
             self.sql = self.sql.create_successor();
+            self.awaits_access_conversion.take();
         }
     }
 }

@@ -8,8 +8,12 @@
 //!
 //! It then does the work that depends on the rows: see [`unique_keys`] and [`generated_values`].
 //! Finally, it converts the remaining roles and grants: see [`access_forms`].
+//!
+//! Clients wait for the conversion in [`access_rules`], and the leader may still run an earlier
+//! release. Every node therefore works on the upgrade until that conversion is stored.
 
 mod access_forms;
+pub(crate) mod access_rules;
 mod generated_values;
 mod steps;
 mod text_indexes;
@@ -62,6 +66,11 @@ pub fn list_upgrading_tables(state: &ApiState) -> BTreeSet<String> {
     catalog.iter().filter(|it| has_outdated_record(it)).map(|it| it.name.clone()).collect()
 }
 
+/// Whether the access rules need their conversion, and every node can store its result.
+fn can_convert_access(state: &ApiState) -> bool {
+    state.catalog().awaits_access_conversion() && state.feature_level() >= proto::FEATURE_LEVEL_9
+}
+
 /// Whether the upgrade waits only for the leader to raise the feature level, which takes up to a
 /// second after the last node has been upgraded.
 async fn is_about_to_start(state: &ApiState) -> bool {
@@ -75,7 +84,7 @@ async fn is_about_to_start(state: &ApiState) -> bool {
 pub async fn wait_for_definitions(state: &ApiState) {
     let deadline = tokio::time::Instant::now() + WAIT_MAX;
     while tokio::time::Instant::now() < deadline
-        && (is_about_to_start(state).await || is_upgrading(state))
+        && (can_convert_access(state) || is_about_to_start(state).await || is_upgrading(state))
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -87,7 +96,7 @@ pub fn start_sql_upgrades(state: &ApiState) {
 }
 
 async fn watch_catalog(state: ApiState) {
-    let mut pause = CHECK_INTERVAL;
+    let mut pause = Duration::ZERO;
     let mut has_warned = false;
     loop {
         tokio::time::sleep(pause).await;
@@ -100,11 +109,12 @@ async fn watch_catalog(state: ApiState) {
                  before the upgrade; set aerodb.expose_connection_objects with ALTER DATABASE"
             );
         }
-        let is_due = state.handle().is_leader()
-            && (has_outdated_records(&state)
-                || has_pending_checks(&state)
-                || access_forms::is_due(&state))
-            && state.local().is_ok_and(|view| can_upgrade(&view));
+        let is_due = can_convert_access(&state)
+            || (state.handle().is_leader()
+                && (has_outdated_records(&state)
+                    || has_pending_checks(&state)
+                    || access_forms::is_due(&state))
+                && state.local().is_ok_and(|view| can_upgrade(&view)));
         // A conflict only means that the catalog has changed meanwhile, so it causes no backoff.
         if is_due
             && let Err(problem) = upgrade_catalog(&state).await
@@ -117,7 +127,9 @@ async fn watch_catalog(state: ApiState) {
                 code,
                 "failed to upgrade the SQL definitions, which stay in force; retrying"
             );
-            pause = RETRY_INTERVAL_MAX.min(pause * 2);
+            pause = (pause * 2).clamp(POLL_INTERVAL, RETRY_INTERVAL_MAX);
+        } else if state.catalog().awaits_access_conversion() {
+            pause = POLL_INTERVAL;
         } else {
             pause = CHECK_INTERVAL;
         }
@@ -161,12 +173,29 @@ fn can_upgrade(view: &StateView) -> bool {
 
 async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
     let caller = Caller::authorized(state.service_caller()?, RouteAccess::default())?;
-    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    // The node may not have a leader yet, which is no reason for a backoff.
+    let Ok((view, _)) = state.read(&caller, ReadConsistency::Linearizable).await else {
+        return Ok(());
+    };
+    let revision = view.catalog_revision();
+    let planning = state.clone();
+    // The upgrade of records comes first if it can, because it keeps untranslatable policies.
+    if can_convert_access(state) && !is_upgrading(state) && !is_about_to_start(state).await {
+        let plan = move || access_rules::plan_steps(&planning, &view);
+        let steps = run_planner(state, &caller, plan).await?;
+        let revision = submit_steps(state, &caller, steps, revision).await?;
+        tracing::info!(
+            target: LOG_TARGET,
+            event = "sql_access_converted",
+            revision,
+            "converted the SQL definitions to PostgreSQL's access rules; the advisors list what \
+             needs a review"
+        );
+        return Ok(());
+    }
     if !can_upgrade(&view) {
         return Ok(());
     }
-    let revision = view.catalog_revision();
-    let planning = state.clone();
     if has_outdated_records(state) {
         let steps =
             run_planner(state, &caller, move || steps::plan_steps(&planning, &view)).await?;

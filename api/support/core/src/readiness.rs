@@ -28,6 +28,8 @@ pub enum ReadinessKind {
     LoginRoles,
     /// An upgraded cluster still opens the objects that connections create.
     ConnectionObjects,
+    /// An upgrade has set a policy or grant aside, because it had no effect before.
+    DormantAccess,
     /// Clients connect without HTTPS.
     Tls,
     /// Emails are not delivered, or email addresses are not verified.

@@ -28,7 +28,7 @@ mod partition_bounds;
 mod partitions;
 mod passwords;
 mod policies;
-mod postgres_rules;
+pub(crate) mod postgres_rules;
 mod publications;
 mod queues;
 pub(crate) mod reader;

@@ -6,10 +6,12 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::annotations::OptionChange;
 use super::database_settings::read_setting_name;
+use super::script::ScriptStatement;
 use crate::model::ModelTable;
 use crate::model::names::free_name;
 use crate::rendering::settings::{CLIENT_HISTORY, COLLECTION, TEMPORARY_MARK};
 use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::tokens::{TokenCursor, tokenize};
 
 const POSTGRES_RULES: &str = "aerodb.postgres_rules";
 
@@ -23,6 +25,12 @@ pub(super) fn read_boolean(cursor: &mut StatementCursor<'_>, name: &str) -> SqlR
             Err(start.locate(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)))
         }
     }
+}
+
+/// Whether `statement` sets `aerodb.postgres_rules`. Files with one need no conversion.
+pub(crate) fn states_postgres_rules(statement: &ScriptStatement<'_>) -> bool {
+    statement.command == "ALTER DATABASE"
+        && TokenCursor(&tokenize(statement.text)).contains("postgres_rules")
 }
 
 /// Reads the `SET` or `RESET` of `ALTER DATABASE`, and returns whether it is about

@@ -380,6 +380,11 @@ fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(OptionKind, &'t 
     Some((kind, slice_between(start, cursor)))
 }
 
+/// Rewrites a function's `source` as `ALTER FUNCTION ... SECURITY DEFINER` does.
+pub(crate) fn make_definer(source: &str) -> SqlResult<String> {
+    replace_option(source, &OptionKind::Security, "security definer")
+}
+
 /// Rewrites a function's `source` as `CREATE OR REPLACE`, without its options of this `kind` and
 /// with `option` added. For `RESET`, `option` is empty.
 fn replace_option(source: &str, kind: &OptionKind, option: &str) -> SqlResult<String> {

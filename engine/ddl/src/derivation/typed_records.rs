@@ -50,8 +50,7 @@ impl<'m> RecordEncoder<'m> {
     }
 
     pub(crate) fn complete_definitions(&self, record: &mut SqlDefinitions) -> SqlResult<()> {
-        record.declaration =
-            has_shared_objects(record).then(|| Box::new(encode_shared(self.model)));
+        record.declaration = record.has_objects().then(|| Box::new(encode_shared(self.model)));
         if let Some(declaration) = &mut record.declaration {
             // `lenient_helpers` lists functions that are exempt from strict type checks. Keep only
             // those that would fail the checks.
@@ -84,12 +83,4 @@ impl<'m> RecordEncoder<'m> {
         }
         Ok(records)
     }
-}
-
-/// Whether anything outside tables differs from a new project. If not, no declaration is stored.
-pub(crate) fn has_shared_objects(definitions: &SqlDefinitions) -> bool {
-    !(definitions.source.is_empty()
-        && definitions.functions.is_empty()
-        && definitions.views.is_empty()
-        && definitions.service_triggers.is_empty())
 }

@@ -1,6 +1,7 @@
 //! The security and performance advisor for SQL definitions. It finds problems such as tables
 //! without row-level security or unused indexes, and suggests the SQL that fixes each one.
 
+mod dormant_access;
 mod open_objects;
 mod policies;
 mod upgrade;

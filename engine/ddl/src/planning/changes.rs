@@ -37,6 +37,7 @@ use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::roles::{SERVICE_ROLE, is_server_role};
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{DefinitionModel, ModelTable, StatementOrigin, describe_key};
+use crate::rendering::settings::CONVERTED_MARK;
 use crate::rendering::{quote_key, render_definitions, render_table};
 use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::system_catalog::refuse_catalog_uses;
@@ -323,8 +324,11 @@ fn describe_wanted(
     };
     let model = &reader.model;
     let changed = list_changed_tables(old, &derivation);
-    // Older nodes write records that lack newer fields.
-    let keys: BTreeSet<_> = if reader.revalidates_all || old.stored.is_below_level_10 {
+    // Older nodes write records that lack newer fields, and a conversion can change any table.
+    let keys: BTreeSet<_> = if reader.revalidates_all
+        || old.stored.is_below_level_10
+        || old.stored.awaits_access_conversion()
+    {
         model.tables.keys().collect()
     } else {
         changed.iter().chain(old.outdated()).collect()
@@ -351,8 +355,11 @@ fn describe_wanted(
         &old.stored.definitions.owner_roles,
         &derivation.compiled,
     )?;
-    let wanted = WantedState { derivation, records, changed, definitions };
+    let mut wanted = WantedState { derivation, records, changed, definitions };
     check_sources(old, &wanted)?;
+    if old.stored.has_had_former_rules() {
+        wanted.definitions.source.push_str(CONVERTED_MARK);
+    }
     Ok(wanted)
 }
 

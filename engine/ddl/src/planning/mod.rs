@@ -5,6 +5,7 @@
 //! table is then translated into its *native form*, which is the JSON Schema, indexes, references
 //! and policies of its collection. Whatever cannot be enforced as in PostgreSQL is an error.
 
+pub(crate) mod access_conversion;
 pub(crate) mod catalog_provider;
 pub(crate) mod changes;
 pub(crate) mod column_edits;
@@ -23,6 +24,8 @@ pub(crate) mod stored_state;
 pub(crate) mod table_changes;
 pub(crate) mod upgrade;
 
+use std::collections::BTreeSet;
+
 use aerodb_engine::view::InitialGrants;
 use aerodb_proto::{
     ChangeColumns, NativeTable, Policy, SqlDefinitions, SqlNotice, SqlSequenceMove, SqlTableSchema,
@@ -30,6 +33,7 @@ use aerodb_proto::{
 use aerodb_sql::{SessionZone, SqlError, contain_panics};
 
 use crate::commands::ownership::DefinitionAuthor;
+use crate::commands::postgres_rules::states_postgres_rules;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::codec::decode_roles;
@@ -68,6 +72,8 @@ pub struct StoredCatalog {
     pub zone: SessionZone,
     /// What earlier plans have derived.
     pub cache: PlannerCache,
+    /// The roles that users have. Needed only if [`Self::awaits_access_conversion`].
+    pub user_roles: BTreeSet<String>,
 }
 
 /// A user collection.
@@ -240,6 +246,13 @@ fn plan_replacement(
         }
         load::apply_files(&mut reader, &statements)
             .and_then(|_| {
+                if stored.has_had_former_rules()
+                    && !statements.iter().any(|(_, it)| states_postgres_rules(it))
+                {
+                    reader.collect_routines();
+                    access_conversion::convert_files(&mut reader.model, &old.model);
+                    reader.is_stale = true;
+                }
                 reader.model.inherit_key_order(Some(&old.model));
                 reader.model.lenient_helpers.clone_from(&old.model.lenient_helpers);
                 reader.model.inherit_stored(&old.model, origins);
@@ -291,6 +304,7 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
         zone,
         cache: stored.cache.clone(),
         author: stored.author.clone(),
+        user_roles: stored.user_roles.clone(),
         ..*stored
     }
 }

@@ -28,7 +28,7 @@ use super::table_changes::CollectionOrigins;
 use super::upgrade::repeat_row_checks;
 use crate::derivation::CatalogDerivation;
 use crate::derivation::codec::{decode_translation, encode_translation};
-use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
+use crate::derivation::typed_records::RecordEncoder;
 use crate::model::grants::GrantObject;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::PolicyStatement;
@@ -109,10 +109,10 @@ impl RecordedChange<'_> {
 
         // Do the same for the file policies, unless they still await their upgrade.
         let recorded = old.stored.definitions.file_translation.as_deref();
-        if recorded.is_some() || !has_shared_objects(&old.stored.definitions) {
+        if recorded.is_some() || !old.stored.definitions.has_objects() {
             let derived = wanted.files.native.clone();
             let translation = self.update_translation(&derived, OBJECTS, recorded, &mut owned);
-            definitions.file_translation = has_shared_objects(definitions).then_some(translation);
+            definitions.file_translation = definitions.has_objects().then_some(translation);
             // `update_translation` has listed them like a table, but they have their own fields.
             owned.file_policies_before = owned.before.remove(OBJECTS).unwrap_or_default().policies;
             owned.file_policies_after = owned.overrides.remove(OBJECTS).unwrap_or(derived).policies;

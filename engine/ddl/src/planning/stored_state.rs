@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use aerodb_proto::{AccessForm, Collection, SqlDefinitions, SqlTableSchema};
 use aerodb_sql::FullName;
 
+use super::access_conversion::convert_stored;
 use super::load::{has_independent_records, load_similar, load_stored};
 use super::{DefinitionError, StoredCatalog, StoredCollection};
 use crate::commands::dependencies::SharedDependencies;
@@ -53,13 +54,18 @@ impl LoadedCatalog {
         earlier: Option<&Self>,
     ) -> Result<Self, DefinitionError> {
         let difference = earlier.map(|earlier| CatalogDifference::find(earlier, stored));
-        let similar = difference.iter().find(|it| it.earlier.is_independent);
+        // The conversion changes the model, so that it no longer follows from each record alone.
+        let is_converted = stored.awaits_access_conversion();
+        let similar = difference.iter().find(|it| it.earlier.is_independent && !is_converted);
         let similar = similar.map(|difference| load_similar(stored, difference)).transpose()?;
         let (model, is_independent) = match similar {
             Some(model) if has_independent_records(stored, &model) => (model, true),
             _ => {
-                let model = load_stored(stored)?;
-                let is_independent = has_independent_records(stored, &model);
+                let mut model = load_stored(stored)?;
+                if is_converted {
+                    convert_stored(&mut model, &stored.user_roles);
+                }
+                let is_independent = !is_converted && has_independent_records(stored, &model);
                 (model, is_independent)
             }
         };
@@ -86,10 +92,13 @@ impl LoadedCatalog {
 
     /// Whether it has the records of `stored`, in any order.
     fn has_records_of(&self, stored: &StoredCatalog) -> bool {
-        self.stored.definitions == stored.definitions && {
-            let CatalogDifference { removed, added, .. } = CatalogDifference::find(self, stored);
-            removed.is_empty() && added.is_empty()
-        }
+        self.stored.definitions == stored.definitions
+            && self.stored.user_roles == stored.user_roles
+            && {
+                let CatalogDifference { removed, added, .. } =
+                    CatalogDifference::find(self, stored);
+                removed.is_empty() && added.is_empty()
+            }
     }
 
     fn lock_planned(&self) -> MutexGuard<'_, Option<Arc<CatalogDerivation>>> {

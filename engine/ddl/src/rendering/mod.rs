@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{SqlCollation, SqlDefinitions, SqlGrantObject, SqlTableSchema, SqlViewSource};
 use aerodb_sql::{FullName, TriggerState};
-use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
+use settings::{CLIENT_HISTORY, CONVERTED_MARK, POSTGRES_RULES_ON};
 
 pub(crate) use aerodb_sql::catalog::names::{quote_always, quote_key, quote_name, quote_string};
 pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
@@ -77,7 +77,7 @@ pub fn render_table_file(table: &SqlTableSchema) -> String {
 
 /// The project file of the definitions that belong to no collection.
 pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
-    let mut sections = vec![definitions.source.clone()];
+    let mut sections = vec![definitions.source.replace(CONVERTED_MARK, "")];
     for function in definitions.functions.iter().filter(|it| !is_generated(&it.source)) {
         let signature = find_signature(&function.source);
         let mut statements = vec![

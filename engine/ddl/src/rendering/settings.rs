@@ -12,8 +12,11 @@ pub(crate) const CLIENT_HISTORY: &str = "aerodb.client_history";
 /// Marks the ordinary table that stands for a temporary table of a migration.
 pub(crate) const TEMPORARY_MARK: &str = "aerodb.temporary";
 /// Tells stored definitions and project files from those that still need the
-/// [conversion](crate::planning::access_conversion) of their access rules.
+/// conversion of their access rules.
 pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres_rules = on";
+/// Ends the stored source of a converted catalog, whose project files can predate the conversion.
+/// It is a comment because 0.4.0 must be able to read and rewrite the record.
+pub(crate) const CONVERTED_MARK: &str = "-- aerodb: converted access rules\n";
 
 pub(crate) fn render_timeouts(model: &DefinitionModel) -> impl Iterator<Item = String> {
     model.statement_timeouts_ms.iter().map(|(role, milliseconds)| {

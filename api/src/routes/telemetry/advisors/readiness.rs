@@ -1,6 +1,6 @@
 //! The production readiness list: the checks of each service, and those of the nodes.
 
-use aerodb_ddl::SchemaAdvisor;
+use aerodb_ddl::{SchemaAdvisor, SchemaFinding};
 use aerodb_engine::StateView;
 
 use crate::routes::cluster::ClusterNode;
@@ -17,6 +17,7 @@ pub(super) fn list_issues(
 ) -> Result<Vec<ReadinessIssue>, Problem> {
     let mut issues = aerodb_api_functions::list_readiness_issues(view, state.now_ms())?;
     issues.extend(super::access::list_issues(view, advisor)?);
+    issues.extend(advisor.list_dormant_access().into_iter().map(describe_dormant_access));
     // A local node or a fork never becomes a production cluster.
     if state.options().local_mode.is_none() && !state.options().is_fork {
         issues.extend(aerodb_api_auth::list_readiness_issues(view)?);
@@ -27,6 +28,18 @@ pub(super) fn list_issues(
     // `ReadinessKind` declares its variants in order of importance.
     issues.sort_by_key(|issue| issue.kind);
     Ok(issues)
+}
+
+fn describe_dormant_access(finding: SchemaFinding) -> ReadinessIssue {
+    ReadinessIssue::new(
+        ReadinessKind::DormantAccess,
+        format!("The {} is not in force", finding.object),
+        format!(
+            "It had no effect before the upgrade, which has set it aside so that nothing opens. \
+             If clients need this access, run `{};`",
+            finding.sql.unwrap_or_default()
+        ),
+    )
 }
 
 fn check_tls(

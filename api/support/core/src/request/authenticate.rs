@@ -132,6 +132,21 @@ pub async fn caller(
     secret: Option<&str>,
     access: RouteAccess,
 ) -> Result<Caller, Problem> {
+    let caller = authorize_secret(state, secret, access).await?;
+    if caller.is_bound_by_policies()
+        && !access.is_without_leader()
+        && state.catalog().awaits_access_conversion()
+    {
+        Box::pin(state.wait_for_access_conversion()).await?;
+    }
+    Ok(caller)
+}
+
+async fn authorize_secret(
+    state: &ApiState,
+    secret: Option<&str>,
+    access: RouteAccess,
+) -> Result<Caller, Problem> {
     let Some(secret) = secret else {
         let nobody = Identity::of(proto::Caller::default(), None, &*state.local()?, state.clock())?;
         record_caller(nobody.shared_id());

@@ -3,6 +3,7 @@
 //! It issues permits for requests, streams and queries, opens views at a requested consistency,
 //! runs queries on blocking threads, and submits writes to the leader.
 
+mod access_conversion;
 mod background;
 mod caller_quota;
 mod deliveries;

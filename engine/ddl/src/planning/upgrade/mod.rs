@@ -30,7 +30,7 @@ use super::stored_state::StoredState;
 use super::{StoredCatalog, run_guarded};
 use crate::derivation::TableTranslation;
 use crate::derivation::codec::{TRANSLATOR_VERSION, decode_translation};
-use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
+use crate::derivation::typed_records::RecordEncoder;
 use crate::model::table_parts::PolicyStatement;
 
 /// The upgraded records. They still contain their old translations. The caller replaces those after
@@ -102,7 +102,7 @@ pub fn is_table_outdated(collection: &str, record: &SqlTableSchema) -> bool {
 
 /// Whether the shared definitions need an upgrade.
 pub fn are_definitions_outdated(definitions: &SqlDefinitions) -> bool {
-    is_outdated(definitions.file_translation.as_deref()) && has_shared_objects(definitions)
+    is_outdated(definitions.file_translation.as_deref()) && definitions.has_objects()
 }
 
 /// Plans the upgrade of all outdated records.
@@ -174,7 +174,7 @@ pub fn read_translations(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, N
             records.push((collection.name.as_str(), &table.translation));
         }
     }
-    if has_shared_objects(&stored.definitions) {
+    if stored.definitions.has_objects() {
         records.push((OBJECTS, &stored.definitions.file_translation));
     }
 

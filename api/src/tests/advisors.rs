@@ -155,8 +155,7 @@ async fn apply_all_fixes(api: &TestApi) {
 async fn advisor_fixes_keep_what_policies_open() {
     let api = TestApi::start().await;
     api.run_sql(
-        "alter database postgres set aerodb.postgres_rules = on;
-         create table topics (id int primary key);
+        "create table topics (id int primary key);
          create table features (id int primary key);
          alter table features enable row level security;
          create view featured as select id from features;
@@ -194,8 +193,7 @@ async fn advisor_fixes_keep_what_policies_open() {
 async fn only_views_that_reveal_protected_rows_are_reported() {
     let api = TestApi::start().await;
     api.run_sql(
-        "alter database postgres set aerodb.postgres_rules = on;
-         create table posts (id int primary key, author uuid, is_public boolean);
+        "create table posts (id int primary key, author uuid, is_public boolean);
          alter table posts enable row level security;
          create policy readers on posts for select using (is_public or author = auth.uid());
          create table tags (id int primary key);

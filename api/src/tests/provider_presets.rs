@@ -412,7 +412,6 @@ async fn preset_settings_that_cannot_work_are_rejected() {
 async fn unverified_provider_email_gets_no_session_while_confirmations_are_on() {
     const REFUSAL: &str = "provider_email_needs_verification";
     let api = TestApi::with_mails(json!({})).await;
-    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
     let overridden = json!({ "xms_edov": false, "email_verified": true });
     for (name, mut claims) in [
         ("google", json!({ "email_verified": false })),

@@ -43,7 +43,6 @@ async fn readiness_reports_postgres_rules_and_backups_until_they_are_fixed() {
     assert!(list_issues(&api, "postgres_rules").await.is_empty());
     api.run_sql("create table notes (id int primary key)").await;
     assert_eq!(list_issues(&api, "postgres_rules").await.len(), 1);
-    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
     assert!(list_issues(&api, "postgres_rules").await.is_empty());
 
     assert!(list_issues(&api, "backups").await[0].contains("No backups"));

@@ -55,7 +55,6 @@ async fn postgres_rules_show_sql_only_the_authorization_of_apps() {
          create trigger stamp before insert on notes for each row execute function stamp();",
     )
     .await;
-    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
     let create_key = async |body: Value| {
         let created = api.done("POST", "/admin/api-keys", Some(KEY), &body).await;
         created["key"].as_str().unwrap().to_owned()

@@ -84,7 +84,6 @@ async fn sql_requests_follow_the_commit_and_are_retried() {
 async fn sql_requests_are_not_repeated_under_postgres_rules() {
     let (api, listener) = start_with_receiver(&["127.0.0.0/8"]).await;
     let url = format!("http://{}/", listener.local_addr().unwrap());
-    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
     api.run_sql(&format!("select net.http_get('{url}', timeout_milliseconds := 50)")).await;
     let leased = json!({
         "kind": "sql_http", "created_ms": api.state.now_ms(), "due_ms": 1, "attempts": 1,

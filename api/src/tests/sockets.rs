@@ -589,8 +589,7 @@ async fn sql_policies_authorize_private_channels() {
     let served = SocketServer::start(ApiOptions::default()).await;
     let api = &served.api;
     api.run_sql(
-        "alter database postgres set aerodb.postgres_rules = on;
-         create schema hidden;
+        "create schema hidden;
          create function hidden.is_room() returns boolean language sql
            as $$ select realtime.topic() like 'room%' $$;
          create policy hear on realtime.messages for select to anon using (hidden.is_room());

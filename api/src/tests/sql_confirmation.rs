@@ -8,8 +8,7 @@ use super::*;
 async fn a_confirmed_user_is_inserted_and_then_confirmed() {
     let api = TestApi::start().await;
     api.run_sql(
-        "alter database postgres set aerodb.postgres_rules = on;
-         create table seen (id text primary key, is_confirmed boolean);
+        "create table seen (id text primary key, is_confirmed boolean);
          create function note_user() returns trigger language plpgsql security definer as $$ begin
            insert into public.seen values (tg_op, new.email_confirmed_at is not null);
            return null;

@@ -432,7 +432,6 @@ async fn third_party_tokens_need_a_listed_role() {
     let lenient = json!(["authenticated", "authenticated", "authenticated", "editor"]);
     assert_eq!(list_roles().await, lenient);
     api.run_sql("create role editor; grant editor to authenticator").await;
-    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
     assert_eq!(list_roles().await, strict);
     let note = r#"{"id":"a","owner":"user_2abc"}"#;
     let write = send_as(&api, &issuer.sign(json!({})), "POST /rest/v1/notes", note).await;

@@ -1,6 +1,7 @@
 //! Rolling upgrades from released binaries to the current build under write load, and restores of
 //! their backups.
 
+mod access_rules;
 mod migrations;
 
 use std::collections::BTreeMap;

@@ -76,8 +76,7 @@ async function startCluster() {
   await aerodb("cluster", "wait-ready")
   startChild("haproxy", "haproxy", ["-db", "-f", join(__dirname, "../../../../deploy/packaging/haproxy.cfg")])
   // `writes` has no unique column of the client's, so a repeated write would add a row.
-  await aerodb("sql", `alter database postgres set aerodb.postgres_rules = on;
-    create table writes (id bigint generated always as identity primary key, n int);
+  await aerodb("sql", `create table writes (id bigint generated always as identity primary key, n int);
     create table counter (id int primary key, n int);
     insert into counter values (1, 0);
     alter table counter enable row level security;

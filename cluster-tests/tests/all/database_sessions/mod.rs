@@ -46,8 +46,7 @@ async fn start_cluster_with(
     let login = cluster.create_login("app", "service").await?;
     let client = login.connect(cluster.node(1)).await?;
     // These are the settings of a Supabase project.
-    let settings = "alter database postgres set aerodb.postgres_rules = on;
-        alter database postgres set aerodb.expose_connection_objects = on";
+    let settings = "alter database postgres set aerodb.expose_connection_objects = on";
     expect(&client, settings, OK).await?;
     expect(&client, "create table test (id int primary key, value int)", OK).await?;
     expect(&client, RESET_ROWS, OK).await?;

@@ -44,8 +44,7 @@ async fn a_diff_reproduces_the_changes() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_advisors_find_what_an_upgrade_affects() -> Result<()> {
     let node = ProjectNode::start().await?;
-    let schema = "alter database postgres set aerodb.postgres_rules = on;
-        create table offers (id int primary key, ends date, terms json);
+    let schema = "create table offers (id int primary key, ends date, terms json);
         create policy unexpired on offers using (ends > current_date);";
     node.cluster.define_sql(schema).await?;
     let output = node.run("db advisors --upgrade-from 0.2.0", 0).await?;

@@ -27,7 +27,6 @@ impl DeliveryTest {
     async fn start(nodes: usize) -> Result<Self> {
         let args = vec!["--private-networks=127.0.0.1/32".to_owned()];
         let cluster = Cluster::start(nodes, Options { args, ..Options::unproxied() }).await?;
-        cluster.define_sql("alter database postgres set aerodb.postgres_rules = on").await?;
         let received = Arc::new(Mutex::new(Vec::new()));
         let log = received.clone();
         let url = start_server(move |mut connection| {

@@ -22,7 +22,6 @@ async fn every_type_survives_a_round_trip_from_postgresql() -> Result<()> {
     let original = postgres.run_sql(copy_out)?;
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     let client = cluster.client(1);
-    client.query_rows("alter database postgres set aerodb.postgres_rules = on").await?;
     client.query_rows(script.split_once("-- rows").context("no rows")?.0).await?;
     let file = tempfile::NamedTempFile::with_suffix(".csv")?;
     let path = file.path().to_string_lossy();

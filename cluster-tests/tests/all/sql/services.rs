@@ -7,7 +7,6 @@ use serde_json::json;
 use super::{PASSWORD, TestAccount, assert_checks_pass, expect_rows};
 
 const DEFINITIONS: &str = "
-    alter database postgres set aerodb.postgres_rules = on;
     create table events (id serial primary key, what text);
     create function note() returns trigger language plpgsql security definer as $$ begin
       insert into events (what) values (tg_op || ' ' || tg_table_name); return null; end $$;

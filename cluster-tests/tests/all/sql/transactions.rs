@@ -164,7 +164,6 @@ async fn compare_block(
 
 async fn start_cluster() -> Result<Cluster> {
     let cluster = Cluster::start(3, Options::unproxied()).await?;
-    cluster.define_sql("alter database postgres set aerodb.postgres_rules = on").await?;
     let client = cluster.client(1);
     cluster.wait_until(SOON, "feature level 10", || client.query_rows(RESET)).await?;
     Ok(cluster)

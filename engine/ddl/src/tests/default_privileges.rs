@@ -10,8 +10,7 @@ use crate::model::{AnnotationKind, ObjectName};
 use crate::planning::load::load_stored;
 use crate::planning::{apply_plan, run_guarded};
 
-const SCHEMA: &str = r#"alter database postgres set aerodb.postgres_rules = on;
-    create role "Editor";
+const SCHEMA: &str = r#"create role "Editor";
     create table earlier (id serial primary key);
     create view earlier_ids as select id from earlier;
     create function one() returns int language sql as 'select 1';

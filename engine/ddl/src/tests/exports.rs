@@ -52,8 +52,8 @@ fn a_diff_renames_an_enum() {
 
 #[test]
 fn what_a_diff_cannot_express_is_reported() {
-    let base = "alter database postgres set aerodb.postgres_rules = on;
-        create table tickets (id uuid primary key, number bigint generated always as identity)";
+    let base =
+        "create table tickets (id uuid primary key, number bigint generated always as identity)";
     for (change, expected) in [
         ("alter publication supabase_realtime set (publish = 'insert')", "publish = 'insert'"),
         ("alter sequence tickets_number_seq increment by 10", "increment by 10"),

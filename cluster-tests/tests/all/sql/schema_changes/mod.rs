@@ -234,7 +234,6 @@ async fn random_schema_changes_have_the_effects_that_they_have_in_postgres() -> 
     let (postgres, connection) = tokio_postgres::connect(server.url(), NoTls).await?;
     tokio::spawn(connection);
     let cluster = Cluster::start(1, Options::unproxied()).await?;
-    cluster.define_sql("alter database postgres set aerodb.postgres_rules = on").await?;
     let service = cluster.client(1).clone();
     let user = TestAccount::sign_up(&service, "ann").await?.client;
     let mut comparison = Comparison {

@@ -17,7 +17,7 @@ use aerodb_sql::{FullName, SessionZone, SqlError, SqlResult, is_tuning_setting};
 
 use super::database_settings::read_setting_name;
 use super::dependencies::SharedDependencies;
-use super::ownership::DefinitionAuthor;
+use super::ownership::{DefinitionAuthor, DependentViews};
 use super::script::{clears_search_path, find_definition_block, shift_error};
 use crate::derivation::{CatalogDerivation, ModelCompilation};
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
@@ -110,6 +110,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) firing_command: Option<super::event_commands::TableCreation>,
     /// One entry for each `LIKE` clause of the current statement.
     pub(crate) copied_parts: Vec<super::event_commands::CopiedParts>,
+    /// The views that the current statement has changed only because they depend on its target.
+    pub(crate) dependent_views: DependentViews,
     /// The `search_path` that an earlier statement has set.
     pub(super) search_path: Option<Vec<String>>,
     /// The work so far, which counts against [`DEFINITION_STEPS_MAX`].
@@ -143,6 +145,7 @@ impl DefinitionReader {
             zone: SessionZone::default(),
             firing_command: None,
             copied_parts: Vec::new(),
+            dependent_views: DependentViews::default(),
             search_path: None,
             steps: 0,
         }

@@ -186,6 +186,34 @@ impl DefinitionReader {
                 format!("type \"{}\" already exists", key.name),
             ));
         }
+        if key.schema == "public" && self.is_strict() {
+            self.check_served_name(key)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the HTTP API would send the requests for the new table `key` to a table that a
+    /// login role has in another schema.
+    fn check_served_name(&self, key: &FullName) -> SqlResult<()> {
+        let model = &self.model;
+        for (object, owner) in model.list_owners() {
+            if let ObjectName::Relation(other) = object
+                && other.schema != "public"
+                && model
+                    .tables
+                    .get(other)
+                    .is_some_and(|it| it.name_collection(other) == imply_collection(key))
+                && model.is_confined(owner)
+            {
+                let other = describe_key(other);
+                let message = format!(
+                    "the HTTP API already serves table {other} of role {owner} as {}",
+                    key.name
+                );
+                let error = SqlError::new(sqlstate::DUPLICATE_TABLE, message);
+                return Err(advise(error, &format!("Choose another name, or rename {other}.")));
+            }
+        }
         Ok(())
     }
 

@@ -494,6 +494,10 @@ impl ScanHost for EmptyHost {
 }
 
 impl RoleHost for EmptyHost {
+    fn has_role_policies(&self, _table: &aerodb_sql::SqlTable) -> bool {
+        false
+    }
+
     fn set_function_owner(&mut self, _role: Option<&str>) -> SqlResult<()> {
         self.is_volatile = true;
         Ok(())

@@ -9,6 +9,7 @@ use aerodb_sql::catalog::names::CatalogObject;
 use aerodb_sql::{CodeFacts, FullName, SqlCatalog, SqlResult};
 
 use super::comments::dump_comments;
+use super::login_code::LoadConfinement;
 use super::needs::bind_definitions;
 use super::objects::{ObjectKind, SchemaObject, describe_policy, list_objects, list_policies};
 use super::platform::render_attempt;
@@ -92,7 +93,10 @@ pub fn plan_dump(
     let mut has_publication = false;
     let mut has_guards = false;
     let mut used_schemas = BTreeSet::new();
-    for mut object in select_objects(&model, compiled.catalog(), &mut plan.omissions)? {
+    let mut refreshes = Vec::new();
+    let objects = select_objects(&model, compiled.catalog(), &mut plan.omissions)?;
+    let confinement = LoadConfinement::plan(&model, compiled.catalog(), &objects)?;
+    for mut object in objects {
         used_schemas.extend(object.needs.relations.iter().map(|key| key.schema.clone()));
         has_guards |= object.needs.failure.is_some()
             || object
@@ -109,7 +113,7 @@ pub fn plan_dump(
         }
         if object.kind == ObjectKind::View && model.tables.contains_key(&object.key) {
             object.create[0].push_str("\nwith no data");
-            after.push(format!("refresh materialized view {}", quote_key(&object.key)));
+            refreshes.push(format!("refresh materialized view {}", quote_key(&object.key)));
         }
         let statements = if object.kind <= ObjectKind::View { &mut before } else { &mut after };
         if is_optional(&model, &object) {
@@ -132,7 +136,11 @@ pub fn plan_dump(
             statements.extend(object.create);
         }
     }
+    before.extend(confinement.start);
+    after.extend(confinement.end);
     after.extend(close_restricted(&model, restrictions));
+    // A view is refreshed as its owner, who needs its privileges and is subject to its policies.
+    after.extend(refreshes);
     after.extend(super::privileges::render_default_privileges(&model));
     after.extend(super::platform::render_settings(&model));
     let (before, after) = (join_statements(&before), join_statements(&after));

@@ -12,6 +12,7 @@ mod declarations;
 mod diff;
 mod dump;
 mod extensions;
+mod login_code;
 mod needs;
 mod objects;
 mod order;

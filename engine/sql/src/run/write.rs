@@ -556,12 +556,17 @@ impl SqlSession<'_> {
                     .restricted_if(frame.events.has_several_writers(table)));
                 }
                 if !table.is_temporary {
-                    self.host.authorize_conflict(
-                        table,
-                        RowOperation::Update,
-                        &existing,
-                        &mut self.meter,
-                    )?;
+                    let authorize = |session: &mut Self| {
+                        let operation = RowOperation::Update;
+                        session.host.authorize_conflict(
+                            table,
+                            operation,
+                            &existing,
+                            &mut session.meter,
+                        )
+                    };
+                    authorize(self)?;
+                    self.run_as_each_author(authorize)?;
                 }
                 frame.restore(base.., existing.values.iter().cloned().chain([SqlValue::Int(1)]));
                 // Expose the proposed row as `excluded`. A non-null value in the slot after a row's

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use aerodb_proto::{Collection, Policy, PolicyOperation, SqlOwnerGrant, SqlOwnerRole};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlCaller, SqlError, SqlResult};
+use aerodb_sql::{SqlCaller, SqlError, SqlResult, SqlTable};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -172,6 +172,17 @@ impl Principal {
     /// The grantees whose privileges the role of [`Self::function_owner`] has.
     pub(crate) fn list_role_grantees(&self) -> Option<&[String]> {
         self.function_owner().map(|owner| owner.role.stored.grantees.as_slice())
+    }
+
+    /// Whether row-level security limits the role of [`Self::function_owner`] on `table`.
+    pub(crate) fn has_role_policies(&self, catalog: &Catalog, table: &SqlTable) -> bool {
+        let Some((owner, collection)) =
+            self.function_owner().zip(catalog.by_id(table.definition.id))
+        else {
+            return false;
+        };
+        let mut grants = owner.role.stored.grants.iter();
+        grants.any(|grant| grant.collection == collection.name && !grant.using.is_empty())
     }
 
     /// The name of the role of [`Self::function_owner`].

@@ -337,6 +337,10 @@ impl RoleHost for LookupHost<'_> {
         self.principal().list_role_grantees()
     }
 
+    fn has_role_policies(&self, table: &SqlTable) -> bool {
+        self.principal().has_role_policies(self.run.scans.catalog(), table)
+    }
+
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
         let assume = |role: &str| {
             Principal::of_function_owner(self.run.scans.catalog(), role, self.caller())

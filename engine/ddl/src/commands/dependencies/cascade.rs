@@ -40,6 +40,7 @@ impl DefinitionReader {
         subject: &str,
         cascades: bool,
     ) -> SqlResult<()> {
+        let named_count = objects.len();
         let mut set = DropSet { objects, ..DropSet::default() };
         let mut visited = 0;
         // The list grows while it is visited, so indirect dependents are found too.
@@ -55,6 +56,12 @@ impl DefinitionReader {
 
         // Fail if there is any blocker, as if the statement had no `CASCADE`.
         self.report_dependents(subject, set.blockers, false)?;
+        for object in &set.objects[named_count..] {
+            // Only views and materialized views are dropped as dependent relations.
+            if let CatalogObject::Relation(key) = object {
+                self.dependent_views.dropped.insert(key.clone());
+            }
+        }
         for definition in &set.definitions {
             self.model.remove_definition(definition);
             if definition.kind == DefinitionKind::Trigger

@@ -174,6 +174,12 @@ impl DefinitionReader {
         rename: Option<&ObjectRename>,
         action: &str,
     ) -> SqlResult<()> {
+        for PreservedDefinition { definition, .. } in &pending {
+            let is_renamed = rename.is_some_and(|it| *it.to.key() == definition.parent);
+            if definition.kind == DefinitionKind::View && !is_renamed {
+                self.dependent_views.rewritten.insert(definition.parent.clone());
+            }
+        }
         for rewrite in [Rewrite::Plain, Rewrite::Pinned] {
             if pending.is_empty() {
                 break;

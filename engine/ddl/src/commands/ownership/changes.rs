@@ -14,7 +14,7 @@ use crate::model::names::is_app_schema;
 use crate::model::roles::is_built_in;
 use crate::model::{
     AnnotationKind, DefinitionModel, ModelFunction, ModelTable, ObjectIdentity, ObjectName,
-    ObjectPart, describe_key,
+    ObjectPart, describe_key, imply_collection,
 };
 use crate::rendering::RoutineHead;
 use crate::syntax::triggers::TriggerParts;
@@ -237,10 +237,18 @@ impl LoginChange<'_> {
         }
     }
 
-    /// Checks the references to other objects that the statement has added to `table`: foreign
-    /// keys, sequences, column types, the schemas of partitions, and the roles in policies.
+    /// Checks the name of a new collection, and the references to other objects that the statement
+    /// has added to `table`: foreign keys, sequences, column types and the schemas of partitions.
     fn authorize_table(&self, key: &FullName, table: &ModelTable) -> SqlResult<()> {
         let former = self.before.tables.get(key).cloned().unwrap_or_default();
+        // The HTTP API serves each table under the name of its collection, and the names without
+        // the prefix of a schema are those of `public`.
+        if let Some(collection) =
+            table.collection.as_ref().filter(|_| table.collection != former.collection)
+            && !collection.starts_with(&imply_collection(&FullName::new(&key.schema, "")))
+        {
+            self.require_schema("public", "create")?;
+        }
         // The role must own the target of a new foreign key, because the key reveals which rows
         // exist there and blocks their deletion.
         for foreign_key in &table.foreign_keys {

@@ -7,6 +7,7 @@
 //! therefore refused by default.
 
 mod changes;
+mod dependent_views;
 mod owned_objects;
 mod stored_code;
 mod transfer;
@@ -20,6 +21,7 @@ use crate::model::{DefinitionModel, describe_key};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::{TokenKind, tokenize};
 use changes::LoginChange;
+pub(crate) use dependent_views::DependentViews;
 
 /// The keywords that stand for the current role where a statement expects a role's name.
 pub(super) const CURRENT_ROLE_KEYWORDS: [&str; 3] =
@@ -154,6 +156,7 @@ impl DefinitionReader {
         }
         self.collect_routines();
         let before = self.model.clone();
+        self.dependent_views = DependentViews::default();
         let result = self.apply_plain(text).and_then(|()| self.claim_changes(&login, &before));
         if result.is_err() {
             // Undo the partial change, because a `DO` block can catch the error and continue.
@@ -171,6 +174,7 @@ impl DefinitionReader {
         self.collect_routines();
         self.spend(self.model.tables.len() + self.model.functions.len())?;
         let compiled = self.compile()?.clone();
+        let before = &self.dependent_views.apply(before, &self.model)?;
         let grantees = before.list_grantees(login);
         let change = LoginChange {
             login,

@@ -6,7 +6,7 @@ use crate::model::AnnotationKind;
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::objects::{
-    TypeEntry, TypeUse, derive_oid, name_internal_function, print_acl,
+    OWNER, TypeEntry, TypeUse, derive_oid, name_internal_function, print_owned_acl,
 };
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::RowSet;
@@ -112,9 +112,16 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         set_conversions(entry, base, rows);
         set_subscripting(entry, rows);
         if let Some(object) = catalog.model.find_type_object(&entry.key) {
-            let grants = catalog.list_annotated_grants(&object, AnnotationKind::TypePrivileges);
-            let owner = catalog.find_role_oid(catalog.find_named_owner(&entry.key));
-            set_columns!(rows, { typacl: print_acl(&grants), typowner: owner });
+            let owner = catalog.find_named_owner(&entry.key);
+            // The record names `postgres` in the owner's entry, whoever owns the type.
+            let recorded = catalog.list_annotated_grants(&object, AnnotationKind::TypePrivileges);
+            let grants = recorded.into_iter().map(|(role, privilege)| {
+                (if role == OWNER { owner.to_owned() } else { role }, privilege)
+            });
+            set_columns!(rows, {
+                typacl: print_owned_acl(owner, &grants.collect()),
+                typowner: catalog.find_role_oid(owner),
+            });
         }
         if let Some(domain) = catalog.model.domains.get(&entry.key) {
             let default = domain.default.is_some().then(|| TextKind::DomainDefault.of(entry.oid));

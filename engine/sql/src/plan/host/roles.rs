@@ -2,6 +2,7 @@
 //! implement `WithoutRoles`.
 
 use crate::base::SqlResult;
+use crate::catalog::SqlTable;
 use crate::plan::host::SqlCaller;
 
 /// Runs code as a role other than the caller.
@@ -20,6 +21,9 @@ pub trait RoleHost {
     /// The roles whose privileges apply while the code runs as a function's owner, or as a role
     /// that no API client can have. Otherwise `None`.
     fn list_role_grantees(&self) -> Option<&[String]>;
+
+    /// Whether row-level security limits [`Self::function_owner`] on `table`.
+    fn has_role_policies(&self, table: &SqlTable) -> bool;
 
     /// Changes [`Self::function_owner`].
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()>;
@@ -46,6 +50,10 @@ impl<Host: WithoutRoles> RoleHost for Host {
 
     fn list_role_grantees(&self) -> Option<&[String]> {
         None
+    }
+
+    fn has_role_policies(&self, _: &SqlTable) -> bool {
+        false
     }
 
     fn set_function_owner(&mut self, _: Option<&str>) -> SqlResult<()> {

@@ -1,6 +1,7 @@
 //! The operators, which run the nodes of a plan. `rows` dispatches to them.
 
 pub(super) mod aggregate;
+mod author_rows;
 pub(super) mod copy_rows;
 pub(super) mod cte;
 pub(super) mod join;

@@ -213,7 +213,11 @@ impl<'a> SqlSession<'a> {
             self.scan_temporary(scan, request)
         } else {
             self.record_late_scan(request);
-            self.host.scan(request, &mut self.meter)
+            if self.list_authors().is_empty() {
+                self.host.scan(request, &mut self.meter)
+            } else {
+                self.scan_for_authors(request)
+            }
         };
         self.set_definer(was_definer);
         let work = OperatorWork {

@@ -6,7 +6,8 @@
 //! *author*.
 //!
 //! If the database owner runs the code, it runs with the author's rights instead. Any other caller
-//! keeps its own role, but can use only the privileges that the author has too.
+//! keeps its own role, but can use only the privileges that the author has too, and read only the
+//! rows that the policies of both admit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -132,11 +133,19 @@ impl SqlSession<'_> {
     /// Fails unless each author has the privileges for `uses`.
     #[cold]
     pub(in crate::run) fn authorize_authors(&mut self, uses: &[FieldUse]) -> SqlResult<()> {
+        self.run_as_each_author(|session| session.host.authorize_fields(uses))
+    }
+
+    /// Calls `run` once with the privileges and policies of each author.
+    pub(in crate::run) fn run_as_each_author(
+        &mut self,
+        mut run: impl FnMut(&mut Self) -> SqlResult<()>,
+    ) -> SqlResult<()> {
         let mut others = self.list_authors().to_vec();
-        // The current role's privileges are checked separately.
+        // The current role's rights apply anyway.
         others.retain(|author| author.name != self.current_role());
         for author in others {
-            self.run_as_role(&author.name, |session| session.host.authorize_fields(uses))?;
+            self.run_as_role(&author.name, &mut run)?;
         }
         Ok(())
     }

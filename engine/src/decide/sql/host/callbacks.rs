@@ -216,6 +216,11 @@ impl RoleHost for OverlayHost<'_, '_> {
         self.principal()?.list_role_grantees()
     }
 
+    fn has_role_policies(&self, table: &SqlTable) -> bool {
+        self.principal()
+            .is_some_and(|it| it.has_role_policies(self.writer.overlay.catalog(), table))
+    }
+
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
         let assume = |role: &str| {
             Principal::of_function_owner(self.writer.overlay.catalog(), role, self.caller())

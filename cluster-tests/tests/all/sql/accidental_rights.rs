@@ -23,13 +23,6 @@ async fn a_sign_up_without_email_delivery_stays_unconfirmed() -> Result<()> {
     anonymous.post(SIGN_IN, &build_login("ann")).await?.ok()?;
     assert_eq!(service.query_rows(CONFIRMED).await?, json!([[0, 0]]));
 
-    let copy = ProjectFixture::start(&[]).await?;
-    project.run("db dump --file dump.sql", 0).await?;
-    copy.write("dump.sql", &project.read("dump.sql")?)?;
-    copy.run("sql --file dump.sql", 0).await?;
-    copy.anonymous.post(SIGN_IN, &build_login("ann")).await?.ok()?;
-    assert_eq!(copy.service.query_rows(CONFIRMED).await?, json!([[0, 0]]));
-
     // A user that an operator has created without confirming it still cannot sign in.
     service.post(USERS, &build_login("ben")).await?.ok()?;
     anonymous.post(SIGN_IN, &build_login("ben")).await?.expect_status(400)?;

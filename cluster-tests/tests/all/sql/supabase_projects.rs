@@ -46,10 +46,6 @@ impl ProjectFixture {
         Ok(std::fs::write(path, content)?)
     }
 
-    pub(super) fn read(&self, path: &str) -> Result<String> {
-        Ok(std::fs::read_to_string(self.root.path().join(path))?)
-    }
-
     pub(super) async fn run(&self, line: &str, exit_code: i32) -> Result<String> {
         let args: Vec<&str> = line.split(' ').collect();
         let output = aerodb(&self.cluster, &args).current_dir(self.root.path()).output().await?;

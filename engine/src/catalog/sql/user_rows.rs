@@ -11,7 +11,7 @@ use super::errors::{unsupported, with_hint};
 use super::rows::{is_header, parse_document};
 use super::service_views::{MILLIS_MAX, read_millis};
 use super::tables::{ID_FIELD, MappedTable, TableKind};
-use crate::catalog::credential::{ADMIN, UNCONFIRMED_EMAIL_MS};
+use crate::catalog::credential::ADMIN;
 use crate::catalog::policy::AUTHENTICATED;
 use crate::document::json::Value;
 use crate::document::sql_values::{StoredForm, from_sql_json, read_value, to_sql_json};
@@ -34,10 +34,6 @@ impl UserFields {
     fn from_document(user: &Value) -> Self {
         let members = user.as_object().unwrap_or_default().iter();
         Self(members.filter(|(name, _)| !is_header(name)).cloned().collect())
-    }
-
-    fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|(known, _)| known == name)
     }
 
     /// Sets a field, or removes it if `value` is null.
@@ -225,12 +221,6 @@ pub(crate) fn write_user(
                 return Err(unsupported(message, ADMIN_API_HINT));
             }
         }
-    }
-    // A dump has no confirmation time for a user who signed up while the cluster could not send
-    // email. Such a user has signed in, and must remain able to.
-    if is_new && user.has("email") && user.has("last_sign_in_ms") && !user.has("email_confirmed_ms")
-    {
-        user.set("email_confirmed_ms", Value::from(UNCONFIRMED_EMAIL_MS));
     }
     let fields = Value::Object(user.0);
     for ((column, value), stored) in

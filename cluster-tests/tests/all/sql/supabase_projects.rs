@@ -88,7 +88,7 @@ async fn a_move_applies_or_reports_each_restriction() -> Result<()> {
 
     project.write(CONFIG, "auth.captcha.enabled = true\napi.enabled = false")?;
     assert!(project.run(MOVE, 2).await?.contains("auth.captcha.enabled"));
-    assert_eq!(project.count("/api/books").await?, 1);
+    assert_eq!(project.count("/api/books").await?, 2);
     project.write(CONFIG, "remotes.live.api.enabled = false")?;
     assert!(project.run(MOVE, 2).await?.contains("--remote"));
     project.run("move dump.sql --yes --remote live", 0).await?;

@@ -79,7 +79,10 @@ impl<'a> ConfigChanges<'a> {
     }
 
     fn add(&mut self, key: &str, effect: String, request: ApiRequest) {
-        self.changes.push(ConfigChange { key: key.to_owned(), effect, request, sql: None });
+        // A first deployment can plan the default of an omitted key twice.
+        if !self.changes.iter().any(|it| it.key == key && it.effect == effect) {
+            self.changes.push(ConfigChange { key: key.to_owned(), effect, request, sql: None });
+        }
     }
 
     fn add_sql(&mut self, key: &str, effect: String, sql: &str) {

@@ -23,6 +23,16 @@ impl TestClient {
         Ok(response.body["results"][0]["rows"].take())
     }
 
+    /// Gives new objects Supabase's default grants, which most tests assume. Earlier releases
+    /// always do that.
+    pub async fn enable_default_grants(&self) -> Result<()> {
+        if self.get("/admin/sql/definitions").await?.body["supabase_default_grants"] == false {
+            let setting = "alter database postgres set aerodb.supabase_default_grants = on";
+            self.query_rows(setting).await?;
+        }
+        Ok(())
+    }
+
     /// Calls a function as `rpc()` of supabase-js does.
     pub async fn call_rpc(&self, function: &str, arguments: &Value) -> Result<TestAnswer> {
         self.post(&format!("/rest/v1/rpc/{function}"), arguments).await
@@ -30,8 +40,15 @@ impl TestClient {
 }
 
 impl Cluster {
-    /// Waits until every node accepts SQL, then runs a script that must succeed.
+    /// Runs a script that must succeed, with Supabase's default grants.
     pub async fn define_sql(&self, sql: &str) -> Result<()> {
+        self.wait_for_sql().await?;
+        self.client(1).enable_default_grants().await?;
+        self.client(1).query_rows(sql).await.map(drop)
+    }
+
+    /// Waits until every node accepts SQL.
+    pub async fn wait_for_sql(&self) -> Result<()> {
         let accepts_sql = || async {
             for id in self.ids() {
                 let level = self.status(id).await?["feature_level"].as_u64();
@@ -39,7 +56,6 @@ impl Cluster {
             }
             Ok(())
         };
-        self.wait_until(FEATURE_LEVEL_WITHIN, "the feature level of SQL", accepts_sql).await?;
-        self.client(1).query_rows(sql).await.map(drop)
+        self.wait_until(FEATURE_LEVEL_WITHIN, "the feature level of SQL", accepts_sql).await
     }
 }

@@ -3,9 +3,13 @@ import type { Page } from '@playwright/test';
 import { listFaults, SCREENSHOTS } from './appearance';
 import { ask, expect, pages, test } from './user';
 
-/** Returns the rows of the last statement. */
-export const runSql = async (sql: string): Promise<unknown[][]> =>
-  (await (await ask('POST', '/admin/sql', { sql })).json()).results.at(-1).rows;
+const DEFAULT_GRANTS = 'alter database postgres set aerodb.supabase_default_grants = on';
+
+/** Returns the rows of the last statement. New objects get Supabase's default grants. */
+export async function runSql(sql: string): Promise<unknown[][]> {
+  if (sql.includes('create ')) await ask('POST', '/admin/sql', { sql: DEFAULT_GRANTS });
+  return (await (await ask('POST', '/admin/sql', { sql })).json()).results.at(-1).rows;
+}
 
 export async function open(page: Page, path: string, home = pages()) {
   test.setTimeout(SCREENSHOTS ? 900_000 : 180_000);

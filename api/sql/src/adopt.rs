@@ -8,6 +8,7 @@ use aerodb_ddl::{
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::view::InitialGrants;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
 use axum::response::Response;
@@ -68,7 +69,9 @@ impl SqlAdoption {
                     .push(StoredCollection { name, table: None, has_integer_ids }.into());
             }
         }
-        // The script states all privileges. Defaults would reopen the objects that it has closed.
+        // The script states all privileges, except for sequences that have the built-in ones.
+        // Custom defaults would reopen the objects that it has closed.
+        catalog.initial_grants = InitialGrants::All;
         let script =
             suspend_custom_defaults(&catalog, &self.sql).map_err(|error| convert_error(&error))?;
         let statements = classify_script(&script).map_err(|error| convert_error(&error))?;

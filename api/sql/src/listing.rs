@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use aerodb_ddl::{DeclaredTable, TableRelationship, list_relationships, list_storage_policies};
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
+use aerodb_engine::sql::interpreter::{RowType, SUPABASE_DEFAULT_GRANTS, SqlFunction, SqlType};
 use aerodb_engine::sql::{SqlSchema, quote_always};
 use aerodb_proto as proto;
 use axum::extract::{Request, State};
@@ -43,6 +43,8 @@ pub(crate) struct SqlDefinitionList {
     file_size_limit: Option<u64>,
     /// The setting `aerodb.expose_connection_objects`. Null below feature level 11.
     expose_connection_objects: Option<ConnectionExposure>,
+    /// Whether the setting `aerodb.supabase_default_grants` is on.
+    supabase_default_grants: bool,
     /// The foreign keys between tables.
     relationships: Vec<SqlRelationshipDescription>,
     enums: Vec<SqlEnumDescription>,
@@ -61,7 +63,7 @@ pub(crate) struct SqlDefinitionList {
 enum ConnectionExposure {
     On,
     Off,
-    /// Off, unless the cluster was upgraded from version 0.3.0.
+    /// Not set, which means off.
     Default,
 }
 
@@ -305,6 +307,10 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
     };
     SqlDefinitionList {
         expose_connection_objects,
+        supabase_default_grants: definitions
+            .database_settings
+            .iter()
+            .any(|name| name == SUPABASE_DEFAULT_GRANTS),
         postgres_rules: definitions.postgres_rules,
         tables: tables.collect(),
         views: definitions.views.into_iter().map(|it| describe_view(it, schema, show)).collect(),

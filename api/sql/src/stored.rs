@@ -50,7 +50,7 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
         is_below_level_10: view.feature_level() < proto::FEATURE_LEVEL_10,
         is_below_level_11: view.feature_level() < proto::FEATURE_LEVEL_11,
-        initial_grants: Default::default(),
+        initial_grants: view.choose_initial_grants(None),
         author: DefinitionAuthor::Script,
         now_micros: view.time_ms().cast_signed() * 1_000,
         zone: Default::default(),
@@ -89,7 +89,7 @@ pub(super) fn read_catalog_as(
     connection: Option<ConnectionSender<'_>>,
 ) -> StoredCatalog {
     let Some(ConnectionSender { caller, source }) = connection else {
-        return read_catalog_for(view, None);
+        return read_catalog(view);
     };
     let author = match identify_author(caller) {
         DefinitionAuthor::Owner(_) if source == DefinitionSource::Dump => DefinitionAuthor::Script,

@@ -9,6 +9,7 @@ use super::*;
 impl TestApi {
     /// Runs a script with the service key.
     pub(super) async fn load_rpc_script(&self, sql: &str) {
+        self.enable_default_grants().await;
         self.done("POST", "/admin/sql", Some(KEY), &json!({ "sql": sql })).await;
     }
 }

@@ -16,8 +16,20 @@ impl TestApi {
         self.send(Method::POST, "/admin/sql", &[JSON], body.to_string()).await
     }
 
-    /// Runs a script that must succeed, and returns the rows of its last statement.
+    /// Gives new objects Supabase's default grants, which most tests assume.
+    pub(super) async fn enable_default_grants(&self) {
+        if self.get("/admin/sql/definitions").await.json()["supabase_default_grants"] == false {
+            let sql = aerodb_ddl::SUPABASE_DEFAULT_GRANTS_ON;
+            assert_eq!(self.send_sql(json!({ "sql": sql })).await.status, 200);
+        }
+    }
+
+    /// Runs a script that must succeed, and returns the rows of its last statement. Its objects get
+    /// Supabase's default grants.
     pub(super) async fn run_sql(&self, sql: &str) -> Value {
+        if sql.contains("create ") {
+            self.enable_default_grants().await;
+        }
         let response = self.send_sql(json!({ "sql": sql })).await;
         assert_eq!(response.status, 200, "{sql}: {response:?}");
         response.json()["results"].as_array().unwrap().last().unwrap()["rows"].clone()

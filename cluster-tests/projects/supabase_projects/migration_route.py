@@ -60,6 +60,8 @@ def apply_skipping_failures(
     node: AeroNode, project: SupabaseProject, has_seed: bool
 ) -> list[RouteFinding]:
     """Applies all that an empty node accepts, to find every refused statement in one run."""
+    # `migration up` would turn this on.
+    node.run_cli("sql", "alter database postgres set aerodb.supabase_default_grants = on")
     diagnosis = _MigrationDiagnosis(node)
     try:
         for file in project.list_migrations() + ([project.seed] if has_seed else []):

@@ -71,7 +71,7 @@ async fn restore_into_keeps_definitions_and_sequences_without_firing_triggers() 
     assert_eq!(lines, json!([["a"], ["b"], ["c"]]));
     check(&cluster, &[&into[..], &["--as", "copy"]].concat(), 0, &["SQL defaults"]).await;
     let policies = client.get("/admin/collections/copy/policies").await.unwrap().ok().unwrap();
-    assert_eq!(policies.body["items"][0]["operation"], "select");
+    assert_eq!(policies.body["items"][0]["enabled"], false);
 }
 
 #[tokio::test]

@@ -17,6 +17,10 @@ pub(crate) fn packages() -> Option<PathBuf> {
     folder.join("@supabase/supabase-js").is_dir().then_some(folder)
 }
 
+/// The scripts that define SQL objects, and expect Supabase's default grants on them.
+const SQL_SCRIPTS: [&str; 4] =
+    ["auth_hooks.cjs", "postgres_rules.cjs", "sql.cjs", "write_policies.cjs"];
+
 /// The interpreter that has the library for Python; `deploy/test all` makes it.
 fn python() -> Option<PathBuf> {
     std::env::var_os("AERODB_PYTHON").map(PathBuf::from).filter(|program| program.is_file())
@@ -61,6 +65,9 @@ pub(crate) async fn client(cluster: &Cluster, script: &str) -> Option<Command> {
     let make =
         || async { cluster.client(1).post("/admin/api-keys", &new).await?.expect_status(201) };
     let made = cluster.wait_until(Duration::from_secs(20), "a key", make).await.unwrap();
+    if SQL_SCRIPTS.contains(&script) {
+        cluster.define_sql("select 1").await.unwrap();
+    }
     let nodes: Vec<_> = cluster.nodes().iter().map(|node| node.url()).collect();
     let mut command = Command::new(program);
     command

@@ -168,31 +168,26 @@ async fn backups_of_all_releases_are_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgraded_cluster_exposes_the_tables_of_connections_and_warns() -> anyhow::Result<()> {
+async fn an_upgraded_cluster_closes_only_new_tables() -> anyhow::Result<()> {
     let Some(release) = find_release(FEATURE_LEVEL_OF_0_3_0).await else { return Ok(()) };
     let options = Options { postgres: true, ..Options::unproxied() };
     let cluster = Cluster::start_binary(&release.path, 1, options).await?;
     let login = cluster.create_login("app", "service").await?;
+    cluster.define_sql("create table earlier as select 1 as n").await?;
     let node = cluster.node(1);
     node.terminate(SOON).await?;
     node.set_binary(&binary()?);
     node.start()?;
-    let has_warning = || async {
-        let report = cluster.client(1).get("/admin/advisors").await?.ok()?.body;
-        ensure!(report["readiness"].to_string().contains("connection_objects"), "{report}");
-        Ok(())
-    };
-    cluster.wait_until(SOON, "the warning", has_warning).await?;
+    cluster.wait_ready(SOON).await?;
+    wait_for_level_above(&cluster, release.feature_level).await;
 
-    let script = "create table earlier as select 1 as n;
-        alter database postgres set aerodb.expose_connection_objects = off;
-        create table later as select 1 as n";
-    login.connect(node).await?.batch_execute(script).await?;
+    login.connect(node).await?.batch_execute("create table connected as select 1 as n").await?;
+    cluster.client(1).query_rows("create table scripted as select 1 as n").await?;
     let anonymous = cluster.client(1).with_token(None);
     assert_eq!(anonymous.get("/rest/v1/earlier").await?.body[0]["n"], 1);
-    assert_eq!(anonymous.get("/rest/v1/later").await?.body["code"], "42501");
-    let report = cluster.client(1).get("/admin/advisors").await?.ok()?.body;
-    ensure!(!report["readiness"].to_string().contains("connection_objects"), "{report}");
+    for path in ["/rest/v1/connected", "/rest/v1/scripted"] {
+        assert_eq!(anonymous.get(path).await?.body["code"], "42501");
+    }
     Ok(())
 }
 

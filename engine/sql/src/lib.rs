@@ -43,9 +43,9 @@ pub use builtins::{BuiltInSignature, HIDDEN_PASSWORD_HASH, list_built_in_signatu
 pub use catalog::temporary_functions::TemporaryFunctions;
 pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
-    EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, ScanFunction,
-    SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView, TableDefinition, TableField,
-    TablePartition, TriggerMode, TriggerState, ViewDefinition,
+    EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA,
+    SUPABASE_DEFAULT_GRANTS, ScanFunction, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView,
+    TableDefinition, TableField, TablePartition, TriggerMode, TriggerState, ViewDefinition,
 };
 pub use plan::host::{
     AccessCounts, AccessedObject, AdvisoryKey, BlockQuery, CascadeAction, CatalogHost,

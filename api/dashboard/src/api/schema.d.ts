@@ -7451,7 +7451,7 @@ export interface components {
          * @description The subject of a readiness issue.
          * @enum {string}
          */
-        ReadinessKind: "open_objects" | "login_roles" | "connection_objects" | "postgres_rules" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
+        ReadinessKind: "open_objects" | "login_roles" | "postgres_rules" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
         /**
          * @description How an event presents a row of a SQL table.
          * @enum {string}
@@ -8036,6 +8036,8 @@ export interface components {
             sequences: components["schemas"]["SqlSequenceDescription"][];
             /** @description The policies of `storage.objects`. Null if a stored definition cannot be read. */
             storage_policies?: components["schemas"]["SqlPolicyDescription"][] | null;
+            /** @description Whether the setting `aerodb.supabase_default_grants` is on. */
+            supabase_default_grants: boolean;
             /** @description The tables that SQL created. Other collections are schemaless tables, and are not listed. */
             tables: components["schemas"]["SqlTableDescription"][];
             triggers: components["schemas"]["SqlTriggerDescription"][];

@@ -68,7 +68,7 @@ export function Definitions({ kind }: { kind: DefinitionKind }) {
         action={canRun && <ButtonLink to="/sql">Open the editor</ButtonLink>}
       >
         {kind === 'function'
-          ? 'CREATE FUNCTION defines a function that apps can call with rpc().'
+          ? 'CREATE FUNCTION defines a function that apps can call with rpc() once you grant it.'
           : 'CREATE TRIGGER runs a function in the transaction of each write to a table.'}
       </Empty>
     );

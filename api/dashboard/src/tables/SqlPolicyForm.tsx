@@ -1,4 +1,5 @@
 import { Checkbox, NativeSelect, SimpleGrid, TagsInput } from '@mantine/core';
+import { useState } from 'react';
 import { ExpressionInput, NameInput } from './inputs';
 import { NEW_POLICY } from './policyTemplates';
 import type { QualifiedName, SqlPolicy } from './relations';
@@ -11,18 +12,23 @@ export function SqlPolicyForm(props: {
   table: QualifiedName;
   templates: SqlPolicy[];
   initial: SqlPolicy;
+  /** Returns the grants that a new policy needs. Without it, the form offers none. */
+  grant?: (policy: SqlPolicy) => string;
   onClose: () => void;
 }) {
   const { table, templates, initial } = props;
   const { draft, value, update } = useSchemaForm(`${table.schema}.${table.name}/policy`, initial);
   const stored = initial === NEW_POLICY ? undefined : initial;
   const findTemplate = (name: string) => templates.find((it) => it.name === name) ?? NEW_POLICY;
+  const [isGranted, setGranted] = useState(true);
+  const grant = stored || value.is_restrictive ? undefined : props.grant;
+  const policy = savePolicy(table, value, stored);
   return (
     <SchemaChange
       title={stored ? `Edit policy ${stored.name}` : 'New policy'}
       submit="Save policy"
       summary={`${stored ? 'Alter' : 'Create'} policy on ${table.name}`}
-      sql={savePolicy(table, value, stored)}
+      sql={policy && grant && isGranted ? `${policy}\n${grant(value)}` : policy}
       draft={draft}
       onClose={props.onClose}
     >
@@ -72,6 +78,14 @@ export function SqlPolicyForm(props: {
         checked={value.is_restrictive}
         onChange={(event) => update({ is_restrictive: event.currentTarget.checked })}
       />
+      {grant && (
+        <Checkbox
+          label="Grant the privilege"
+          description="A policy applies only to roles that have the privilege on the table"
+          checked={isGranted}
+          onChange={(event) => setGranted(event.currentTarget.checked)}
+        />
+      )}
     </SchemaChange>
   );
 }

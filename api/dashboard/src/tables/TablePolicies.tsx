@@ -13,7 +13,7 @@ import type { SqlPolicy, SqlTable } from './relations';
 import { useSchemaChange } from './SchemaChange';
 import { SqlPolicyForm } from './SqlPolicyForm';
 import { SqlPolicyList } from './SqlPolicyList';
-import { alterTable } from './statements';
+import { alterTable, grantForPolicy } from './statements';
 
 const UNPROTECTED =
   'Policies have no effect. Every role with privileges on this table can access all of its rows.';
@@ -28,6 +28,8 @@ export function TablePolicies({ table, editable }: { table: SqlTable; editable: 
   const key = table.columns.filter(({ name }) => table.primary_key.includes(name));
   const enforced = useQuery(nativePolicies(collection)).data ?? [];
   const granting = enforced.filter(({ kind, enabled }) => enabled && kind === 'permissive');
+  // A grant would open every row without RLS, and every column despite grants on only some.
+  const canGrant = isOn && !enforced.some(({ fields }) => fields);
   const toggleLabel = isOn ? 'Disable RLS' : 'Enable RLS';
   const toggle = () =>
     propose({
@@ -92,6 +94,7 @@ export function TablePolicies({ table, editable }: { table: SqlTable; editable: 
           table={table}
           templates={listTemplates(table)}
           initial={form}
+          grant={canGrant ? (policy) => grantForPolicy(table, policy) : undefined}
           onClose={() => setForm(undefined)}
         />
       )}

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { alterColumn, toColumnInput } from './statements';
+import { NEW_POLICY } from './policyTemplates';
+import { alterColumn, grantForPolicy, toColumnInput } from './statements';
 
 const TABLE = { schema: 'public', name: 't' };
 const readColumn = (type: string) =>
@@ -19,5 +20,16 @@ test('a shorter string type has no cast that would truncate values', () => {
   const column = readColumn('character varying(20)');
   expect(alterColumn(TABLE, column, { ...column, size: '5' })).toContain(
     'alter table public.t alter column c type varchar(5) using c::varchar;',
+  );
+});
+
+test('a policy is granted with the sequences that an insert needs', () => {
+  const expression = "nextval('public.t_n_seq')";
+  const columns = [{ name: 'n', type: 'integer', not_null: true, source: 'default', expression }];
+  const table = { ...TABLE, columns };
+  expect(grantForPolicy(table, NEW_POLICY)).toBe('grant select on public.t to authenticated;');
+  expect(grantForPolicy(table, { ...NEW_POLICY, command: 'insert', roles: [] })).toBe(
+    'grant insert on public.t to anon, authenticated;\n' +
+      'grant usage on sequence public.t_n_seq to anon, authenticated;',
   );
 });

@@ -184,6 +184,28 @@ export function savePolicy(table: QualifiedName, policy: SqlPolicy, before?: Sql
   return before ? `${dropPolicy(table, before.name)}\n${create}` : create;
 }
 
+/** The grants without which the permissive `policy` would allow nothing. */
+export function grantForPolicy(
+  table: QualifiedName & { columns: SqlColumn[] },
+  { command, roles }: SqlPolicy,
+): string {
+  const isForAll = roles.length === 0 || roles.includes('public');
+  const grantees = listNames(isForAll ? ['anon', 'authenticated'] : roles);
+  const privileges = command === 'all' ? 'select, insert, update, delete' : command;
+  const sequences = table.columns.flatMap(({ name, source, expression }) => {
+    if (source !== 'default') return [];
+    // A serial key has no expression.
+    if (!expression) return [quoteQualified({ ...table, name: `${table.name}_${name}_seq` })];
+    return /^nextval\('([^']+)'/.exec(expression)?.slice(1) ?? [];
+  });
+  return joinStatements(
+    `grant ${privileges} on ${quoteQualified(table)} to ${grantees}`,
+    ['insert', 'all'].includes(command) &&
+      sequences.length > 0 &&
+      `grant usage on sequence ${sequences.join(', ')} to ${grantees}`,
+  );
+}
+
 /** The first labels of `type` are those of `before`, possibly renamed. */
 export function saveEnum(type: SqlEnum, before?: SqlEnum): string {
   if (!type.name || type.labels.some((it, at) => !it && before?.labels[at] !== it)) return '';

@@ -14,7 +14,7 @@ use aerodb_ddl::{
 use aerodb_engine::StateView;
 use aerodb_engine::decide::read_last_id;
 use aerodb_engine::prepare::SystemCollection;
-use aerodb_engine::sql::interpreter::SessionZone;
+use aerodb_engine::sql::interpreter::{BACKEND_ROLE, SessionZone};
 use aerodb_engine::sql::{SQL_COLLECTION, quote_always, quote_string};
 use aerodb_proto as proto;
 use proto::sql_sequence_location::Kind;
@@ -157,7 +157,10 @@ pub(super) fn close_functions(
     for function in plan.definitions.iter_mut().flat_map(|it| &mut it.functions) {
         if !migration.open_functions.contains(&compute_fingerprint(function)) {
             let grantees = std::mem::take(&mut function.grantees);
-            if grantees.iter().any(|role| role == "public" || role == SERVICE_ROLE) {
+            if grantees
+                .iter()
+                .any(|it| ["public", BACKEND_ROLE, SERVICE_ROLE].contains(&it.as_str()))
+            {
                 function.grantees.push(SERVICE_ROLE.to_owned());
             }
             withheld.insert(compute_checksum(&function.source), grantees);

@@ -97,18 +97,8 @@ pub fn start_sql_upgrades(state: &ApiState) {
 
 async fn watch_catalog(state: ApiState) {
     let mut pause = Duration::ZERO;
-    let mut has_warned = false;
     loop {
         tokio::time::sleep(pause).await;
-        if !has_warned && state.local().is_ok_and(|view| view.has_inherited_exposure()) {
-            has_warned = true;
-            tracing::warn!(
-                target: LOG_TARGET,
-                event = "connection_objects_exposed",
-                "tables that PostgreSQL connections create are open to anonymous callers, as \
-                 before the upgrade; set aerodb.expose_connection_objects with ALTER DATABASE"
-            );
-        }
         let is_due = can_convert_access(&state)
             || (state.handle().is_leader()
                 && (has_outdated_records(&state)

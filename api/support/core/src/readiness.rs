@@ -26,8 +26,6 @@ pub enum ReadinessKind {
     OpenObjects,
     /// A login has more rights than the SQL role of the same name.
     LoginRoles,
-    /// An upgraded cluster still opens the objects that connections create.
-    ConnectionObjects,
     /// An upgrade has set a policy or grant aside, because it had no effect before.
     DormantAccess,
     /// Clients connect without HTTPS.

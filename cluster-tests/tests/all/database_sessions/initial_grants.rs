@@ -1,5 +1,5 @@
-//! Tests that the objects that a PostgreSQL connection creates are not accessible to clients of the
-//! HTTP API by default.
+//! Tests that new objects are not accessible to clients of the HTTP API by default, and what opens
+//! those of a PostgreSQL connection.
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Cluster, Options};
@@ -98,6 +98,43 @@ async fn other_roles_can_call_new_functions_as_in_postgres() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_grant_to_public_reaches_logins_but_not_api_clients() -> Result<()> {
+    let (cluster, owner) = start_empty_cluster().await?;
+    owner.batch_execute(&format!("{OBJECTS}; create user clerk password 'Tall-Window-42'")).await?;
+    let address = cluster.node(1).postgres_addr();
+    let url = format!("postgres://clerk:Tall-Window-42@{address}/postgres");
+    let (clerk, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await?;
+    tokio::spawn(connection);
+    let uses = [
+        ("select digest from accounts", "hush"),
+        ("select digest from listed", "hush"),
+        ("select nextval('numbers') > 0", "t"),
+        ("select reveal()", "hush"),
+    ];
+
+    let objects = ["all tables", "all sequences", "all functions"];
+    for objects in objects {
+        expect(&owner, &format!("grant all on {objects} in schema public to public"), OK).await?;
+    }
+    for (query, result) in uses {
+        expect(&clerk, query, result).await?;
+        expect(&owner, &format!("set local role anon; {query}"), DENIED).await?;
+    }
+    let grantees = "select distinct grantee from information_schema.table_privileges
+        where table_name = 'accounts' and grantee not in ('postgres', 'service_role')";
+    expect(&owner, grantees, "PUBLIC").await?;
+
+    for objects in objects {
+        let revoke = format!("revoke all on {objects} in schema public from public");
+        cluster.client(1).query_rows(&revoke).await?;
+    }
+    for (query, _) in uses {
+        expect(&clerk, query, DENIED).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn default_privileges_or_the_setting_expose_new_objects() -> Result<()> {
     let (cluster, owner) = start_empty_cluster().await?;
     let defaults = "alter default privileges in schema public";
@@ -111,7 +148,10 @@ async fn default_privileges_or_the_setting_expose_new_objects() -> Result<()> {
         (format!("alter role app reset {setting}"), "t,t,t,t"),
         (format!("alter database postgres reset {setting}"), "t,f,f,f"),
         (format!("{defaults} grant usage on sequences to anon"), "t,f,t,f"),
-        ("alter default privileges grant execute on functions to public".to_owned(), "t,f,t,t"),
+        ("alter default privileges grant execute on functions to public".to_owned(), "t,f,t,f"),
+        (format!("{defaults} grant insert on tables to public"), "t,f,t,f"),
+        (format!("{defaults} grant execute on functions to anon"), "t,f,t,t"),
+        ("alter database postgres set aerodb.supabase_default_grants = on".to_owned(), "t,f,t,t"),
         (format!("{defaults} revoke select on tables from anon"), "f,f,t,t"),
     ] {
         expect(&owner, &statement, OK).await?;
@@ -156,7 +196,6 @@ async fn readiness_advice_revokes_anonymous_access_to_exposed_objects() -> Resul
         expect(&owner, &format!("set local role anon; select * from {source}"), expected).await?;
     }
     ensure!(list_issues(&cluster, "open_objects").await?.is_empty());
-    ensure!(list_issues(&cluster, "connection_objects").await?.is_empty());
     Ok(())
 }
 

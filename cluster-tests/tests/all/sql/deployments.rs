@@ -199,7 +199,9 @@ async fn a_seed_runs_again_when_it_changes_back() -> Result<()> {
 async fn the_configuration_decides_whether_connections_expose_their_objects() -> Result<()> {
     let project = ProjectFixture::start(&[(FIRST, POSTS)]).await?;
     for (config, expected) in [
-        ("", "on"),
+        ("", "default"),
+        ("api.auto_expose_new_tables = true", "on"),
+        ("", "default"),
         ("api.auto_expose_new_tables = false", "off"),
         ("api.auto_expose_new_tables = true", "off"),
         ("remotes.production.api.auto_expose_new_tables = true", "on"),

@@ -1,12 +1,15 @@
 //! `ALTER DATABASE ... SET` of custom settings, such as `app.settings.url`. The values are often
 //! secrets, and definitions are pulled into project files, so only the names are stored. The
 //! interpreter refuses to read these settings.
+//!
+//! `aerodb.supabase_default_grants` is stored among those names while it is on, because version
+//! 0.4.0 preserves it there. That version renders it with `FROM CURRENT`.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{SUPABASE_DEFAULT_GRANTS, SqlResult};
 
 use super::api_settings::DATABASE_SETTINGS;
 use super::connection_objects::{is_at_exposure, read_exposure};
-use super::postgres_rules::read_postgres_rules;
+use super::postgres_rules::{read_boolean, read_postgres_rules};
 use super::reader::DefinitionReader;
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::translation::custom_settings::is_custom_setting;
@@ -56,6 +59,9 @@ impl DefinitionReader {
             self.model.database_settings.remove(&name);
             return Ok(());
         }
+        if name == SUPABASE_DEFAULT_GRANTS {
+            return self.switch_supabase_default_grants(cursor);
+        }
         if !cursor.eat("from current") {
             cursor.eat_any(&["to", "="]).ok_or_else(|| cursor.reject("TO or ="))?;
             if cursor.take_until(&[]).is_empty() {
@@ -70,6 +76,25 @@ impl DefinitionReader {
         self.model.database_settings.insert(name);
         if self.model.database_settings.len() > DATABASE_SETTINGS_MAX {
             return Err(exceed("database_settings_max", DATABASE_SETTINGS_MAX));
+        }
+        Ok(())
+    }
+
+    /// Reads what follows the name of the setting.
+    fn switch_supabase_default_grants(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        let is_on = if !self.is_strict() && cursor.eat("from current") {
+            true
+        } else {
+            cursor.eat_any(&["to", "="]).ok_or_else(|| cursor.reject("TO or ="))?;
+            read_boolean(cursor, SUPABASE_DEFAULT_GRANTS)?
+        };
+        if is_on {
+            self.model.database_settings.insert(SUPABASE_DEFAULT_GRANTS.to_owned());
+        } else {
+            self.model.database_settings.remove(SUPABASE_DEFAULT_GRANTS);
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_proto::SqlAuthGrant;
-use aerodb_sql::FullName;
+use aerodb_sql::{BACKEND_ROLE, FullName};
 
 use crate::model::grants::GrantObject;
 use crate::model::table_parts::ROW_OPERATIONS;
@@ -13,7 +13,7 @@ use crate::model::{DefinitionModel, ModelTable};
 use crate::translation::sql::is_literal_true;
 
 /// The role is `NOINHERIT`, so memberships do not count.
-const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
+const GRANTEES: [&str; 3] = [AUTH_SERVICE_ROLE, BACKEND_ROLE, "public"];
 
 /// Lists each operation on each table that the role may perform, with the rows that it covers.
 pub(super) fn describe_auth_grants(

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use aerodb_engine::filter::PREDICATE_BYTES_MAX;
 use aerodb_engine::sql::{OBJECTS_COLLECTION, SqlSchema};
 use aerodb_proto::{SqlOwnerGrant, SqlOwnerRole};
-use aerodb_sql::{RowCondition, SqlResult};
+use aerodb_sql::{BACKEND_ROLE, RowCondition, SqlResult};
 
 use crate::model::grants::GrantObject;
 use crate::model::names::EXTENSIONS_SCHEMA;
@@ -97,7 +97,8 @@ impl DefinitionModel {
     }
 
     fn describe_role_rights(&self, role: &str, file_operations: &[&'static str]) -> SqlOwnerRole {
-        let grantees = self.list_grantees(role);
+        let mut grantees = self.list_grantees(role);
+        grantees.insert(BACKEND_ROLE);
         let is_subject_to_policies = !self.roles.get(role).bypasses_policies;
         let usage = self.grants.list_usage().filter(|(_, holder)| grantees.contains(*holder));
         let schemas: BTreeSet<_> =
@@ -151,7 +152,7 @@ impl DefinitionModel {
             }
             grants.push(grant);
         }
-        let grantees = grantees.into_iter().map(str::to_owned).collect();
+        let grantees = self.list_grantees(role).into_iter().map(str::to_owned).collect();
         SqlOwnerRole { name: role.to_owned(), grantees, grants, owned_collections }
     }
 }

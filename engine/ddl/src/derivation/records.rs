@@ -324,8 +324,8 @@ fn list_service_denials(
     denials.retain(|&operation| {
         let is_held = |role: &str| table.grants.has(GrantObject::Itself, role, operation);
         let is_revoked = table.grants.is_revoked(GrantObject::Itself, SERVICE_ROLE, operation);
-        let is_granted =
-            (key.schema == "public" && !is_revoked) || is_held("service_role") || is_held("public");
+        let is_granted = (key.schema == "public" && !is_revoked)
+            || [SERVICE_ROLE, aerodb_sql::BACKEND_ROLE, "public"].into_iter().any(is_held);
         !is_granted || !model.can_service_use(&key.schema)
     });
     denials.into_iter().map(str::to_owned).collect()

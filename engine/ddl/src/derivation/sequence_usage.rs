@@ -48,7 +48,10 @@ impl DefinitionModel {
                 // that allows the function, and `public` has none of them.
                 let revoked = grants.list_service_revocations();
                 let is_denied_to_service = privileges.iter().all(|it| revoked.contains(it))
-                    && grantees.iter().all(|it| it != "public");
+                    && grantees.iter().all(|it| it != "public")
+                    && !privileges.iter().any(|it| {
+                        grants.without_closure_mark().has(GrantObject::Itself, BACKEND_ROLE, it)
+                    });
                 records.push(SqlSequenceUsage {
                     sequence: format!("{}.{}", key.schema, key.name),
                     function: function.to_owned(),
@@ -60,8 +63,7 @@ impl DefinitionModel {
         records
     }
 
-    /// Like [`Self::describe_sequence_usage`], but for login roles. These always need an explicit
-    /// grant, so every sequence is listed and `BACKEND_ROLE` does not count.
+    /// Like [`Self::describe_sequence_usage`], but for login roles.
     pub(super) fn describe_login_sequences(&self) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
         for (key, sequence) in &self.sequences {
@@ -70,12 +72,10 @@ impl DefinitionModel {
                 matches!(table.find_column(column)?.source, ValueSource::Identity { .. })
                     .then_some(table)
             });
+            let held = sequence.grants.without_closure_mark();
             for (function, privileges) in FUNCTIONS {
-                let mut grants: Vec<_> = sequence
-                    .grants
-                    .iter()
-                    .filter(|it| privileges.contains(&it.privilege))
-                    .collect();
+                let mut grants: Vec<_> =
+                    held.iter().filter(|it| privileges.contains(&it.privilege)).collect();
                 // Whoever can insert a row can generate its identity.
                 if let (Some(table), "nextval") = (identity_table, function) {
                     grants.extend(table.grants.iter().filter(|it| it.privilege == "insert"));
@@ -84,7 +84,7 @@ impl DefinitionModel {
                 records.push(SqlSequenceUsage {
                     sequence: format!("{}.{}", key.schema, key.name),
                     function: function.to_owned(),
-                    grantees: roles.into_iter().filter(|role| role != BACKEND_ROLE).collect(),
+                    grantees: roles.into_iter().collect(),
                     is_denied_to_service: false,
                 });
             }
@@ -99,7 +99,7 @@ impl DefinitionModel {
         let id = self.tables.get(table).and_then(|table| self.find_integer_id(table));
         let Some(ValueSource::Sequence(key)) = id.map(|id| &id.source) else { return true };
         let Some(sequence) = self.sequences.get(key) else { return true };
-        let can_advance = sequence.grants.iter().any(|grant| {
+        let can_advance = sequence.grants.without_closure_mark().iter().any(|grant| {
             grantees.contains(grant.role.as_str()) && NEXT_VALUE.contains(&grant.privilege)
         });
         // A sequence that is not the collection's counter is checked by `nextval` itself.

@@ -322,7 +322,7 @@ fn is_optional(model: &DefinitionModel, object: &SchemaObject) -> bool {
 }
 
 fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
-    let settings = model.database_settings.iter();
+    let settings = model.list_custom_settings();
     let mut omissions: Vec<_> =
         settings.map(|name| format!("setting {name}: its value is not stored")).collect();
     for (name, _) in model.identities.list_inert_publications() {

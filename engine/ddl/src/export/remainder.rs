@@ -75,6 +75,7 @@ fn remove_incidental_parts(model: &mut DefinitionModel) {
     model.api_settings.rows_max = None;
     model.api_settings.file_bytes_max = None;
     model.api_settings.exposes_connection_objects = None;
+    model.database_settings.remove(aerodb_sql::SUPABASE_DEFAULT_GRANTS);
     // Logins belong to one cluster.
     model.api_settings.private_logins.clear();
     // A script spells out implied privileges and publications. The diff compares their effect.

@@ -73,8 +73,8 @@ pub(crate) struct Grant {
 pub(crate) enum GrantState {
     Granted,
     /// One of Supabase's built-in default privileges that `ALTER DEFAULT PRIVILEGES` has also
-    /// granted explicitly. Only then does it apply by default to the objects that PostgreSQL
-    /// connections create.
+    /// granted explicitly. Only then does it apply without a setting. On a table, it is one of
+    /// those privileges that a project file has stated (`planning::unstated_grants`).
     Declared,
     /// An *implied* privilege that was revoked. `service_role` needs no grant on most objects, and
     /// `anon` and `authenticated` need none on files.

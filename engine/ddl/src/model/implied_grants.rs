@@ -2,6 +2,8 @@
 //! as ordinary grants. The *implied* ones, such as most privileges of `service_role`, are not
 //! stored: the model records only their revocations.
 
+use aerodb_sql::{BACKEND_ROLE, SUPABASE_DEFAULT_GRANTS};
+
 use super::grants::{FutureKind, GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES};
 use super::names::EXTENSIONS_SCHEMA;
 use super::roles::{CLIENT_ROLES, SERVICE_ROLE};
@@ -41,6 +43,22 @@ impl GrantSet {
         roles
     }
 
+    /// Removes the grants with which version 0.4.0 marked a sequence as closed to clients: exactly
+    /// `UPDATE` and `USAGE` for `BACKEND_ROLE`. Unlike a grant to `PUBLIC`, they exclude logins.
+    pub(crate) fn remove_closure_mark(&mut self) {
+        let has = |privilege| self.has(GrantObject::Itself, BACKEND_ROLE, privilege);
+        if has("update") && has("usage") && !has("select") {
+            self.remove_if(|grant| grant.role == BACKEND_ROLE);
+        }
+    }
+
+    /// The grants on a sequence that count for login roles, and that the catalog shows.
+    pub(crate) fn without_closure_mark(&self) -> Self {
+        let mut grants = self.clone();
+        grants.remove_closure_mark();
+        grants
+    }
+
     /// Supabase's defaults for a sequence: `anon` and `authenticated` have all privileges.
     pub(crate) fn of_open_sequence() -> Self {
         let mut grants = Self::EMPTY;
@@ -50,6 +68,16 @@ impl GrantSet {
 }
 
 impl DefinitionModel {
+    /// Whether `aerodb.supabase_default_grants` is on.
+    pub(crate) fn has_supabase_default_grants(&self) -> bool {
+        self.database_settings.contains(SUPABASE_DEFAULT_GRANTS)
+    }
+
+    /// The names of the app's own settings, whose values are not stored.
+    pub(crate) fn list_custom_settings(&self) -> impl Iterator<Item = &String> {
+        self.database_settings.iter().filter(|name| *name != SUPABASE_DEFAULT_GRANTS)
+    }
+
     /// The roles and privileges on `storage.objects`, including the implied ones.
     pub(crate) fn list_file_grants(&self) -> Vec<(&str, Privilege)> {
         let mut grants: Vec<_> = self.grants.list(GrantObject::Files).collect();

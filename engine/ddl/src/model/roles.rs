@@ -18,8 +18,8 @@ pub(crate) const AUTHENTICATOR: &str = "authenticator";
 /// `pg_`.
 pub(crate) const DEFAULT_GRANTEES: &str = "pg_default_grantees";
 /// In a dump, this comment marks an `ALTER DEFAULT PRIVILEGES` that only repeats built-in defaults.
-/// Without it, a restore would count them as explicit grants, which would expose the objects that
-/// connections create to the API's clients.
+/// Without it, a restore would count them as explicit grants, which would expose new objects to the
+/// API's clients.
 pub(crate) const BUILT_IN_MARK: &str = "/* aerodb: built-in */";
 /// The internal role that can read all data.
 pub(crate) const READ_ONLY_ROLE: &str = "supabase_read_only_user";
@@ -39,7 +39,7 @@ pub(crate) fn can_be_login(role: &str) -> bool {
 
 /// Whether only servers and administrators use `role`, and never an app's users.
 pub(crate) fn is_server_role(role: &str) -> bool {
-    role == "service_role" || is_internal_role(role)
+    [SERVICE_ROLE, aerodb_sql::BACKEND_ROLE].contains(&role) || is_internal_role(role)
 }
 
 pub(crate) fn is_built_in(role: &str) -> bool {

@@ -54,7 +54,7 @@ impl CatalogExposure {
         names
     }
 
-    /// Whether clients get privileges on new objects in `public`.
+    /// Whether clients get privileges on new objects in `public` with Supabase's default grants.
     pub fn has_default_grants(&self) -> bool {
         self.0.grants.list_defaults().any(|it| {
             it.kind != FutureKind::Sequences

@@ -22,6 +22,7 @@ pub(crate) mod search_path;
 mod sequence_moves;
 pub(crate) mod stored_state;
 pub(crate) mod table_changes;
+mod unstated_grants;
 pub(crate) mod upgrade;
 
 use std::collections::BTreeSet;
@@ -237,6 +238,7 @@ fn plan_replacement(
         reader.earlier = Some(old.derivation.clone());
         reader.is_below_level_10 = stored.is_below_level_10;
         reader.is_below_level_11 = stored.is_below_level_11;
+        reader.initial_grants = stored.initial_grants;
         // A revert must restore each key exactly as it was.
         if revert_origins.is_none() {
             for (key, table) in &old.model.tables {
@@ -244,8 +246,8 @@ fn plan_replacement(
                 reader.stored_indexes.insert(key.clone(), table.indexes.clone());
             }
         }
-        load::apply_files(&mut reader, &statements)
-            .and_then(|_| {
+        unstated_grants::apply_keeping_grants(&mut reader, &statements, &old.model)
+            .and_then(|()| {
                 if stored.has_had_former_rules()
                     && !statements.iter().any(|(_, it)| states_postgres_rules(it))
                 {

@@ -423,7 +423,10 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
     statements.extend(extensions.map(|name| format!("create extension if not exists {name}")));
     statements.extend(model.roles.names().map(|name| format!("create role {}", quote_name(name))));
     statements.extend(settings::render_api_settings(model));
-    statements.extend(model.database_settings.iter().map(|name| render_database_setting(name)));
+    statements.extend(model.list_custom_settings().map(|name| render_database_setting(name)));
+    if model.has_supabase_default_grants() {
+        statements.push(settings::SUPABASE_DEFAULT_GRANTS_ON.to_owned());
+    }
     statements.extend(render_privileges(model));
     statements.push(POSTGRES_RULES_ON.to_owned());
     statements.extend(render_default_revocations(model));

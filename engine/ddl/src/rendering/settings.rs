@@ -14,6 +14,9 @@ pub(crate) const TEMPORARY_MARK: &str = "aerodb.temporary";
 /// Tells stored definitions and project files from those that still need the
 /// conversion of their access rules.
 pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres_rules = on";
+/// The statement that turns Supabase's default grants on.
+pub const SUPABASE_DEFAULT_GRANTS_ON: &str =
+    "alter database postgres set aerodb.supabase_default_grants = on";
 /// Ends the stored source of a converted catalog, whose project files can predate the conversion.
 /// It is a comment because 0.4.0 must be able to read and rewrite the record.
 pub(crate) const CONVERTED_MARK: &str = "-- aerodb: converted access rules\n";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_engine::view::InitialGrants;
 use aerodb_sql::FullName;
 
 use super::exports::diff_change;
@@ -149,4 +150,44 @@ fn inert_privileges_need_level_11_and_are_never_in_force() {
         assert_eq!(grants.iter().next(), None);
     }
     assert!(!diff_change(SCHEMA, change).script.contains("truncate"));
+}
+
+/// Pushes `content`, and returns what `anon` can then do with the table `notes`.
+fn push_notes(stored: &mut StoredCatalog, content: &str) -> Vec<&'static str> {
+    let plan = plan_files(stored, &[SqlFile { name: "notes", content }]).unwrap();
+    *stored = apply_plan(stored, &plan);
+    let model = run_guarded(|| load_stored(stored)).unwrap();
+    let grants = model.tables[&FullName::new("public", "notes")].grants.iter();
+    grants.filter(|grant| grant.role == "anon").map(|grant| grant.privilege).collect()
+}
+
+#[test]
+fn a_file_opens_a_new_table_only_as_far_as_it_grants() {
+    let table = "create table notes (id int primary key);";
+    let initial_grants = InitialGrants::OfProject;
+    let mut stored = StoredCatalog { initial_grants, ..StoredCatalog::default() };
+    assert!(push_notes(&mut stored, table).is_empty());
+    let open =
+        format!("{table} grant select, insert, update, delete on notes to anon, authenticated");
+    for _ in 0..2 {
+        assert_eq!(push_notes(&mut stored, &open).len(), 4);
+    }
+    assert!(push_notes(&mut stored, table).is_empty());
+}
+
+#[test]
+fn existing_objects_keep_the_grants_that_their_file_omits() {
+    let content = "create table notes (id serial primary key);
+        revoke delete on notes from anon;
+        create view ids as select id from notes;
+        create function one() returns int language sql as 'select 1';";
+    let mut stored = StoredCatalog::default();
+    push_notes(&mut stored, content);
+    let released = stored_records::render_files(&stored);
+
+    stored.initial_grants = InitialGrants::OfProject;
+    push_notes(&mut stored, content);
+    assert_eq!(stored_records::render_files(&stored), released);
+    let closed = format!("{content} revoke all on notes from anon");
+    assert!(push_notes(&mut stored, &closed).is_empty());
 }

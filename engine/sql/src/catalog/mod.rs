@@ -11,6 +11,7 @@ mod define;
 pub(crate) mod domains;
 pub(crate) mod expression_keys;
 mod function;
+pub mod grant_hints;
 mod identity;
 pub mod logins;
 pub(crate) mod long_names;
@@ -58,11 +59,14 @@ const CONSTRAINT_TRIGGER_PREFIX: char = '!';
 const CONSTRAINT_FUNCTION_SCHEMA: &str = "pg_constraints";
 /// The roles that can execute a new function, as in a Supabase project.
 const DEFAULT_GRANTEES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
-/// The grantee that stands for `PUBLIC` without the API's clients. Revoking `EXECUTE` from
+/// The grantee that stands for `PUBLIC` without the API's clients. Revoking a privilege from
 /// `PUBLIC` also revokes it from this role.
 pub const BACKEND_ROLE: &str = "aerodb_backend";
 /// The setting that opens the objects that connections create to the API's clients.
 pub const EXPOSE_CONNECTION_OBJECTS: &str = "aerodb.expose_connection_objects";
+/// The setting that gives Supabase's default grants to the objects that scripts, migrations and
+/// project files create. It is on if the names of the database's custom settings include it.
+pub const SUPABASE_DEFAULT_GRANTS: &str = "aerodb.supabase_default_grants";
 
 /// The schemas in which unqualified names are looked up. `None` is the default, `public`.
 pub(crate) type SearchPath<'a> = Option<&'a [String]>;

@@ -4,9 +4,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{
-    self as proto, ChangeSql, ChangeSqlTable, Collection, Effect, PolicyOperation, SqlDefinitions,
-};
+use aerodb_proto::{self as proto, ChangeSql, ChangeSqlTable, Collection, Effect, SqlDefinitions};
 use aerodb_sql::SqlError;
 use aerodb_sql::base::sqlstate;
 use prost::Message;
@@ -368,21 +366,14 @@ fn check_rpc_names(
 }
 
 /// Turns a table that is restored under a new name into a plain collection. Its triggers and source
-/// name the original table, so it cannot keep them. Policies alone may allow writes that those
-/// triggers and checks refused, so the copy's policies allow only reads.
+/// name the original table, so it cannot keep them. Like every new object, the copy starts closed
+/// to clients: its permissive policies are disabled.
 pub fn detach_copy(copy: &mut Collection) {
     copy.column_changes.clear();
     if copy.sql_table.take().is_none() {
         return;
     }
     for policy in copy.policies.iter_mut().filter(|policy| !policy.restrictive) {
-        match policy.operation() {
-            PolicyOperation::Select => {}
-            PolicyOperation::All => {
-                policy.set_operation(PolicyOperation::Select);
-                policy.check.clear();
-            }
-            _ => policy.disabled = true,
-        }
+        policy.disabled = true;
     }
 }

@@ -13,6 +13,7 @@ use aerodb_sql::{
     BACKEND_ROLE, ErrorKind, JsonValue, RowOperation, SqlCaller, SqlError, SqlResult, SqlState,
 };
 
+use super::missing_grants::suggest_table_grants;
 use crate::catalog::Catalog;
 use crate::catalog::credential::assumed::assume_claims;
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -327,7 +328,10 @@ pub fn check_privilege(
     }
     match find_closed_access(catalog, collection, who, operation) {
         Some(closed) if !closed.sqlstate.is_empty() => {
-            Err(SqlError::new(SqlState::decode(&closed.sqlstate), closed.message.clone()))
+            let mut error =
+                SqlError::new(SqlState::decode(&closed.sqlstate), closed.message.clone());
+            error.hint = suggest_table_grants(catalog, closed, operation);
+            Err(error)
         }
         _ => Ok(()),
     }

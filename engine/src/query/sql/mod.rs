@@ -9,6 +9,7 @@ mod connection;
 mod execute;
 mod explain;
 mod field_privileges;
+mod missing_grants;
 mod narrowing;
 mod notifications;
 pub(crate) mod population;

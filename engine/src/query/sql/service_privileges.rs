@@ -43,8 +43,8 @@ impl<'c> ServiceLimit<'c> {
         }
         let mut columns = Vec::new();
         if can_use_schema(catalog, table) {
-            let held =
-                grants.iter().filter(|grant| grant.role == SERVICE_ROLE || grant.role == "public");
+            let holders = [SERVICE_ROLE, aerodb_sql::BACKEND_ROLE, "public"];
+            let held = grants.iter().filter(|grant| holders.contains(&grant.role.as_str()));
             columns.extend(held.map(|grant| grant.name.clone()));
         }
         let name = if table.name.is_empty() { collection } else { &table.name };

@@ -1,8 +1,5 @@
-//! Chooses the default privileges of new SQL objects. An application that uses a PostgreSQL
-//! connection may be unaware of the HTTP API, so the objects that it creates are not accessible
-//! through that API by default.
-
-use aerodb_proto::FEATURE_LEVEL_11;
+//! Chooses the default privileges of new SQL objects. Clients of the HTTP API need no key, so an
+//! object starts closed to them unless a statement or a setting opens it.
 
 use super::StateView;
 
@@ -12,7 +9,10 @@ pub enum InitialGrants {
     /// All of them, including the built-in ones of a Supabase project.
     #[default]
     All,
-    /// Those that `ALTER DEFAULT PRIVILEGES` has granted.
+    /// For scripts, migrations and project files: like `All` while `aerodb.supabase_default_grants`
+    /// is on, and otherwise like `Declared`.
+    OfProject,
+    /// For a connection: those that `ALTER DEFAULT PRIVILEGES` has granted.
     Declared,
     /// None of them, because `aerodb.expose_connection_objects` is off for the login.
     Private,
@@ -20,27 +20,18 @@ pub enum InitialGrants {
 
 impl StateView {
     /// Returns the default privileges for the objects that a connection of `login` creates. An HTTP
-    /// request has no login, and its objects get all default privileges.
+    /// request has no login.
     pub fn choose_initial_grants(&self, login: Option<&str>) -> InitialGrants {
-        let Some(login) = login else { return InitialGrants::All };
+        let Some(login) = login else { return InitialGrants::OfProject };
         let settings = self.sql_schema().api_settings();
         // A setting for `postgres` applies to every login that can create objects, because all of
         // them have that role.
         if settings.private_logins.iter().any(|name| name == login || name == "postgres") {
             InitialGrants::Private
-        } else if settings.exposes_connection_objects == Some(true)
-            || self.feature_level() < FEATURE_LEVEL_11
-            || self.has_inherited_exposure()
-        {
+        } else if settings.exposes_connection_objects == Some(true) {
             InitialGrants::All
         } else {
             InitialGrants::Declared
         }
-    }
-
-    /// Whether `aerodb.expose_connection_objects` is on only because the cluster was upgraded.
-    pub fn has_inherited_exposure(&self) -> bool {
-        self.meta.is_upgraded_from_level_10
-            && self.sql_schema().api_settings().exposes_connection_objects.is_none()
     }
 }

@@ -135,6 +135,28 @@ impl StateView {
         Err(QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))))
     }
 
+    /// The hint of [`Self::check_privilege`], which names a missing `GRANT`. A table that
+    /// `/rest/v1` does not serve has none, so that clients cannot learn that it exists.
+    pub fn suggest_grant(
+        &self,
+        collection: &Collection,
+        who: &Principal,
+        operation: AccessOperation,
+    ) -> Option<String> {
+        let schema = &self.catalog.sql().table(collection.id)?.table.definition.schema;
+        let exposed = &self.catalog.sql_definitions()?.exposed_schemas;
+        let is_exposed = if schema == "public" {
+            !self.sql_schema().api_settings().hides_public
+        } else {
+            exposed.contains(schema)
+        };
+        if !is_exposed || !who.is_bound_by_policies() {
+            return None;
+        }
+        let name = &collection.name;
+        crate::query::sql::check_privilege(&self.catalog, name, who, operation).err()?.hint.take()
+    }
+
     /// Fails as [`crate::query::sql::check_privilege`] and [`Self::check_key_visible`] do.
     ///
     /// # Errors

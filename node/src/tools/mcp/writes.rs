@@ -111,8 +111,8 @@ impl McpTool for ApplyMigration {
     const NAME: &'static str = "apply_migration";
     const DESCRIPTION: &'static str = "Checks a SQL migration, takes a snapshot, applies it and \
         records it. Afterward, save exactly the same SQL in the project's migrations directory \
-        (usually supabase/migrations) under the returned file name. A new table is open to \
-        everyone until row-level security is enabled on it.";
+        (usually supabase/migrations) under the returned file name. Enable row-level security on \
+        each new table, and grant it to the roles that need it: anon or authenticated.";
     const WRITES: bool = true;
 
     async fn run(self, client: &ClusterClient) -> anyhow::Result<ToolOutput> {

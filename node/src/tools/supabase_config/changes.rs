@@ -234,23 +234,27 @@ impl<'a> ConfigChanges<'a> {
     }
 
     /// Gives the objects that connections create, as in Drizzle's migrations, the grants that they
-    /// have in Supabase. Only a remote section overrides an explicit `off`.
+    /// have in Supabase, if the project asks for that explicitly. Only a remote section overrides
+    /// an explicit `off`.
     pub(crate) async fn set_connection_exposure(&mut self) -> anyhow::Result<()> {
         let key = "api.auto_expose_new_tables";
         let definitions = self.read(DEFINITIONS).await?;
-        let wanted = if self.config.exposes_new_tables == Some(false) { "off" } else { "on" };
-        let sql = format!("alter database postgres set {EXPOSE_CONNECTION_OBJECTS} = {wanted}");
-        match definitions["expose_connection_objects"].as_str() {
-            // Below feature level 11, the setting does not exist.
-            None => {}
-            Some(current) if current == wanted => {}
-            Some("off") if !self.config.is_remote(key) => {
+        // Below feature level 11, the setting does not exist.
+        let Some(current) = definitions["expose_connection_objects"].as_str() else {
+            return Ok(());
+        };
+        let wanted = match (self.config.exposes_new_tables, current) {
+            (Some(true), "on") | (Some(false), "off") | (None, "off" | "default") => return Ok(()),
+            (Some(true), "off") if !self.config.is_remote(key) => {
                 self.warn_of_stricter(key, EXPOSE_CONNECTION_OBJECTS);
+                return Ok(());
             }
-            Some(_) => {
-                self.add_sql(key, format!("turning {EXPOSE_CONNECTION_OBJECTS} {wanted}"), &sql);
-            }
-        }
+            (Some(true), _) => "on",
+            (Some(false), _) => "off",
+            (None, _) => "default",
+        };
+        let sql = format!("alter database postgres set {EXPOSE_CONNECTION_OBJECTS} = {wanted}");
+        self.add_sql(key, format!("setting {EXPOSE_CONNECTION_OBJECTS} to {wanted}"), &sql);
         Ok(())
     }
 

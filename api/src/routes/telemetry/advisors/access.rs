@@ -24,15 +24,6 @@ pub(super) fn list_issues(
              create a login with another name, and use SET ROLE.",
         ));
     }
-    if view.has_inherited_exposure() {
-        issues.push(ReadinessIssue::new(
-            ReadinessKind::ConnectionObjects,
-            "Tables that PostgreSQL connections create are open to anonymous callers",
-            "The cluster has kept this default from before its upgrade. To close new objects, run \
-             `alter database postgres set aerodb.expose_connection_objects = off`. If a Supabase \
-             project migrates over a connection, set it to on instead.",
-        ));
-    }
     Ok(issues)
 }
 

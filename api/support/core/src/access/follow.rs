@@ -261,7 +261,7 @@ async fn read_policy_filter(
         DocumentAccess::Open => Ok(None),
         DocumentAccess::Where(filter) => Ok(Some(filter.detach_predicates())),
         DocumentAccess::Closed => {
-            Err(caller.operation_denied(AccessOperation::Select, &collection.name))
+            Err(caller.report_closed(view, collection, AccessOperation::Select))
         }
     }
 }

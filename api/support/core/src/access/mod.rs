@@ -129,10 +129,8 @@ fn is_open(
             return Ok(());
         }
     }
-    Err(caller.operation_denied(
-        operations.first().copied().unwrap_or(AccessOperation::Update),
-        collection,
-    ))
+    let operation = operations.first().copied().unwrap_or(AccessOperation::Update);
+    Err(caller.report_closed(view, &found, operation))
 }
 
 /// Whether `access` allows the current version of a document. Earlier versions are visible only if

@@ -37,7 +37,7 @@ impl<'a> WriteTarget<'a> {
         if let Some(who) = &bound_principal
             && view.is_closed(definition, who, operation)?
         {
-            return Err(caller.operation_denied(operation, collection).at(*at));
+            return Err(caller.report_closed(view, definition, operation).at(*at));
         }
         Ok(Self { documents, operation, bound_principal })
     }

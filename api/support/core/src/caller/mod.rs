@@ -484,6 +484,24 @@ impl Caller {
         }
     }
 
+    /// The error for an operation that no policy of `collection` allows. For a SQL table, it names
+    /// the `GRANT` if one is missing.
+    pub(crate) fn report_closed(
+        &self,
+        view: &StateView,
+        collection: &proto::Collection,
+        operation: AccessOperation,
+    ) -> Problem {
+        let problem = self.operation_denied(operation, &collection.name);
+        match view.suggest_grant(collection, &self.known.who, operation) {
+            Some(hint) => Problem::new(
+                problem.code(),
+                format!("permission denied for table {}. {hint}", collection.name),
+            ),
+            None => problem,
+        }
+    }
+
     /// The error for a missing collection. Anonymous callers are told to sign in instead.
     pub(crate) fn no_collection(&self, collection: &str) -> Problem {
         match self.known.who {

@@ -562,7 +562,8 @@ impl ApiState {
         })?;
         if reading.access.is_closed() {
             reading.view.check_key_visible(name, &caller.who(&reading.view)?)?;
-            return Err(caller.operation_denied(AccessOperation::Select, name).at(reading.at));
+            let CollectionView { view, collection, at, .. } = &reading;
+            return Err(caller.report_closed(view, collection, AccessOperation::Select).at(*at));
         }
         Ok(reading)
     }

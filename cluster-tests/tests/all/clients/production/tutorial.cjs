@@ -33,7 +33,7 @@ async function main() {
   for (const script of [start, define, install, runApp]) await shell.run(script)
   await waitFor("a live update", () => /new task \d/.test(shell.output))
   await shell.run(readAnonymously)
-  assert.match(shell.output, /^\[\]/m)
+  assert.match(shell.output, /GRANT SELECT ON public.tasks TO anon/)
   await runGuideExamples()
   await shell.run(failOver)
   assert.match(shell.output, /node 1 is now the leader/)

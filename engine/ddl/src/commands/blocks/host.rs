@@ -305,7 +305,7 @@ impl<'h> BlockHost<'h> {
     /// Most queries name nothing of the app, and so need not wait for its definitions to compile.
     fn run_query(&mut self, query: &BlockQuery<'_>, source: &str) -> SqlResult<QueryResult> {
         // An empty catalog would return null for a setting of the database.
-        let has_settings = !self.reader.model.database_settings.is_empty();
+        let has_settings = self.reader.model.list_custom_settings().next().is_some();
         if self.catalog.is_none() && !has_settings {
             match self.run_in(&SqlCatalog::default(), query, source) {
                 Err(error) if UNKNOWN_NAME_CODES.contains(&error.code) => {}

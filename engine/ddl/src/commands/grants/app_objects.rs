@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::catalog::names::{SourceEdit, apply_edits, quote_name};
-use aerodb_sql::{FullName, SqlResult};
+use aerodb_sql::{BACKEND_ROLE, FullName, SqlResult};
 
 use super::change::PrivilegeChange;
 use crate::commands::ownership::CURRENT_ROLE_KEYWORDS;
@@ -51,6 +51,11 @@ impl DefinitionReader {
             if !pair[0].is(".") && CURRENT_ROLE_KEYWORDS.iter().any(|it| pair[1].is(it)) {
                 edits.push((pair[1].offset..pair[1].end, quote_name(self.author.role())));
             }
+        }
+        cursor.take_until(&["to"]);
+        if cursor.eat("to") && self.limits_public() {
+            let grantees = cursor.tokens.0.iter().filter(|token| token.name() == Some("public"));
+            edits.extend(grantees.map(|token| (token.offset..token.end, BACKEND_ROLE.to_owned())));
         }
         cursor.take_until(&[]);
         self.define(&apply_edits(cursor.text, edits))
@@ -118,8 +123,12 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let entries = change.list_sequence_grants();
         let service_privileges = change.list_service_privileges(&SEQUENCE_PRIVILEGES);
+        let replaces_mark = change.names(BACKEND_ROLE) && self.is_strict() && self.limits_public();
         let mut changed = 0;
         for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
+            if replaces_mark {
+                sequence.grants.remove_closure_mark();
+            }
             sequence.grants.change(GrantObject::Itself, entries.iter().cloned(), change.is_granted);
             sequence.grants.change_implied(
                 GrantObject::Itself,

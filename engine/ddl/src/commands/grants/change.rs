@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{BACKEND_ROLE, SqlError, SqlResult};
 
 use crate::commands::ownership::DefinitionAuthor;
 use crate::commands::reader::DefinitionReader;
@@ -104,6 +104,18 @@ impl PrivilegeChange {
         }
         cursor.eat_any(&["with grant option", "cascade", "restrict"]);
         Ok(())
+    }
+
+    /// Makes a statement about relations or their defaults cover `BACKEND_ROLE`, which is the part
+    /// of `PUBLIC` that connections grant to.
+    pub(super) fn resolve_public(&mut self, reader: &DefinitionReader) {
+        if !self.names("public") || (self.is_granted && !reader.limits_public()) {
+            return;
+        }
+        if self.is_granted {
+            self.roles.retain(|role| role != "public");
+        }
+        self.roles.push(BACKEND_ROLE.to_owned());
     }
 
     pub(super) fn names(&self, role: &str) -> bool {

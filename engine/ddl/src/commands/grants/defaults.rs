@@ -99,13 +99,16 @@ impl DefinitionReader {
                 self.remove_unstored_grantees(&mut change);
             }
         }
-        // Every project starts with *built-in* default grants, such as those to `anon` in `public`.
-        // By default they do not apply to objects that PostgreSQL connections create. Granting one
-        // of them explicitly makes it *declared* (`GrantState::Declared`), and it then applies to
-        // those objects too. A dump lists the built-in grants as well, but adds the SQL comment
-        // `BUILT_IN_MARK`, so that restoring the dump does not declare them.
+        // Every project starts with *built-in* default grants, such as those to `anon` in `public`,
+        // which apply only if a setting turns them on. Granting one of them explicitly makes it
+        // *declared* (`GrantState::Declared`), and it then applies without that. A dump lists the
+        // built-in grants as well, but adds the SQL comment `BUILT_IN_MARK`, so that restoring the
+        // dump does not declare them.
         let is_built_in = is_granted && cursor.text.contains(BUILT_IN_MARK);
         let is_declared = is_granted && !is_built_in && !self.is_below_level_11;
+        if objects != FutureKind::Types && !is_built_in {
+            change.resolve_public(self);
+        }
         for schema in &schemas {
             if objects == FutureKind::Types {
                 self.change_type_defaults(schema, &change)?;

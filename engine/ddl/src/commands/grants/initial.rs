@@ -13,6 +13,33 @@ use crate::model::grants::{DefaultGrant, FutureKind, GrantObject, GrantSet, Gran
 use crate::model::roles::SERVICE_ROLE;
 
 impl DefinitionReader {
+    /// Whether `PUBLIC` in a new grant excludes the API's clients. To an application on a
+    /// connection, it means the roles that can log in.
+    pub(super) fn limits_public(&self) -> bool {
+        self.author.login().is_some()
+            || matches!(self.initial_grants, InitialGrants::Declared | InitialGrants::Private)
+    }
+
+    /// Whether `default` applies to a new object of `postgres`.
+    fn applies_default(&self, default: DefaultGrant<'_>) -> bool {
+        // Loading project files or stored definitions also creates objects that are older than the
+        // defaults. Their SQL resets only the grants of the API roles, so a default for any other
+        // role would wrongly stay on them.
+        if !self.is_strict() && !API_ROLES.contains(&default.role) {
+            return false;
+        }
+        match self.initial_grants {
+            InitialGrants::All => true,
+            InitialGrants::OfProject => {
+                // Generated files omit the grants of a sequence that has the built-in ones.
+                let is_omitted = self.is_reading_files && default.kind == FutureKind::Sequences;
+                !default.is_built_in() || is_omitted || self.model.has_supabase_default_grants()
+            }
+            InitialGrants::Declared => !default.is_built_in(),
+            InitialGrants::Private => !["public", "anon", "authenticated"].contains(&default.role),
+        }
+    }
+
     /// The grants that a table or view in `schema` starts with.
     pub(in crate::commands) fn list_initial_table_grants(&self, schema: &str) -> GrantSet {
         let mut grants = self.list_initial_grants(FutureKind::Tables, schema);
@@ -44,7 +71,10 @@ impl DefinitionReader {
             let own = &self.model.roles.get(login).grants;
             let defaults =
                 own.list_recorded_defaults().filter(|it| it.kind == kind && it.applies_in(schema));
-            grants.grant(GrantObject::Itself, defaults.map(|it| (it.role, it.privilege)));
+            for DefaultGrant { role, privilege, .. } in defaults {
+                let role = if role == "public" { BACKEND_ROLE } else { role };
+                grants.grant(GrantObject::Itself, [(role, privilege)]);
+            }
             if kind == FutureKind::Functions && !own.has_private_functions() {
                 grants.grant(GrantObject::Itself, [(BACKEND_ROLE, "execute")]);
             }
@@ -53,15 +83,7 @@ impl DefinitionReader {
         let defaults = self.model.grants.list_recorded_defaults();
         for default in defaults.filter(|it| it.kind == kind && it.applies_in(schema)) {
             let DefaultGrant { role, privilege, .. } = default;
-            let applies = match self.initial_grants {
-                // Loading project files or stored definitions also creates objects that are older
-                // than the defaults. Their SQL resets only the grants of the API roles, so a
-                // default for any other role would wrongly stay on them.
-                InitialGrants::All => self.is_strict() || API_ROLES.contains(&role),
-                InitialGrants::Declared => !default.is_built_in(),
-                InitialGrants::Private => !["public", "anon", "authenticated"].contains(&role),
-            };
-            if applies {
+            if self.applies_default(default) {
                 grants.grant(GrantObject::Itself, [(role, privilege)]);
             } else if role == "public" && privilege == "execute" {
                 // PostgreSQL lets `PUBLIC` execute a new function. Keep that for everyone except

@@ -71,7 +71,11 @@ impl DefinitionReader {
             GrantTarget::Database => self.change_database_privileges(&objects, &change),
             GrantTarget::Language => self.change_language_privileges(&objects, &change),
             GrantTarget::Type => self.change_type_privileges(objects, &change),
-            _ => self.change_enforced_privileges(objects, target, &change),
+            GrantTarget::Schema => self.change_enforced_privileges(objects, target, &change),
+            _ => {
+                change.resolve_public(self);
+                self.change_enforced_privileges(objects, target, &change)
+            }
         }
     }
 

@@ -49,7 +49,10 @@ pub(super) fn require_select(
         return Ok(());
     };
     if grantees.iter().any(|role| model.grants.has_usage(&key.schema, role))
-        && grantees.iter().any(|role| grants.has(GrantObject::Itself, role, "select"))
+        && grantees
+            .iter()
+            .chain(&[BACKEND_ROLE])
+            .any(|role| grants.has(GrantObject::Itself, role, "select"))
     {
         return Ok(());
     }

@@ -63,9 +63,8 @@ pub(crate) fn print_owned_acl(owner: &str, grants: &BTreeSet<Grant>) -> Vec<Stri
     for (privilege, letter) in PRIVILEGE_LETTERS {
         let holders = grants.iter().filter(|(_, granted)| *granted == privilege);
         let mut roles: BTreeSet<&str> = holders.map(|(role, _)| role.as_str()).collect();
-        // This grantee replaces PostgreSQL's initial privileges, which a dump must preserve:
-        // `PUBLIC` can execute a function, and has no privilege on a sequence.
-        if roles.remove(aerodb_sql::BACKEND_ROLE) && privilege == "execute" {
+        // This grantee stands for a privilege of `PUBLIC`, which a dump must preserve.
+        if roles.remove(aerodb_sql::BACKEND_ROLE) {
             roles.insert("public");
         }
         for role in roles {
@@ -140,7 +139,11 @@ impl CatalogSnapshot {
             if owner == OWNER { &[OWNER, SERVICE_ROLE] } else { &[SERVICE_ROLE] };
         if let Some(sequence) = self.model.sequences.get(key) {
             let mut grants = grant_all(implied, &SEQUENCE_PRIVILEGES);
-            apply_recorded(&mut grants, &sequence.grants, GrantObject::Itself);
+            apply_recorded(
+                &mut grants,
+                &sequence.grants.without_closure_mark(),
+                GrantObject::Itself,
+            );
             return grants;
         }
         let mut grants = grant_all(implied, &TABLE_PRIVILEGES);

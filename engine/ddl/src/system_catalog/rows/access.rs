@@ -126,10 +126,11 @@ pub(super) fn add_named_policies(
 /// Adds a row of `information_schema` for a grant, without its object.
 /// The caller names the object with `set_columns!`, which fills in the row that was added last.
 pub(super) fn add_grant(catalog: &CatalogSnapshot, (role, privilege): &Grant, rows: &mut RowSet) {
+    let role = if role == aerodb_sql::BACKEND_ROLE { "public" } else { role.as_str() };
     // Hide the row from roles that neither are the grantee nor inherit from it.
     rows.subject = RowSubject::Grantee(catalog.find_role_oid(role));
     add_row!(rows, {
-        grantee: if role == "public" { "PUBLIC" } else { role.as_str() },
+        grantee: if role == "public" { "PUBLIC" } else { role },
         privilege_type: privilege.to_uppercase(),
         is_grantable: role == OWNER,
     });

@@ -208,6 +208,7 @@ impl ConnectionSettings {
             return parameter.normalize(value.unwrap_or(parameter.default), current);
         }
         if ["aerodb.postgres_rules", crate::catalog::EXPOSE_CONNECTION_OBJECTS].contains(&name)
+            || name == crate::catalog::SUPABASE_DEFAULT_GRANTS
             || crate::catalog::system::read_setting(name).is_some()
         {
             return Err(parameters::refuse_change(name));

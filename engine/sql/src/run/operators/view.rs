@@ -1,8 +1,9 @@
 //! The run-time checks of views: privileges, and the security barrier around a definer view, which
 //! reads with its owner's rights.
 
-use crate::base::{SqlResult, sqlstate};
-use crate::catalog::{SqlTable, TriggerAction};
+use crate::base::{FullName, SqlResult, sqlstate};
+use crate::catalog::names::quote_key;
+use crate::catalog::{BACKEND_ROLE, SqlTable, TriggerAction};
 use crate::plan::{BarrierPlan, ViewUse};
 use crate::run::{QueryFrame, RowSink, SqlSession};
 use crate::syntax::keywords::RowOperation;
@@ -18,16 +19,23 @@ impl<'a> SqlSession<'a> {
             let grantees =
                 write.map_or(&definition.grantees, |it| &definition.writers[it as usize]);
             let is_granted = if self.host.is_service_request() {
-                grantees.contains("service_role") || grantees.contains("public")
+                ["public", BACKEND_ROLE, "service_role"].iter().any(|it| grantees.contains(*it))
             } else {
                 self.is_granted(grantees)
             };
             if !as_owner && !is_granted {
-                bail!(
+                let error = error!(
                     sqlstate::INSUFFICIENT_PRIVILEGE,
-                    "permission denied for view {}",
-                    definition.name
+                    "permission denied for view {}", definition.name
                 );
+                let privilege = match write {
+                    None => "select",
+                    Some(RowOperation::Insert) => "insert",
+                    Some(RowOperation::Update) => "update",
+                    Some(RowOperation::Delete) => "delete",
+                };
+                let object = quote_key(&FullName::new(&definition.schema, &definition.name));
+                return Err(self.add_grant_hint(error, privilege, &object));
             }
             // A write with the view owner's rights would bypass the table's policies. Refuse it
             // unless the SQL already runs with those rights, or the caller acts as the database

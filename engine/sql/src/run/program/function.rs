@@ -12,7 +12,9 @@ use std::sync::Arc;
 use super::call_stack::CallFrame;
 use super::path_owner::PathOwner;
 use super::{ControlFlow, ProgramRun};
-use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::base::{FullName, SqlError, SqlResult, sqlstate};
+use crate::catalog::grant_hints::{render_grant, suggest_grants};
+use crate::catalog::names::quote_key;
 use crate::catalog::{BACKEND_ROLE, SqlFunction, SqlTrigger};
 use crate::plan::{ProgramCache, ProgramUse};
 use crate::run::SqlSession;
@@ -149,13 +151,26 @@ impl SqlSession<'_> {
         };
         if !self.is_granted_to_request(&function.grantees) && !function.owner().is_some_and(is_held)
         {
-            bail!(
-                sqlstate::INSUFFICIENT_PRIVILEGE,
-                "permission denied for function {}",
-                function.name().1
-            );
+            let (schema, name) = function.name();
+            let types: Vec<_> = function.inputs().map(|(_, input, _)| input.to_string()).collect();
+            let key = quote_key(&FullName::new(schema, name));
+            let error =
+                error!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for function {}", name);
+            let object = format!("FUNCTION {key}({})", types.join(", "));
+            return Err(self.add_grant_hint(error, "execute", &object));
         }
         Ok(())
+    }
+
+    /// Adds the `GRANT` that would give the current role `privilege` on `object` to `error`.
+    pub(crate) fn add_grant_hint(
+        &self,
+        mut error: SqlError,
+        privilege: &str,
+        object: &str,
+    ) -> SqlError {
+        error.hint = Some(suggest_grants(&[render_grant(privilege, object, self.current_role())]));
+        error
     }
 
     /// Fails unless the current role may call `function` by name.

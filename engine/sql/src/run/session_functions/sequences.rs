@@ -106,6 +106,12 @@ fn is_denied_to_login(session: &SqlSession<'_>, key: &(String, String)) -> bool 
             .is_some_and(|it| session.is_granted(it))
 }
 
+/// The sequence `schema.name` as the object of a `GRANT`.
+fn name_sequence(name: &str) -> String {
+    let parts: Vec<_> = name.splitn(2, '.').map(crate::catalog::names::quote_name).collect();
+    format!("SEQUENCE {}", parts.join("."))
+}
+
 /// Returns `name` if the caller may call `function` on that sequence.
 fn authorize(session: &SqlSession<'_>, function: &str, name: String) -> SqlResult<String> {
     let key = (name, function.to_owned());
@@ -113,7 +119,10 @@ fn authorize(session: &SqlSession<'_>, function: &str, name: String) -> SqlResul
         || is_denied_to_service(session, &key)
         || is_denied_to_login(session, &key)
     {
-        bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for sequence {}", key.0);
+        let error =
+            error!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for sequence {}", key.0);
+        let privilege = if function == "setval" { "update" } else { "usage" };
+        return Err(session.add_grant_hint(error, privilege, &name_sequence(&key.0)));
     }
     Ok(key.0)
 }

@@ -44,9 +44,12 @@ impl crate::run::SqlSession<'_> {
         if let Some(value) = self.settings.get(name) {
             return Ok(Some(value.clone()));
         }
-        // The setting has a database-wide value that AeroDB does not store. Refuse to read it,
-        // because null or a catchable error would silently differ from PostgreSQL's result.
         if self.catalog.database_settings.contains(name) {
+            if name == crate::catalog::SUPABASE_DEFAULT_GRANTS {
+                return Ok(Some(Arc::from("on")));
+            }
+            // The setting has a database-wide value that AeroDB does not store. Refuse to read it,
+            // because null or a catchable error would silently differ from PostgreSQL's result.
             refuse!(
                 format!("reading the database setting \"{name}\""),
                 "Its value is not stored. Keep it in a table, or call set_config first."

@@ -120,8 +120,8 @@ fn list_renaming_warnings(collections: &[RestoredCollection]) -> Vec<String> {
     let renamed = collections.iter().filter(|found| found.name != found.source.name);
     let warn = |found: &RestoredCollection| {
         format!(
-            "{} does not get the SQL defaults, constraints and triggers of {}, so the policies \
-             of a new copy allow only reads; restore it under its own name to keep them",
+            "{} does not get the SQL defaults, constraints, triggers and grants of {}, so a new \
+             copy is closed to clients; restore it under its own name to keep them",
             found.name, found.source.name
         )
     };

@@ -1,16 +1,21 @@
-//! Keeps migrations from exposing objects that AeroDB 0.2.0 would have left private.
+//! Turns Supabase's *default grants* on for its projects. They give client roles access to every
+//! new table and function.
 //!
-//! *Default grants* give client roles access to every new table and function. If a project omits
-//! `api.auto_expose_new_tables`, the Supabase CLI keeps them, whereas 0.2.0 revoked them from a
-//! certain migration date on. This module compares dry runs with and without the grants.
+//! If a project omits `api.auto_expose_new_tables`, the Supabase CLI keeps them, whereas AeroDB
+//! 0.2.0 revoked them from a certain migration date on. To keep migrations from exposing what that
+//! version would have left private, this module compares dry runs with and without the grants.
 
 use std::collections::BTreeSet;
 
+use aerodb_ddl::SUPABASE_DEFAULT_GRANTS_ON;
+use aerodb_engine::sql::interpreter::SUPABASE_DEFAULT_GRANTS;
 use serde_json::json;
 
+use super::RunOptions;
 use super::files::{MigrationFile, MigrationStatus};
 use super::session::MigrationSession;
 use crate::shared::exit::UserError;
+use crate::tools::admin_requests::{DEFINITIONS, read_optional, run_sql};
 use crate::tools::supabase_config::REVOKE_DEFAULT_GRANTS;
 
 pub(super) const EXPOSURE_KEY: &str = "api.auto_expose_new_tables";
@@ -28,6 +33,26 @@ pub(super) enum ExposureGuard {
     /// Revokes them as that version did, so that scripts with `migration up` keep working.
     Revoke,
     Refuse,
+}
+
+/// Turns the default grants on. Those that the cluster has revoked stay revoked.
+pub(super) async fn enable_default_grants(
+    session: &MigrationSession<'_>,
+    options: &mut RunOptions,
+) -> anyhow::Result<()> {
+    // Version 0.4.0 lacks the field, and always applies them.
+    if read_optional(session.client, DEFINITIONS).await?["supabase_default_grants"] != false {
+        return Ok(());
+    }
+    let effect = format!("turning {SUPABASE_DEFAULT_GRANTS} on, as in Supabase");
+    if options.is_dry_run {
+        session.output.note(format!("{effect} (dry run)"));
+        options.assumed.push(SUPABASE_DEFAULT_GRANTS_ON.to_owned());
+    } else {
+        session.output.note(effect);
+        run_sql(session.client, SUPABASE_DEFAULT_GRANTS_ON).await?;
+    }
+    Ok(())
 }
 
 /// Returns the version of the file before which the default grants must be revoked, if any.

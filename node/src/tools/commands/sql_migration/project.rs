@@ -2,15 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
+use aerodb_ddl::SUPABASE_DEFAULT_GRANTS_ON;
 use aerodb_engine::sql::interpreter::CodeFacts;
 use anyhow::Context;
 
-use super::default_grants::{EXPOSURE_KEY, ExposureGuard, are_revoked_elsewhere};
+use super::default_grants::{
+    EXPOSURE_KEY, ExposureGuard, are_revoked_elsewhere, enable_default_grants,
+};
 use super::directory::{MigrationDirectory, SkippedFile};
 use super::files::{MigrationFile, read_seeds};
 use super::session::MigrationSession;
 use super::{RunOptions, apply_pending, list_pending};
 use crate::shared::dev_project::{PROJECT_MARKER, find_config_file};
+use crate::shared::local_node::SUPABASE_DIRECTORY;
 use crate::shared::output::CommandOutput;
 use crate::tools::admin_requests::read_json;
 use crate::tools::commands::sql::read_script;
@@ -91,6 +95,16 @@ impl MigrationProject {
         self.root.join(PROJECT_MARKER).is_file()
     }
 
+    /// Whether these are the migrations of a Supabase project, which expect its default grants.
+    fn follows_supabase(&self) -> bool {
+        if self.files.is_empty() && self.is_native() {
+            return false;
+        }
+        self.has_defaults
+            || find_config_file(&self.root).is_some()
+            || self.root.canonicalize().is_ok_and(|root| root.ends_with(SUPABASE_DIRECTORY))
+    }
+
     /// Chooses the `[remotes.*]` section for the cluster.
     pub(super) async fn select_remote(
         &mut self,
@@ -162,6 +176,9 @@ impl MigrationProject {
                 changes.set_default_url().await?;
                 changes.apply(is_dry_run, output).await?;
             }
+            if self.follows_supabase() && session.read().await?.current.is_none() {
+                enable_default_grants(session, &mut options).await?;
+            }
             return apply_pending(session, &self.files, &options).await;
         };
         if self.scope == ConfigScope::Deployment {
@@ -207,6 +224,9 @@ impl MigrationProject {
             before.take_warnings();
         }
         before.apply(is_dry_run, output).await?;
+        if self.follows_supabase() {
+            enable_default_grants(session, &mut options).await?;
+        }
         versions.extend(apply_pending(session, &self.files, &options).await?);
         let mut after = ConfigChanges::new(&config, client, stage);
         self.plan_after_files(&mut after).await?;
@@ -282,8 +302,8 @@ impl MigrationProject {
             let sql = read_script(&path)?;
             files.push(MigrationFile { version, sql, file_name, ..Default::default() });
         }
-        if !files.is_empty() && config.exposes_new_tables == Some(false) {
-            files.insert(0, MigrationFile::of_script(REVOKE_DEFAULT_GRANTS));
+        if !files.is_empty() {
+            files.insert(0, MigrationFile::of_script(&render_default_grants(Some(&config))));
         }
         Ok(files)
     }
@@ -294,12 +314,11 @@ impl MigrationProject {
         output: CommandOutput,
     ) -> anyhow::Result<Vec<MigrationFile>> {
         let config = self.read_config(output)?;
-        if config.is_some_and(|config| config.exposes_new_tables == Some(false))
+        if self.follows_supabase()
             && let Some(file) = self.files.first_mut()
         {
-            // One line, so that the positions of errors stay.
-            let revoke = REVOKE_DEFAULT_GRANTS.replace('\n', "");
-            file.sql = format!("{revoke};{}", file.sql.trim_start_matches('\u{feff}'));
+            let grants = render_default_grants(config.as_ref());
+            file.sql = format!("{grants};{}", file.sql.trim_start_matches('\u{feff}'));
         }
         Ok(self.files)
     }
@@ -325,6 +344,16 @@ impl MigrationProject {
         let mut candidates = scripts.filter(|sql| sql.to_ascii_lowercase().contains(setting));
         candidates.find_map(|sql| CodeFacts::of_script(sql).role_settings.remove(setting))
             == Some(true)
+    }
+}
+
+/// The statements that give a new cluster the default grants of a Supabase project. They take one
+/// line, so that the positions of errors in a script that follows stay.
+fn render_default_grants(config: Option<&SupabaseConfig>) -> String {
+    if config.is_some_and(|config| config.exposes_new_tables == Some(false)) {
+        format!("{SUPABASE_DEFAULT_GRANTS_ON};{}", REVOKE_DEFAULT_GRANTS.replace('\n', ""))
+    } else {
+        SUPABASE_DEFAULT_GRANTS_ON.to_owned()
     }
 }
 

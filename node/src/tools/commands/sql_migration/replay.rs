@@ -1,7 +1,7 @@
 //! Finds all unsupported statements for `aerodb check`: applies migration files to a temporary
 //! node, and continues after each statement that the node refuses.
 
-use aerodb_ddl::{CheckReport, FileOutline, ReportedError};
+use aerodb_ddl::{CheckReport, FileOutline, ReportedError, SUPABASE_DEFAULT_GRANTS_ON};
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use super::session::{BUCKETS, MigrationSession, is_temporary};
 use super::upload::UploadOutcome;
 use crate::shared::client::Error;
 use crate::shared::output::{CommandOutput, OutputFormat, set_progress_message};
-use crate::tools::admin_requests::read_json;
+use crate::tools::admin_requests::{read_json, run_sql};
 use crate::tools::local::IsolatedNode;
 use crate::tools::progress_bar::start_spinner;
 
@@ -63,6 +63,8 @@ async fn replay_files(
     files: &[MigrationFile],
     spinner: &ProgressBar,
 ) -> anyhow::Result<CheckReport> {
+    // Policies are translated, and so checked, only for the roles that have a privilege.
+    run_sql(session.client, SUPABASE_DEFAULT_GRANTS_ON).await?;
     // A real run plans all migrations before it applies one, and can be refused already then.
     let migrations: Vec<_> =
         files.iter().filter(|it| parse_version(&it.version).is_some()).collect();

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use aerodb_ddl::{
-    DefinitionPlan, StoredCatalog, StoredCollection, classify_script, plan_statements,
-    read_translations, suspend_custom_defaults,
+    DefinitionPlan, StoredCatalog, StoredCollection, UnappliedStatements, classify_script,
+    plan_statements, read_translations, suspend_custom_defaults,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -72,6 +72,8 @@ impl SqlAdoption {
         // The script states all privileges, except for sequences that have the built-in ones.
         // Custom defaults would reopen the objects that it has closed.
         catalog.initial_grants = InitialGrants::All;
+        // Roles are not migrated, but grants and policies name them.
+        catalog.unapplied = UnappliedStatements::Warn;
         let script =
             suspend_custom_defaults(&catalog, &self.sql).map_err(|error| convert_error(&error))?;
         let statements = classify_script(&script).map_err(|error| convert_error(&error))?;

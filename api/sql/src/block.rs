@@ -6,7 +6,10 @@
 
 use std::sync::Arc;
 
-use aerodb_ddl::{DefinitionPlan, MigrationInputs, MigrationStep, StoredCatalog, plan_migration};
+use aerodb_ddl::{
+    DefinitionPlan, MigrationInputs, MigrationStep, StoredCatalog, UnappliedStatements,
+    plan_migration,
+};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::sql::interpreter::{SqlError, SqlResult, SqlState};
@@ -26,6 +29,8 @@ pub(super) struct BlockScript {
     starts: Vec<(u64, usize)>,
     /// Whether the planner runs the functions that execute definitions.
     pub(super) expands_calls: bool,
+    /// Replaces that of the catalog, because it depends on the whole script.
+    pub(super) unapplied: Option<UnappliedStatements>,
 }
 
 /// The result of [`BlockScript::plan`].
@@ -75,6 +80,7 @@ impl BlockScript {
     ) -> Result<BlockPlan, Problem> {
         let mut inputs =
             MigrationInputs { is_transaction: true, expands_calls: self.expands_calls, ..inputs };
+        catalog.unapplied = self.unapplied.unwrap_or(catalog.unapplied);
         let mut summary = DefinitionPlan::default();
         // The planner calls this for each DDL step, to validate it and get the resulting catalog.
         let mut review = |before: &StoredCatalog, plan: &DefinitionPlan| -> SqlResult<_> {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use aerodb_ddl::{
     AccessSnapshot, DefinitionAuthor, DefinitionPlan, FullVacuum, ScriptStatement, StatementKind,
-    StoredCatalog, classify_script, list_early_restrictions, plan_statements, read_full_vacuum,
-    split_mixed_statement, uses_buckets,
+    StoredCatalog, UnappliedStatements, classify_script, list_early_restrictions, plan_statements,
+    read_full_vacuum, split_mixed_statement, uses_buckets,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -78,6 +78,7 @@ pub(super) struct ScriptTransaction {
 pub(super) struct CheckedScript {
     /// Set if the script has only [`ROLE_SETUP`] statements.
     author: Option<DefinitionAuthor>,
+    unapplied: UnappliedStatements,
     pub(super) statements: Vec<OwnedStatement>,
     pub(super) transactions: Vec<ScriptTransaction>,
     /// The statements that end a transaction by withdrawing access that only later transactions
@@ -158,8 +159,15 @@ impl CheckedScript {
         let reopening = BTreeMap::new();
         let is_role_setup = statements.iter().all(|it| ROLE_SETUP.contains(&it.command.as_str()));
         let author = is_role_setup.then(|| stored::identify_author(caller));
-        let mut script =
-            Self { statements, author, transactions, closing, reopening, checked_plan: None };
+        let mut script = Self {
+            statements,
+            author,
+            unapplied: UnappliedStatements::of_script(sql),
+            transactions,
+            closing,
+            reopening,
+            checked_plan: None,
+        };
         let notices = script
             .parse_data_statements(is_read_only, view)
             .and_then(|()| script.plan_all_definitions(state, caller, view))
@@ -217,8 +225,9 @@ impl CheckedScript {
         for text in self.closing.get(&range.start).into_iter().flatten() {
             statements.push(ScriptStatement { text, ..first.clone() });
         }
-        let authored = self.author.clone().map(|author| StoredCatalog { author, ..stored.clone() });
-        plan_statements(authored.as_ref().unwrap_or(stored), &statements).map_err(|failure| {
+        let author = self.author.clone().unwrap_or_else(|| stored.author.clone());
+        let catalog = StoredCatalog { author, unapplied: self.unapplied, ..stored.clone() };
+        plan_statements(&catalog, &statements).map_err(|failure| {
             let problem = convert_error(&failure.error);
             match failure.statement {
                 Some(index) => {
@@ -232,6 +241,7 @@ impl CheckedScript {
     /// The statements in `range`, for the planner of steps.
     pub(super) fn render_block(&self, range: Range<usize>) -> BlockScript {
         let mut block = BlockScript::default();
+        block.unapplied = Some(self.unapplied);
         for text in self.reopening.get(&range.start).into_iter().flatten() {
             block.push(text, 0);
         }

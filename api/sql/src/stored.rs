@@ -8,7 +8,7 @@ use aerodb_api_core::sql::definitions::DefinitionSource;
 pub use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
     CollectionChange, CopyOnWrite, DefinitionAuthor, DefinitionPlan, PlannerCache, StoredCatalog,
-    StoredCollection, render_definitions_file, render_table_file,
+    StoredCollection, UnappliedStatements, render_definitions_file, render_table_file,
 };
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::{StateView, levels};
@@ -52,6 +52,7 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         is_below_level_11: view.feature_level() < proto::FEATURE_LEVEL_11,
         initial_grants: view.choose_initial_grants(None),
         author: DefinitionAuthor::Script,
+        unapplied: UnappliedStatements::Refuse,
         now_micros: view.time_ms().cast_signed() * 1_000,
         zone: Default::default(),
         cache: PLANNER_CACHE.clone(),
@@ -95,7 +96,12 @@ pub(super) fn read_catalog_as(
         DefinitionAuthor::Owner(_) if source == DefinitionSource::Dump => DefinitionAuthor::Script,
         author => author,
     };
-    StoredCatalog { author, ..read_catalog_for(view, caller.login()) }
+    let unapplied = if source == DefinitionSource::Dump {
+        UnappliedStatements::Warn
+    } else {
+        UnappliedStatements::Refuse
+    };
+    StoredCatalog { author, unapplied, ..read_catalog_for(view, caller.login()) }
 }
 
 /// Like [`read_catalog`], for planning the statements of a connection's `login`, if there is one.

@@ -42,6 +42,7 @@ pub use commands::script::{
     ScriptStatement, StatementKind, classify_script, split_mixed_statement,
 };
 pub use commands::table_copies::creates_temporary_object;
+pub use commands::unapplied::UnappliedStatements;
 pub use derivation::codec::{decode_translation, encode_translation};
 pub use export::partial_restore::{list_spelled_names, select_definitions};
 pub use export::{

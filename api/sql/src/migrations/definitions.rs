@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{
-    CollectionChange, DefinitionPlan, StoredCatalog, TemporaryColumn, classify_script,
-    plan_statements,
+    CollectionChange, DefinitionPlan, StoredCatalog, TemporaryColumn, UnappliedStatements,
+    classify_script, plan_statements,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::decide::read_last_id;
@@ -59,6 +59,8 @@ fn name_view_writes(view: &proto::SqlViewSource) -> String {
 fn read_catalog(view: &StateView, run: &RunState) -> StoredCatalog {
     let mut catalog = stored::read_catalog_for(view, run.login.as_deref());
     catalog.zone = SessionZone::of_connection(&run.time_zone);
+    // The steps were checked as a whole script, possibly by an earlier release.
+    catalog.unapplied = UnappliedStatements::Warn;
     for stored in &mut catalog.definitions.views {
         if let Some(grantees) = run.withheld.get(&name_view(stored)) {
             stored.grantees.clone_from(grantees);
@@ -207,6 +209,8 @@ impl DefinitionStep<'_> {
     pub(crate) fn plan(&self, view: &StateView) -> Result<DefinitionPlan, Problem> {
         let catalog = StoredCatalog {
             zone: self.zone.clone(),
+            // The step was checked with the rest of its script, which can be a dump.
+            unapplied: UnappliedStatements::Warn,
             ..stored::read_catalog_as(view, self.connection)
         };
         let script = self.statements.join("\n;\n");

@@ -232,7 +232,8 @@ async fn a_password_in_a_longer_script_needs_confirmation() -> Result<()> {
     login.connect(node).await?;
 
     // Neither a script nor a dump replaces the confirmed password.
-    owner.run_sql("alter role wiki password 'other'; drop table pages").await?.ok()?;
+    let mixed = owner.run_sql("alter role wiki password 'other'; drop table pages").await?;
+    assert_eq!(mixed.body["sql"]["sqlstate"], "0A000", "{mixed}");
     let role = "ALTER ROLE wiki WITH NOSUPERUSER INHERIT NOCREATEROLE NOCREATEDB LOGIN";
     for dump in [
         format!("{role} PASSWORD 'SCRAM-SHA-256$4096:a$b:c'"),

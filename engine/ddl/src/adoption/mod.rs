@@ -43,6 +43,7 @@ pub use without_sql::LostChecks;
 
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::classify_script;
+use crate::commands::unapplied::UnappliedStatements;
 use crate::derivation::foreign_keys::is_service_key;
 use crate::derivation::records::{describe_definitions, describe_table, list_sequences};
 use crate::export::comments::render_app_comments;
@@ -211,6 +212,8 @@ impl AdoptionPlanner<'_> {
                 .into()
         }));
         let script = self.render_script(&catalog)?;
+        // Roles are not migrated, but grants and policies name them.
+        catalog.unapplied = UnappliedStatements::Warn;
         let defined = plan_statements(&catalog, &classify_script(&script)?)?;
         let plan = self.describe_plan(base, &defined, catalog)?;
         let names = plan.collections.iter().map(|collection| collection.name.clone());

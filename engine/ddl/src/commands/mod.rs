@@ -47,4 +47,5 @@ pub(crate) mod tables;
 pub(crate) mod triggers;
 pub(crate) mod type_changes;
 mod types;
+pub(crate) mod unapplied;
 mod views;

@@ -101,9 +101,9 @@ impl DefinitionReader {
         if !applies_to_connections || !ConnectionSettings::can_have_default(&name) {
             return no_effect_check;
         }
-        // If the default cannot be stored, only warn. Earlier releases accepted these statements,
-        // so they must not start to fail during a rolling upgrade.
-        let was_accepted = no_effect_check.is_ok() || name == "default_transaction_read_only";
+        // If a default without effect cannot be stored, only warn. Earlier releases accepted these
+        // statements, so they must not start to fail during a rolling upgrade.
+        let was_accepted = no_effect_check.is_ok();
         let cannot_store = self.is_below_level_11 || assignment.ends_with("from current");
         if was_accepted && cannot_store && !TIMEOUTS.contains(&name.as_str()) {
             let message = format!(
@@ -116,6 +116,15 @@ impl DefinitionReader {
         if no_effect_check.is_err()
             && role.is_none_or(|it| ["all", "postgres", "service_role"].contains(&it))
         {
+            if name == "default_transaction_read_only"
+                && role != Some("postgres")
+                && self.is_strict()
+                && self.refuses_unapplied()
+            {
+                let alternative = "It would not stop the writes of HTTP requests. Set it for each \
+                                   login, and revoke the privileges of clients.";
+                return Err(refuse(&format!("this default of {name}"), alternative));
+            }
             let message = format!(
                 "the default of {name} applies to PostgreSQL connections, but not to migrations \
                  or HTTP requests"

@@ -2,15 +2,17 @@
 //! `PASSWORD`, `VALID UNTIL` and `CONNECTION LIMIT`.
 //!
 //! A password takes effect only if an owner of the cluster or the role itself sets it directly. One
-//! that comes from a migration file or a dump is ignored with a warning.
+//! that comes from a migration file or a dump is ignored with a warning. Except in a dump, it is
+//! refused if an earlier password would stay valid.
 
 use aerodb_engine::credential::ADMIN;
 use aerodb_sql::{BACKEND_ROLE, SqlResult, SqlType, SqlValue};
 
 use super::ownership::DefinitionAuthor;
 use super::reader::DefinitionReader;
-use crate::model::roles::is_built_in;
-use crate::syntax::cursor::StatementCursor;
+use super::unapplied::report_missing_role;
+use crate::model::roles::{can_be_login, is_built_in};
+use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// The length of `md5` followed by a hexadecimal digest.
@@ -67,14 +69,20 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         name: &str,
     ) -> SqlResult<bool> {
+        let is_restriction = ["nologin", "encrypted password", "password", "valid until"]
+            .iter()
+            .any(|option| cursor.is_at(option));
+        if is_restriction && self.refuses_change(cursor.text) {
+            self.require_login_role(name)?;
+        }
         if cursor.eat("login") {
             self.allow_login(name);
         } else if cursor.eat("nologin") {
             self.model.roles.edit(name, |role| role.can_log_in = false);
         } else if cursor.eat("password null") {
-            self.change_password(name, "", cursor.text);
+            self.change_password(name, "", cursor.text)?;
         } else if cursor.eat_any(&["encrypted password", "password"]).is_some() {
-            self.change_password(name, &cursor.read_string()?, cursor.text);
+            self.change_password(name, &cursor.read_string()?, cursor.text)?;
         } else if cursor.eat("valid until") {
             let time = cursor.read_string()?;
             if self.can_have_login(name)
@@ -85,6 +93,9 @@ impl DefinitionReader {
             }
         } else if cursor.eat("connection limit") {
             if cursor.read_integer()? >= 0 {
+                if self.refuses_change(cursor.text) {
+                    return Err(refuse("CONNECTION LIMIT", "Limit the client's connection pool."));
+                }
                 self.notify("warning", format!("CONNECTION LIMIT has no effect on {name}"));
             }
         } else {
@@ -93,20 +104,53 @@ impl DefinitionReader {
         Ok(true)
     }
 
+    /// Whether `statement` must fail if one of its options cannot take effect.
+    fn refuses_change(&self, statement: &str) -> bool {
+        self.refuses_unapplied() && !is_dumped_role(statement)
+    }
+
+    /// Fails if `name` can log in by other means than the options of a role, or was never created.
+    fn require_login_role(&self, name: &str) -> SqlResult<()> {
+        if is_built_in(name) && can_be_login(name) {
+            let what = format!("changing the login of {name}");
+            return Err(refuse(&what, "Its password is an API key. Replace or revoke that key."));
+        }
+        if !is_built_in(name) && !self.model.roles.contains(name) && self.is_strict() {
+            return Err(report_missing_role(name));
+        }
+        Ok(())
+    }
+
+    /// Leaves the password of the role `name` as it is. Fails if `statement` should replace one.
+    fn ignore_password(&mut self, name: &str, statement: &str, remedy: &str) -> SqlResult<()> {
+        // Project files are read into an empty model, and their `CREATE ROLE` replaces nothing.
+        let stored = self.earlier.as_ref().filter(|_| self.is_reading_files);
+        let roles = stored.map_or(&self.model.roles, |earlier| &earlier.model.roles);
+        let is_change = roles.get(name).password.is_some()
+            && tokenize(statement).first().is_some_and(|token| token.is("alter"));
+        if is_change && self.refuses_change(statement) {
+            let what = format!("changing the password of role {name} in this way");
+            return Err(refuse(&what, remedy));
+        }
+        let message = format!(
+            "this password of role {name} enables no login, and any earlier one stays valid. \
+             {remedy}"
+        );
+        self.notify("warning", message);
+        Ok(())
+    }
+
     /// Sets the password of the role `name`, or removes it if `written` is empty. An MD5 hash, or a
-    /// password from a script or a dump, only causes a warning.
-    fn change_password(&mut self, name: &str, written: &str, statement: &str) {
+    /// password from a script or a dump, cannot take effect.
+    fn change_password(&mut self, name: &str, written: &str, statement: &str) -> SqlResult<()> {
         if !self.can_have_login(name) {
-            return;
+            return Ok(());
         }
         let password = match self.author.clone() {
             _ if written.is_empty() => None,
             _ if is_md5_hash(written) => {
-                self.notify(
-                    "warning",
-                    format!("the MD5 password of role {name} is ignored; set it again"),
-                );
-                return;
+                let remedy = "Set the password itself or its SCRAM verifier, not an MD5 hash.";
+                return self.ignore_password(name, statement, remedy);
             }
             DefinitionAuthor::Owner(hash) if !is_dumped_role(statement) => Some(hash(written)),
             DefinitionAuthor::Login(_, hash) => {
@@ -119,15 +163,12 @@ impl DefinitionReader {
                 Some(password)
             }
             DefinitionAuthor::Owner(_) | DefinitionAuthor::Script | DefinitionAuthor::Import => {
-                let message = format!(
-                    "this password of role {name} enables no login, and any earlier one stays \
-                     valid; an owner must confirm it by running ALTER ROLE ... PASSWORD as a \
-                     statement of its own, with check_function_bodies on"
-                );
-                self.notify("warning", message);
-                return;
+                let remedy = "An owner must confirm it by running ALTER ROLE ... PASSWORD as a \
+                              statement of its own, with check_function_bodies on.";
+                return self.ignore_password(name, statement, remedy);
             }
         };
         self.model.roles.edit(name, |role| role.password = password);
+        Ok(())
     }
 }

@@ -38,6 +38,7 @@ impl DefinitionReader {
     pub(super) fn create_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (name, key) = read_policy_name(cursor)?;
         let mut policy = read_new_policy(cursor, name, &self.author)?;
+        self.require_roles(&policy.roles)?;
         policy.place = format_origin(self.origin);
         let is_for_select = policy.operation == "select";
         let policies = self.edit_policies(&key)?;
@@ -63,6 +64,10 @@ impl DefinitionReader {
 
     pub(super) fn alter_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (name, key) = read_policy_name(cursor)?;
+        let mut ahead = *cursor;
+        if ahead.eat("to") {
+            self.require_roles(&read_roles(&mut ahead, &self.author)?)?;
+        }
         let place = format_origin(self.origin);
         let author = self.author.clone();
         let policies = self.edit_policies(&key)?;

@@ -19,6 +19,7 @@ use super::database_settings::read_setting_name;
 use super::dependencies::SharedDependencies;
 use super::ownership::{DefinitionAuthor, DependentViews};
 use super::script::{clears_search_path, find_definition_block, shift_error};
+use super::unapplied::UnappliedStatements;
 use crate::derivation::{CatalogDerivation, ModelCompilation};
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
@@ -98,6 +99,7 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_below_level_11: bool,
     pub(crate) initial_grants: InitialGrants,
     pub(crate) author: DefinitionAuthor,
+    pub(crate) unapplied: UnappliedStatements,
     /// The columns of each stored primary key that stays the document ID even if a project file
     /// declares it `DEFERRABLE`. Earlier releases ignored that clause.
     pub(crate) kept_keys: BTreeMap<FullName, Vec<String>>,
@@ -140,6 +142,7 @@ impl DefinitionReader {
             is_below_level_11: false,
             initial_grants: InitialGrants::All,
             author: DefinitionAuthor::Script,
+            unapplied: UnappliedStatements::Refuse,
             kept_keys: BTreeMap::new(),
             stored_indexes: BTreeMap::new(),
             zone: SessionZone::default(),

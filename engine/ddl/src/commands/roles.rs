@@ -7,10 +7,11 @@ use super::connection_objects::is_at_exposure;
 use super::grants::read_roles;
 use super::ownership::deny;
 use super::reader::DefinitionReader;
+use super::unapplied::report_missing_role;
 use crate::model::API_ROLES;
 use crate::model::grants::GrantObject;
 use crate::model::roles::{
-    AUTHENTICATOR, INHERITING_INTERNAL_ROLES, is_built_in, is_internal_role,
+    AUTHENTICATOR, INHERITING_INTERNAL_ROLES, SERVICE_ROLE, is_built_in, is_internal_role,
 };
 use crate::rendering::settings::ROLE_SETTINGS;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
@@ -69,6 +70,7 @@ impl DefinitionReader {
         if API_ROLES.contains(&name.as_str()) {
             return Err(cursor.refuse_next("Change privileges and policies instead."));
         }
+        self.require_roles(std::slice::from_ref(&name))?;
         self.read_role_options(cursor, &name)
     }
 
@@ -137,11 +139,7 @@ impl DefinitionReader {
             // A later role of the same name must not inherit privileges.
             self.revoke_all_privileges(&name);
             if !self.model.roles.remove(&name) {
-                let error = SqlError::new(
-                    sqlstate::UNDEFINED_OBJECT,
-                    format!("role \"{name}\" does not exist"),
-                );
-                self.fail_unless(is_optional, error)?;
+                self.fail_unless(is_optional, report_missing_role(&name))?;
             }
             self.model.statement_timeouts_ms.remove(&name);
             self.model.parameter_defaults.retain(|default| default.role.as_ref() != Some(&name));
@@ -184,6 +182,7 @@ impl DefinitionReader {
     /// Applies `GRANT role TO member`, or its `REVOKE`. As in PostgREST, the memberships of
     /// `authenticator` decide which roles API requests can have.
     fn change_membership(&mut self, role: &str, member: &str, is_granted: bool) -> SqlResult<()> {
+        self.require_grantees(&[role.to_owned(), member.to_owned()], is_granted)?;
         let is_default = matches!(role, "anon" | "authenticated");
         let is_for_clients = is_default || !is_built_in(role) && !role.starts_with("pg_");
         if member == AUTHENTICATOR && is_for_clients {
@@ -197,8 +196,12 @@ impl DefinitionReader {
             if is_for_clients {
                 self.warn_of_native_collections();
             } else {
-                let message = format!("revoking {role} from authenticator has no effect");
-                self.notify("warning", message);
+                let what = format!("revoking {role} from authenticator");
+                if role == SERVICE_ROLE {
+                    self.reject_restriction(&what, "Revoke the secret API keys instead.")?;
+                } else {
+                    self.notify("warning", format!("{what} has no effect"));
+                }
             }
         }
         if is_internal_role(member) {

@@ -144,8 +144,7 @@ pub fn plan_dump(
     after.extend(super::privileges::render_default_privileges(&model));
     after.extend(super::platform::render_settings(&model));
     let (before, after) = (join_statements(&before), join_statements(&after));
-    let mut setup =
-        super::platform::render_roles(&model, &super::privileges::list_named_roles(&model));
+    let mut setup = super::platform::render_roles(&model, &model.list_named_roles());
     setup.extend(extensions);
     setup.extend(super::stand_ins::render_stand_ins(&used_schemas));
     let guard = if has_guards { super::platform::GUARD_FUNCTIONS } else { "" };

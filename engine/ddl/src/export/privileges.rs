@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_sql::FullName;
 
 use super::needs::ObjectNeeds;
-use super::objects::{ObjectKind, SchemaObject, list_policies, name_global};
+use super::objects::{ObjectKind, SchemaObject, name_global};
 use crate::derivation::service_policies::list_channel_denials;
 use crate::model::grants::{FutureKind, GrantObject, GrantSet, Privilege, SEQUENCE_PRIVILEGES};
 use crate::model::roles::{BUILT_IN_MARK, SERVICE_ROLE};
@@ -212,25 +212,6 @@ fn add_storage_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObjec
             format!("revoke {operation} on storage.objects from {name}"),
         ));
     }
-}
-
-/// Every role that a definition names. Some were never created.
-pub(super) fn list_named_roles(model: &DefinitionModel) -> BTreeSet<String> {
-    let mut roles: BTreeSet<_> = model.roles.names().cloned().collect();
-    let mut add = |grants: &GrantSet| roles.extend(grants.list_roles().map(str::to_owned));
-    add(&model.grants);
-    model.tables.values().for_each(|table| add(&table.grants));
-    model.sequences.values().for_each(|sequence| add(&sequence.grants));
-    model.views.values().for_each(|view| add(&view.grants));
-    model.functions.iter().for_each(|function| add(&function.grants));
-    roles.extend(list_policies(model).flat_map(|(_, policy)| policy.roles.clone()));
-    for (group, member) in model.roles.list_memberships() {
-        roles.extend([group.to_owned(), member.to_owned()]);
-    }
-    roles.extend(model.roles.list_assumable().map(str::to_owned));
-    roles.extend(model.statement_timeouts_ms.keys().cloned());
-    roles.retain(|role| !API_ROLES.contains(&role.as_str()) && !role.starts_with("pg_"));
-    roles
 }
 
 /// The statements that give new objects the default privileges of `model`.

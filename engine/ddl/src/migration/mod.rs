@@ -47,6 +47,7 @@ use crate::commands::script::{
 };
 use crate::commands::table_copies::expand_script;
 use crate::commands::tables::COLUMN_OPTIONS;
+use crate::commands::unapplied::UnappliedStatements;
 use crate::planning::stored_state::StoredState;
 use crate::planning::{
     DefinitionError, DefinitionPlan, StoredCatalog, plan_statements, run_guarded,
@@ -241,6 +242,10 @@ pub fn plan_migration(
     script: &str,
     review: &mut PlanReviewer<'_>,
 ) -> SqlResult<MigrationSteps> {
+    let usual = catalog.unapplied;
+    if usual == UnappliedStatements::Refuse {
+        catalog.unapplied = UnappliedStatements::of_script(script);
+    }
     let planned = MigrationSteps::default();
     let mut planner = MigrationPlanner {
         catalog,
@@ -252,8 +257,9 @@ pub fn plan_migration(
         replica_sections: ReplicaSections::default(),
         identity: identity::IdentitySection::default(),
     };
-    run_guarded(|| planner.plan_script(script).map_err(DefinitionError::from))
-        .map_err(|failure| failure.error)?;
+    let result = run_guarded(|| planner.plan_script(script).map_err(DefinitionError::from));
+    planner.catalog.unapplied = usual;
+    result.map_err(|failure| failure.error)?;
     Ok(planner.planned)
 }
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::SqlPassword;
 
-use super::API_ROLES;
 use super::grants::GrantSet;
+use super::{API_ROLES, DefinitionModel};
 
 pub(crate) const SERVICE_ROLE: &str = "service_role";
 /// The built-in roles of an app's users.
@@ -200,5 +200,28 @@ impl RoleSet {
             let role = self.get(name);
             role.groups == other.get(name).groups && role.inherits == other.get(name).inherits
         })
+    }
+}
+
+impl DefinitionModel {
+    /// Every role that a definition names. Some were never created.
+    pub(crate) fn list_named_roles(&self) -> BTreeSet<String> {
+        let mut roles: BTreeSet<_> = self.roles.names().cloned().collect();
+        let mut add = |grants: &GrantSet| roles.extend(grants.list_roles().map(str::to_owned));
+        add(&self.grants);
+        self.tables.values().for_each(|table| add(&table.grants));
+        self.sequences.values().for_each(|sequence| add(&sequence.grants));
+        self.views.values().for_each(|view| add(&view.grants));
+        self.functions.iter().for_each(|function| add(&function.grants));
+        let policies = self.tables.values().flat_map(|table| &table.policies);
+        let policies = policies.chain(self.service_policies.values().flatten());
+        roles.extend(policies.chain(&self.file_policies).flat_map(|policy| policy.roles.clone()));
+        for (group, member) in self.roles.list_memberships() {
+            roles.extend([group.to_owned(), member.to_owned()]);
+        }
+        roles.extend(self.roles.list_assumable().map(str::to_owned));
+        roles.extend(self.statement_timeouts_ms.keys().cloned());
+        roles.retain(|role| !API_ROLES.contains(&role.as_str()) && !role.starts_with("pg_"));
+        roles
     }
 }

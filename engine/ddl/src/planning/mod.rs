@@ -37,6 +37,7 @@ use crate::commands::ownership::DefinitionAuthor;
 use crate::commands::postgres_rules::states_postgres_rules;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
+use crate::commands::unapplied::UnappliedStatements;
 use crate::derivation::codec::decode_roles;
 use crate::model::CopyOnWrite;
 use catalog_provider::install_system_catalog;
@@ -66,6 +67,8 @@ pub struct StoredCatalog {
     pub initial_grants: InitialGrants,
     /// Who has sent the statements.
     pub author: DefinitionAuthor,
+    /// Whether the statements that cannot take effect fail.
+    pub unapplied: UnappliedStatements,
     /// The time that existing rows get in an added column with the default `now()`, in microseconds
     /// since 1970.
     pub now_micros: i64,

@@ -278,6 +278,7 @@ impl<'s> StoredState<'s> {
         reader.is_below_level_11 = self.stored.is_below_level_11;
         reader.initial_grants = self.stored.initial_grants;
         reader.author = self.stored.author.clone();
+        reader.unapplied = self.stored.unapplied;
         reader
     }
 }

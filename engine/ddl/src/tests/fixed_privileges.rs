@@ -28,12 +28,6 @@ fn ignored_changes_of_access_get_a_warning() {
         ("grant execute on all functions in schema vault to anon", "objects in vault"),
         ("grant execute on function vault.create_secret to anon", "vault.create_secret"),
         ("grant select on all tables in schema realtime to editor", "private channels"),
-        ("revoke usage on schema auth from anon", "REVOKE on the schema auth"),
-        ("revoke all on all tables in schema storage from anon", "REVOKE on storage.buckets"),
-        ("revoke select on storage.buckets from authenticated", "REVOKE on storage.buckets"),
-        ("revoke select on pg_catalog.pg_proc from public", "access remains"),
-        ("revoke all on all functions in schema auth from public", "access remains"),
-        ("revoke all on all functions in schema vault from service_role", "service_role keeps"),
         ("alter default privileges in schema extensions grant all on tables to anon", "no effect"),
         ("create policy p on auth.users using (true)", "open nothing"),
         ("create policy p on storage.buckets for delete using (true)", "open nothing"),
@@ -42,6 +36,32 @@ fn ignored_changes_of_access_get_a_warning() {
         let warnings = join_warnings(&stored, script);
         assert!(warnings.contains(expected), "{script}: {warnings}");
     }
+}
+
+#[test]
+fn an_ignored_revocation_fails_except_in_a_dump() {
+    let stored = create_catalog_with_role();
+    let dump = StoredCatalog { unapplied: crate::UnappliedStatements::Warn, ..stored.clone() };
+    for script in [
+        "revoke usage on schema auth from anon",
+        "revoke all on all tables in schema storage from anon",
+        "revoke select on pg_catalog.pg_proc from public",
+        "revoke all on all functions in schema auth from public",
+        "revoke all on all functions in schema vault from service_role",
+    ] {
+        assert_eq!(try_plan(&stored, script).unwrap_err().error.code, "0A000", "{script}");
+        assert!(join_warnings(&dump, script).contains("access remains"), "{script}");
+    }
+}
+
+#[test]
+fn a_project_file_can_grant_to_an_unknown_role_but_not_revoke_from_it() {
+    let plan = |statement: &str| {
+        let content = &format!("create table notes (id int primary key); {statement}");
+        crate::plan_files(&StoredCatalog::default(), &[crate::SqlFile { name: "notes", content }])
+    };
+    plan("grant select on notes to editor").unwrap();
+    assert_eq!(plan("revoke select on notes from annon").unwrap_err().error.code, "42704");
 }
 
 #[test]

@@ -408,7 +408,7 @@ fn what_cannot_be_exact_is_refused() {
         ("create policy p on notes using (no_such_helper(body))", "0A000"),
         ("grant update (missing) on notes to anon", "42703"),
         ("grant delete (body) on notes to anon", "0LP01"),
-        ("grant editor to anon", "0A000"),
+        ("grant authenticated to anon", "0A000"),
         ("do $$ begin if not exists (select from t) then create schema s; end if; end $$", "42P01"),
         (
             "do $$ begin if not exists (select 1 from pg_type where typname = 'mood') then
@@ -498,19 +498,20 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("grant usage on schema public to authenticator", "internal role authenticator"),
         ("alter default privileges grant all on tables to dashboard_user", "internal role"),
         ("alter default privileges grant all on tables to editor", "for editor have no effect"),
-        ("alter default privileges for role editor grant all on tables to anon", "FOR ROLE editor"),
+        (
+            "create role clerk; alter default privileges for role clerk grant all on types to anon",
+            "FOR ROLE clerk",
+        ),
         (
             "create function peek() returns text language plpgsql as $$
              begin return (select min(name) from pgsodium.key); end $$",
             "peek uses pgsodium.key",
         ),
         ("revoke connect on database postgres from public", "database is not enforced"),
-        ("revoke temp on database postgres from public", "database is not enforced"),
         ("revoke usage on type mood from public", "types is not enforced"),
         ("alter default privileges revoke all on types from public", "types is not enforced"),
         ("revoke all on notes_position_seq from anon", "on sequences is not enforced"),
-        ("revoke usage on schema storage from service_role", "service_role keeps"),
-        ("revoke all on storage.objects from service_role", "service_role keeps"),
+        ("revoke all on auth.users from service_role", "service_role keeps"),
         ("revoke all on notes from service_role", "service_role is not enforced"),
         ("revoke all on function touch from service_role", "service_role is not enforced"),
         ("revoke usage on schema public from service_role", "service_role is not enforced"),

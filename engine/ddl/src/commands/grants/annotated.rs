@@ -50,10 +50,18 @@ impl DefinitionReader {
         databases: &[FullName],
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
-        self.warn_of_annotated(&DATABASE_PRIVILEGES, change);
         if databases.iter().all(|FullName { name, .. }| name != "postgres") {
+            if !change.is_granted {
+                let alternative = "The only database of a cluster is postgres.";
+                self.reject_restriction("REVOKE on another database", alternative)?;
+            }
             return Ok(());
         }
+        if !change.is_granted && change.privileges.contains(&"temporary") {
+            let alternative = "Remove it. Every role can create temporary tables.";
+            self.reject_restriction("revoking TEMPORARY on the database", alternative)?;
+        }
+        self.warn_of_annotated(&DATABASE_PRIVILEGES, change);
         let initial = DATABASE_PRIVILEGES.list_initial();
         self.annotate_privileges(&ObjectName::of_database(), &DATABASE_PRIVILEGES, initial, change)
     }
@@ -85,6 +93,11 @@ impl DefinitionReader {
                 );
                 return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message));
             } else if is_app_schema(&key.schema) || key.schema == EXTENSIONS_SCHEMA {
+                if !change.is_granted {
+                    let what = format!("REVOKE on the type {}", key.name);
+                    self.reject_restriction(&what, "Name a type that a statement has created.")?;
+                    continue;
+                }
                 self.notify(
                     "warning",
                     format!("privileges on the type {} have no effect", key.name),

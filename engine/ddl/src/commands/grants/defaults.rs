@@ -78,6 +78,8 @@ impl DefinitionReader {
         self.warn_of_grant_option(*cursor);
         let objects = FutureKind::read(cursor)?;
         change.read_grantees(cursor, self)?;
+        self.require_roles(&creators)?;
+        self.require_grantees(&change.roles, is_granted)?;
         for creator in creators.iter().filter(|role| !is_internal_role(role)) {
             self.change_role_defaults(creator, objects, &schemas, &change)?;
         }
@@ -139,10 +141,12 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         if !self.stores_owners() || !self.model.roles.contains(creator) || kind == FutureKind::Types
         {
-            self.notify(
-                "warning",
-                format!("these default privileges FOR ROLE {creator} have no effect"),
-            );
+            let what = format!("these default privileges FOR ROLE {creator}");
+            if !change.is_granted {
+                let alternative = "Revoke the privilege on each object.";
+                return self.reject_restriction(&format!("revoking {what}"), alternative);
+            }
+            self.notify("warning", format!("{what} have no effect"));
             return Ok(());
         }
         for schema in schemas {

@@ -1,7 +1,7 @@
-//! Warns about statements on the built-in objects whose privileges cannot change.
+//! Reviews statements on the built-in objects whose privileges cannot change.
 //!
-//! A statement gets a warning if it would change access in a new Supabase project. Dumps repeat the
-//! initial privileges of such a project, so those get none.
+//! If a statement would change access in a new Supabase project, a `GRANT` gets a warning and a
+//! `REVOKE` is refused. Dumps repeat the initial privileges of such a project, which is no change.
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::{FullName, SqlResult};
@@ -76,14 +76,14 @@ fn describe_objects(key: &FullName, target: GrantTarget) -> String {
 
 impl DefinitionReader {
     /// Reviews a statement about `key`, which is a built-in schema or one of its objects.
-    pub(super) fn warn_of_fixed_privileges(
+    pub(super) fn review_fixed_privileges(
         &mut self,
         key: &FullName,
         target: GrantTarget,
         change: &PrivilegeChange,
-    ) {
+    ) -> SqlResult<()> {
         if target == GrantTarget::Schema && !change.includes("usage") {
-            return;
+            return Ok(());
         }
         let schema = target.find_schema(key);
         let objects = describe_objects(key, target);
@@ -96,8 +96,10 @@ impl DefinitionReader {
                 self.notify("warning", message);
             }
         } else if roles.any(|role| is_revocation_ignored(key, target, role, change)) {
-            self.notify("warning", format!("REVOKE on {objects} is not enforced; access remains"));
+            let alternative = "Remove it. The privileges on this built-in object are fixed.";
+            self.reject_restriction(&format!("REVOKE on {objects}"), alternative)?;
         }
+        Ok(())
     }
 
     /// Reviews a statement about functions. `cursor` is at the names of its functions or schemas.
@@ -121,17 +123,35 @@ impl DefinitionReader {
         change.read_grantees(&mut cursor, self)?;
         for key in &keys {
             if PRIVATE_SCHEMAS.contains(&target.find_schema(key)) {
-                self.warn_of_kept_service_access(&change);
+                self.review_service_access(key, target, &change)?;
             }
-            self.warn_of_fixed_privileges(key, target, &change);
+            self.review_fixed_privileges(key, target, &change)?;
         }
         Ok(())
     }
 
-    pub(super) fn warn_of_kept_service_access(&mut self, change: &PrivilegeChange) {
-        if change.names("service_role") && !change.is_granted && !self.is_reading_files {
-            let message = "service_role keeps its privileges in Supabase's own schemas";
-            self.notify("warning", message.to_owned());
+    /// Reviews a `REVOKE` from `service_role`, which keeps its privileges in Supabase's schemas.
+    pub(super) fn review_service_access(
+        &mut self,
+        key: &FullName,
+        target: GrantTarget,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        if !change.names("service_role") || change.is_granted || self.is_reading_files {
+            return Ok(());
         }
+        // Supabase grants these to the role. Generated migrations also revoke on internal tables
+        // that do not exist here.
+        let schema = target.find_schema(key);
+        let is_granted_in_supabase = schema == "vault"
+            || (schema == "storage" && target == GrantTarget::Schema)
+            || ["buckets", "objects"].iter().any(|it| target.covers_table(key, "storage", it));
+        if is_granted_in_supabase {
+            let what = format!("REVOKE from service_role in the schema {schema}");
+            return self.reject_restriction(&what, "Give the server a scoped key or a login role.");
+        }
+        let message = "service_role keeps its privileges in Supabase's own schemas";
+        self.notify("warning", message.to_owned());
+        Ok(())
     }
 }

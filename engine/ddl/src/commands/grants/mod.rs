@@ -45,6 +45,11 @@ impl DefinitionReader {
         }
         let mut change = PrivilegeChange::read(cursor, is_granted)?;
         let target = GrantTarget::read(cursor)?;
+        let mut ahead = *cursor;
+        ahead.take_until(&[preposition]);
+        if ahead.eat(preposition) {
+            self.require_grantees(&read_roles(&mut ahead, &self.author)?, is_granted)?;
+        }
         if is_granted {
             self.warn_of_grant_option(*cursor);
         } else {

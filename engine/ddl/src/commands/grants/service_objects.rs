@@ -7,7 +7,7 @@ use super::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
 use crate::model::grants::{GrantObject, is_inert};
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
-use crate::model::roles::{is_built_in, is_internal_role, is_server_role};
+use crate::model::roles::{CLIENT_ROLES, is_built_in, is_internal_role, is_server_role};
 use crate::model::{API_ROLES, CHANNEL_OPERATIONS};
 
 impl DefinitionReader {
@@ -28,9 +28,9 @@ impl DefinitionReader {
         };
         let taken: Vec<_> = objects.extract_if(.., is_service_object).collect();
         for key in &taken {
-            self.warn_of_kept_service_access(change);
-            self.warn_of_fixed_privileges(key, target, change);
-            self.change_service_object(key, target, change);
+            self.review_service_access(key, target, change)?;
+            self.review_fixed_privileges(key, target, change)?;
+            self.change_service_object(key, target, change)?;
         }
         self.spend(objects.len() / 8)
     }
@@ -40,25 +40,26 @@ impl DefinitionReader {
         key: &FullName,
         target: GrantTarget,
         change: &PrivilegeChange,
-    ) {
+    ) -> SqlResult<()> {
         if change.roles.iter().all(|role| is_server_role(role)) {
-            return;
+            return Ok(());
         }
         let schema = target.find_schema(key);
         let changes_usage = target == GrantTarget::Schema && change.includes("usage");
         if target.covers_table(key, "realtime", "messages")
             || (changes_usage && schema == "realtime")
         {
-            self.change_channel_privileges(target, change);
+            self.change_channel_privileges(target, change)?;
         } else if target.covers_table(key, "storage", "objects") {
             self.change_file_privileges(change);
         } else if changes_usage && schema == "storage" {
-            self.change_storage_usage(change);
+            self.change_storage_usage(change)?;
         }
+        Ok(())
     }
 
     /// Changes `USAGE` on the schema `storage`, which `anon` and `authenticated` start with.
-    fn change_storage_usage(&mut self, change: &PrivilegeChange) {
+    fn change_storage_usage(&mut self, change: &PrivilegeChange) -> SqlResult<()> {
         for role in change.roles.iter().filter(|role| !is_server_role(role)) {
             let storage = GrantObject::schema("storage");
             if matches!(role.as_str(), "anon" | "authenticated") {
@@ -68,12 +69,19 @@ impl DefinitionReader {
             }
         }
         self.is_stale = true;
-        let keeps_access = |role: &String| !is_built_in(role) && self.model.can_use_storage(role);
+        // A custom role reaches files only with a privilege on them, which it can also inherit.
+        let keeps_access = |role: &String| {
+            let grantees = self.model.list_grantees(role);
+            !is_built_in(role)
+                && self.model.can_use_storage(role)
+                && !grantees.iter().any(|it| CLIENT_ROLES.contains(it))
+                && self.model.list_file_grants().iter().any(|(it, _)| grantees.contains(it))
+        };
         if !change.is_granted && change.roles.iter().any(keeps_access) {
-            let message = "custom roles can still use the schema storage; revoke their privileges \
-                           on storage.objects";
-            self.notify("warning", message.to_owned());
+            let what = "revoking the schema storage from a custom role";
+            self.reject_restriction(what, "Revoke its privileges on storage.objects first.")?;
         }
+        Ok(())
     }
 
     /// Applies a statement about `storage.objects`, on which the API's roles start with everything.
@@ -105,7 +113,11 @@ impl DefinitionReader {
     }
 
     /// Applies a statement about `realtime.messages` or `USAGE` on its schema.
-    fn change_channel_privileges(&mut self, target: GrantTarget, change: &PrivilegeChange) {
+    fn change_channel_privileges(
+        &mut self,
+        target: GrantTarget,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
         if target.covers_tables() {
             let mut grants = change.list_table_grants();
             grants.retain(|(role, operation)| {
@@ -113,17 +125,21 @@ impl DefinitionReader {
             });
             self.model.grants.change(GrantObject::Channels, grants, change.is_granted);
         }
-        let is_ignored = if change.is_granted {
-            let is_custom = |role: &String| !is_built_in(role);
-            target.covers_tables()
-                && (!change.columns.is_empty() || change.roles.iter().any(is_custom))
-        } else {
-            target == GrantTarget::Schema
-        };
-        if is_ignored {
+        if !change.is_granted {
+            if target == GrantTarget::Schema && CLIENT_ROLES.iter().any(|role| change.names(role)) {
+                let alternative = "Revoke the privileges on realtime.messages.";
+                self.reject_restriction("REVOKE on the schema realtime", alternative)?;
+            }
+            return Ok(());
+        }
+        let is_custom = |role: &String| !is_built_in(role);
+        if target.covers_tables()
+            && (!change.columns.is_empty() || change.roles.iter().any(is_custom))
+        {
             let message = "private channels follow only the privileges of anon, authenticated and \
-                           public on the whole table realtime.messages; grant or revoke those";
+                           public on the whole table realtime.messages; grant those";
             self.notify("warning", message.to_owned());
         }
+        Ok(())
     }
 }

@@ -40,7 +40,9 @@ impl DefinitionReader {
         } else {
             names_clients || names("public")
         };
-        if closes {
+        let names_custom_role = roles.iter().any(|role| self.model.roles.contains(role));
+        let is_about_use = target != GrantTarget::Schema || change.includes("usage");
+        if closes || (names_custom_role && is_about_use && self.refuses_unapplied()) {
             let alternative = "Revoke EXECUTE on your own functions that call them.";
             return Err(refuse("revoking access to the functions of extensions", alternative));
         }

@@ -104,6 +104,20 @@ async fn a_login_role_owns_what_it_creates() -> Result<()> {
 }
 
 #[tokio::test]
+async fn locking_a_table_needs_a_privilege_on_all_of_it() -> Result<()> {
+    let SharedCluster { cluster: _cluster, wiki, shop, .. } = start_applications(1).await?;
+    let grants = "grant usage on schema shop to wiki;
+                  grant select (card), insert (card), update (card) on orders to wiki";
+    shop.batch_execute(grants).await?;
+    for mode in ["access share", "row exclusive", "access exclusive"] {
+        assert_denied(&wiki, &format!("begin; lock table shop.orders in {mode} mode")).await;
+        wiki.batch_execute("rollback").await?;
+    }
+    shop.batch_execute("grant update on orders to wiki").await?;
+    Ok(wiki.batch_execute("begin; lock table shop.orders; commit").await?)
+}
+
+#[tokio::test]
 async fn a_login_role_cannot_access_service_data_or_other_roles_objects() -> Result<()> {
     let SharedCluster { cluster: _cluster, postgres, wiki, shop } = start_applications(1).await?;
     postgres.batch_execute("create table notes (id int primary key)").await?;

@@ -1,6 +1,7 @@
 //! Takes the locks that SQL asks for: `FOR UPDATE`, `LOCK TABLE` and advisory locks. Also locks the
 //! values that a constraint without a unique index, such as `EXCLUDE`, searches for.
 
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     LockCall, LockMode, LockPolicy, LockScope, RowVersion, RowVisibility, ScanCondition,
     ScanOperator, ScanRequest, SqlError, SqlMeter, SqlTable, SqlValue,
@@ -8,7 +9,9 @@ use aerodb_sql::{
 
 use super::host::{HostError, OverlayHost};
 use crate::catalog::credential::AccessOperation;
+use crate::catalog::field_access::FieldAccess;
 use crate::catalog::policy::PolicySide;
+use crate::catalog::sql::MappedTable;
 use crate::decide::locks::{LockPurpose, LockTarget, require_transaction};
 use crate::planted;
 
@@ -180,8 +183,8 @@ impl OverlayHost<'_, '_> {
             .map(|it| RowVersion::Committed { revision: it.xmin(), created_ms: it.created_ms }))
     }
 
-    /// Runs `LOCK TABLE`. On a connection, the caller needs the `UPDATE` privilege, or another one
-    /// that suffices for `mode`.
+    /// Runs `LOCK TABLE`. On a connection, the caller needs the `UPDATE` privilege on the whole
+    /// table, or another one that suffices for `mode`.
     fn lock_table(
         &mut self,
         table: &SqlTable,
@@ -196,15 +199,36 @@ impl OverlayHost<'_, '_> {
                 LockMode::RowShare | LockMode::RowExclusive => &[Insert, Delete],
                 _ => &[Delete],
             };
-            let find_access = |operation| self.find_access(table, operation, PolicySide::Before);
             // `UPDATE` permits every mode. It is checked last, so that its error is reported.
-            if sufficient_privileges.iter().all(|operation| find_access(*operation).is_err()) {
-                find_access(Update)?;
+            let mut others = sufficient_privileges.iter();
+            if others.all(|operation| self.check_table_privilege(table, *operation).is_err()) {
+                self.check_table_privilege(table, Update)?;
             }
         }
         let request = LockTarget::Table(table.id()).in_mode(mode);
         let taken = self.writer.overlay.locks.take(request, LockPurpose::Explicit, policy);
         taken.map_err(HostError::Request)
+    }
+
+    /// Fails unless the caller has the privilege for `operation` on the table itself, and not only
+    /// on some of its columns.
+    fn check_table_privilege(
+        &self,
+        table: &MappedTable,
+        operation: AccessOperation,
+    ) -> Result<(), HostError> {
+        self.find_access(table, operation, PolicySide::Before)?;
+        if !self.is_definer
+            && let Some(principal) = self.principal()
+            && let Some(collection) = self.writer.overlay.catalog().get(&table.collection)
+            && !FieldAccess::of(collection, principal, operation).is_all()
+        {
+            let message = format!("permission denied for table {}", table.table.definition.name);
+            let mut error = SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message);
+            error.hint = Some("Grant the privilege on the whole table to lock it.".to_owned());
+            return Err(error.into());
+        }
+        Ok(())
     }
 
     /// Requests locks if the scan must not miss the rows that other transactions are writing.

@@ -9,7 +9,9 @@
 use aerodb_proto::{Index, IndexField, NativeTable, SqlFunctionSource};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
-use aerodb_sql::{FullName, SqlState};
+use aerodb_sql::{
+    CodeFacts, FullName, SqlCatalog, SqlError, SqlResult, SqlState, list_built_in_signatures,
+};
 
 use super::native_table::TableTranslation;
 use crate::model::names::{free_name, name_field};
@@ -191,6 +193,46 @@ impl RowConstraint<'_> {
         let row = quote_always(&self.key.name);
         let search = self.render_search(&row, ConstraintTiming::Immediate);
         format!("{} and {search}", self.render_predicate(&row))
+    }
+
+    /// Whether `table`, which is an earlier state of its table, has the same constraint.
+    pub(crate) fn is_declared_by(&self, table: &ModelTable) -> bool {
+        table.indexes.iter().any(|index| {
+            index.name == self.index.name
+                && index.restricts_rows()
+                && RowConstraint { key: self.key, table, index }.render_violation()
+                    == self.render_violation()
+        })
+    }
+
+    /// Refuses a key or condition that calls a volatile function, because no search can find the
+    /// rows that it made equal when they were written.
+    pub(crate) fn refuse_volatile_calls(&self, catalog: &SqlCatalog) -> SqlResult<()> {
+        let keys = self.index.keys.iter().filter(|key| key.is_expression).map(|key| &key.source);
+        let mut facts = CodeFacts::default();
+        for source in keys.chain(&self.index.condition) {
+            facts.merge(&CodeFacts::of_expression(source));
+        }
+        let built_in = list_built_in_signatures();
+        let defined = catalog.list_called_functions(&facts);
+        for call in &facts.calls {
+            let built_in = built_in.iter().filter(|it| call.can_mean(it.schema, it.name));
+            let defined = defined.iter().filter(|it| call.can_mean(it.name().0, it.name().1));
+            let mut are_volatile =
+                built_in.map(|it| it.is_volatile).chain(defined.map(|it| !it.is_stable()));
+            // The overload is unknown, so all of them must be volatile.
+            if are_volatile.next() == Some(true) && are_volatile.all(|is_volatile| is_volatile) {
+                let message = format!(
+                    "index \"{}\" cannot be enforced, because the function {} is volatile",
+                    self.index.name, call.name
+                );
+                let mut error = SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message);
+                let hint = "Mark the function IMMUTABLE, or store its result in a column.";
+                error.hint = Some(hint.to_owned());
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// The SQLSTATE and the message of a violation.

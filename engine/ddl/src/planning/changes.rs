@@ -254,6 +254,15 @@ fn add_row_constraints(
             let mut stored = old.stored.definitions.functions.iter();
             if stored.all(|it| it.source != function.source && it.source != immediate.source) {
                 let violation = constraint.render_violation();
+                // An earlier release can have stored the constraint with a native index that missed
+                // duplicates. It gets its trigger with the next change, which must not fail.
+                let is_stored =
+                    old.model.tables.get(key).is_some_and(|it| constraint.is_declared_by(it));
+                if !is_stored && constraint.index.origin.is_some() {
+                    constraint
+                        .refuse_volatile_calls(derivation.compiled.catalog())
+                        .map_err(attribute(constraint.index.origin))?;
+                }
                 let query = format!("select 1 from {} where {violation}", quote_key(key));
                 run_probe(&derivation.compiled, &query).map_err(|mut error| {
                     error.message = format!("constraint {name}: {}", error.message);
@@ -269,7 +278,7 @@ fn add_row_constraints(
                 let is_renamed = !old.stored.is_below_level_9
                     && constraint.index.origin.is_none()
                     && (!table.column_edits.is_empty() || table.stored_key.is_some());
-                if !is_renamed {
+                if !is_renamed && !is_stored {
                     unverified.insert(key.clone(), reason);
                 }
             }

@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::{
-    NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeFinding,
+    Index, NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeFinding,
     SqlUpgradeOutcome,
 };
 use aerodb_sql::{FullName, SqlResult};
@@ -28,8 +28,10 @@ use super::table_changes::CollectionOrigins;
 use super::upgrade::repeat_row_checks;
 use crate::derivation::CatalogDerivation;
 use crate::derivation::codec::{decode_translation, encode_translation};
+use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::typed_records::RecordEncoder;
 use crate::model::grants::GrantObject;
+use crate::model::names::free_name;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, ModelTable};
@@ -92,8 +94,10 @@ impl RecordedChange<'_> {
             let recorded = stored.and_then(|it| it.translation.as_deref());
             // An older record stays without a translation, so that the upgrade still finds it.
             if stored.is_none() || recorded.is_some() {
+                let kept = self.list_superseded_indexes(key, stored_name, recorded);
                 record.translation = Some(self.update_translation(
                     &derived.translation.native,
+                    kept,
                     stored_name,
                     recorded,
                     &mut owned,
@@ -111,7 +115,8 @@ impl RecordedChange<'_> {
         let recorded = old.stored.definitions.file_translation.as_deref();
         if recorded.is_some() || !old.stored.definitions.has_objects() {
             let derived = wanted.files.native.clone();
-            let translation = self.update_translation(&derived, OBJECTS, recorded, &mut owned);
+            let translation =
+                self.update_translation(&derived, Vec::new(), OBJECTS, recorded, &mut owned);
             definitions.file_translation = definitions.has_objects().then_some(translation);
             // `update_translation` has listed them like a table, but they have their own fields.
             owned.file_policies_before = owned.before.remove(OBJECTS).unwrap_or_default().policies;
@@ -149,11 +154,41 @@ impl RecordedChange<'_> {
             || has_same_access(&self.old.model, &self.wanted.model)
     }
 
+    /// The native indexes that a release up to 0.4.0 built for unique keys which a trigger now
+    /// enforces. They miss duplicates but report no false ones, and stay while their key is
+    /// unchanged, so that the project files of that release still match the cluster.
+    fn list_superseded_indexes(
+        &self,
+        key: &FullName,
+        stored_name: &str,
+        recorded: Option<&SqlTranslation>,
+    ) -> Vec<Index> {
+        let translation = &self.wanted.tables[key].translation;
+        if translation.row_constraints.is_empty() {
+            return Vec::new();
+        }
+        let before =
+            self.old.find_table(stored_name).and_then(|(key, _)| self.old.model.tables.get(key));
+        let Some((recorded, before)) = recorded.zip(before) else { return Vec::new() };
+        let mut names = Vec::new();
+        for constraint in list_triggered(key, &self.wanted.model.tables[key], translation) {
+            if constraint.is_declared_by(before) {
+                let name = free_name(&constraint.index.name, |_| false);
+                names.extend([format!("{name}_lookup"), name]);
+            }
+        }
+        names.retain(|name| translation.native.indexes.iter().all(|it| it.name != *name));
+        let mut indexes = decode_translation(stored_name, recorded).indexes;
+        indexes.retain(|it| names.contains(&it.name));
+        indexes
+    }
+
     /// Returns the translation to store in place of `recorded`, and adds the change to `owned`. It
-    /// is `derived`, except that policies may be kept or renamed.
+    /// is `derived` with `kept_indexes`, except that policies may be kept or renamed.
     fn update_translation(
         &self,
         derived: &NativeTable,
+        kept_indexes: Vec<Index>,
         stored_name: &str,
         recorded: Option<&SqlTranslation>,
         owned: &mut OwnedDefinitions,
@@ -164,6 +199,7 @@ impl RecordedChange<'_> {
         let before = decode_translation(stored_name, recorded);
         let mut findings = recorded.findings.clone();
         let mut after = derived.clone();
+        after.indexes.extend(kept_indexes);
         if has_kept_policies(recorded) && self.can_keep_policies(stored_name) {
             after.policies.clone_from(&before.policies);
         } else {

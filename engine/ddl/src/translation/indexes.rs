@@ -10,7 +10,7 @@
 
 use aerodb_proto::{Index, IndexField};
 use sqlparser::ast::{
-    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, TrimWhereField,
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, TrimWhereField,
 };
 
 use super::columns::{ColumnField, describe_type};
@@ -217,6 +217,9 @@ fn translate_key(
         }
         RequestedKey::Expression(source) => {
             let expression = parse_expression(source).ok()?;
+            if index.is_unique && !is_path_exact(&expression, table) {
+                return None;
+            }
             // Only unique indexes support functions such as `lower` around the path.
             let path = match find_path(&expression, table) {
                 None if index.is_unique => find_computed_path(&expression, table),
@@ -229,6 +232,54 @@ fn translate_key(
             };
             Some(IndexField { path: path?, descending: false })
         }
+    }
+}
+
+/// Whether a field path can have the same duplicates as `expression`. Paths drop casts, reach only
+/// into JSON objects, and compare stored values. A trigger enforces every other unique key.
+fn is_path_exact(expression: &Expr, table: &TableLayout) -> bool {
+    let find_field = |column: &Ident| table.find_field(&name_of(column));
+    let mut rest = bare(expression);
+    if let Expr::Identifier(column) = rest {
+        return find_field(column).is_some_and(|field| {
+            !matches!(field.kind, ColumnKind::Array(_) | ColumnKind::Row(_))
+                && !matches!(field.name_plain_type(), "citext" | "interval")
+        });
+    }
+    loop {
+        rest = strip_text_casts(rest);
+        match split_key_function(rest) {
+            Some((_, argument)) => rest = argument,
+            None => break,
+        }
+    }
+    if let Expr::Identifier(column) = rest {
+        // `lower` and `upper` of a range are its bounds.
+        return find_field(column).is_some_and(|it| !it.name_plain_type().ends_with("range"));
+    }
+    while let Expr::BinaryOp { left, right, .. } = rest {
+        let Expr::Value(key) = strip_text_casts(right) else { return false };
+        if text_of(&key.value).is_none_or(|name| name.is_empty() || name.starts_with('$')) {
+            return false;
+        }
+        rest = bare(left);
+    }
+    let Expr::Identifier(column) = rest else { return false };
+    find_field(column).is_some_and(|field| field.kind == ColumnKind::Json)
+}
+
+/// An expression without parentheses, and without the casts around it that keep a whole string.
+fn strip_text_casts(expression: &Expr) -> &Expr {
+    const TEXT_TYPES: [&str; 3] = ["text", "varchar", "character varying"];
+    let is_text = |name: String| {
+        let name = name.replace('"', "").to_ascii_lowercase();
+        TEXT_TYPES.contains(&name.trim_start_matches("pg_catalog."))
+    };
+    match bare(expression) {
+        Expr::Cast { expr, data_type, .. } if is_text(data_type.to_string()) => {
+            strip_text_casts(expr)
+        }
+        other => other,
     }
 }
 

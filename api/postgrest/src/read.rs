@@ -113,16 +113,17 @@ async fn answer(
         _ if reader.freshness.as_of.is_some() => false,
         QueryRoute::Sql | QueryRoute::SqlPreferred => true,
         QueryRoute::Either => {
-            reader.preferences.has_time_zone || state.catalog().sql().can_reads_notify()
+            let catalog = state.catalog();
+            asked.choose_zone(&catalog).is_some() || catalog.sql().can_reads_notify()
         }
         QueryRoute::Documents => false,
     };
     if needs_sql(&asked) {
         let mut answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
-        if answer.as_ref().is_err_and(is_sql_limit) && !reader.preferences.has_time_zone {
+        if answer.as_ref().is_err_and(is_sql_limit) {
             let asked = parse_query()?;
             let route = choose_route(&state.catalog(), caller, &name, &asked);
-            if route == QueryRoute::SqlPreferred {
+            if route == QueryRoute::SqlPreferred && asked.choose_zone(&state.catalog()).is_none() {
                 answer = Box::pin(reader.answer(&name, asked)).await;
             }
         }

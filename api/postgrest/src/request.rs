@@ -42,7 +42,7 @@ pub(super) struct UrlQuery {
     pub(super) on_conflict: Option<Vec<String>>,
     /// Of a write: the columns that count in the body.
     pub(super) columns: Option<Vec<String>>,
-    /// The zone of `Prefer: timezone`, unless it is UTC or unknown.
+    /// The zone of `Prefer: timezone`, unless it is unknown.
     pub(super) time_zone: Option<String>,
 }
 
@@ -95,6 +95,15 @@ impl UrlQuery {
             query.rows.restrict_to_range(from, to)?;
         }
         Ok(query)
+    }
+
+    /// The time zone of the request: the preferred one, or else the database's. `None` is UTC.
+    pub(super) fn choose_zone(&self, catalog: &aerodb_engine::Catalog) -> Option<SessionZone> {
+        if let Some(name) = &self.time_zone {
+            return SessionZone::find(name).ok().filter(|zone| !zone.is_utc());
+        }
+        let zone = catalog.sql().catalog().default_zone();
+        (!zone.is_utc()).then(|| zone.clone())
     }
 
     /// Reads the parameters of a URL.
@@ -195,10 +204,10 @@ fn refuse_preferences(names: &str) -> RestError {
         .hint("remove or correct these preferences; nothing was written")
 }
 
-/// The zone of `Prefer: timezone`, unless it is UTC or unknown.
+/// The zone of `Prefer: timezone`, unless it is unknown.
 pub(super) fn find_time_zone(headers: &HeaderMap) -> Option<&str> {
     let name = list_preferences(headers).find_map(|one| one.strip_prefix("timezone="))?;
-    (name != "UTC" && SessionZone::find(name).is_ok()).then_some(name)
+    SessionZone::find(name).is_ok().then_some(name)
 }
 
 /// The preferences in all `Prefer` headers.
@@ -318,7 +327,7 @@ impl RequestPreferences {
             resolution: None,
             has_defaults: false,
             affected_max: None,
-            has_time_zone: find_time_zone(headers).is_some(),
+            has_time_zone: find_time_zone(headers).is_some_and(|name| name != "UTC"),
             is_strict: false,
         };
         for (name, value) in list_preferences(headers).filter_map(|one| one.split_once('=')) {

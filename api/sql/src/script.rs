@@ -293,6 +293,12 @@ impl CheckedScript {
         Ok(())
     }
 
+    fn sets_utc_outside_blocks(&self) -> bool {
+        let outside = self.transactions.iter().filter(|transaction| !transaction.is_block());
+        let mut statements = outside.flat_map(|it| &self.statements[it.statements.clone()]);
+        statements.any(|statement| statement.as_borrowed().sets_utc())
+    }
+
     fn merge_transactions(&mut self) {
         self.transactions = vec![ScriptTransaction {
             statements: 0..self.statements.len(),
@@ -317,6 +323,11 @@ impl CheckedScript {
         let can_merge = view.feature_level() >= proto::FEATURE_LEVEL_11
             && self.transactions.len() > 1
             && !self.transactions.iter().any(|it| matches!(it.kind, TransactionKind::Vacuum(_)));
+        // A setting lasts only as long as its transaction.
+        if can_merge && !stored::read_zone(view).is_utc() && self.sets_utc_outside_blocks() {
+            self.merge_transactions();
+            return self.plan_all_definitions(state, caller, view);
+        }
         let has_gaps = self.transactions.iter().filter(|found| found.is_planned()).count() > 1;
         let take_snapshot = |catalog: &StoredCatalog, plan: Option<&DefinitionPlan>| {
             AccessSnapshot::take(catalog, plan)

@@ -54,7 +54,7 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         author: DefinitionAuthor::Script,
         unapplied: UnappliedStatements::Refuse,
         now_micros: view.time_ms().cast_signed() * 1_000,
-        zone: Default::default(),
+        zone: read_zone(view),
         cache: PLANNER_CACHE.clone(),
         user_roles: Default::default(),
     };
@@ -66,6 +66,11 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         });
     }
     catalog
+}
+
+/// The time zone of scripts and migration files, which is the database's.
+pub(super) fn read_zone(view: &StateView) -> aerodb_engine::sql::interpreter::SessionZone {
+    view.sql_schema().catalog().default_zone().clone()
 }
 
 /// The author of the statements that `caller` sends itself, rather than from a file.

@@ -237,7 +237,8 @@ impl PlannedTransaction {
         steps: &[MigrationStep],
     ) -> Result<Self, Problem> {
         let preview = state.handle().preview_catalog(view.clone());
-        Ok(TransactionBuilder::build(state, preview, steps, SessionZone::default(), None)?.planned)
+        Ok(TransactionBuilder::build(state, preview, steps, super::stored::read_zone(view), None)?
+            .planned)
     }
 
     /// Like [`Self::build`], but fails with [`NEEDS_ONLINE`] if the rows need online validation.
@@ -248,7 +249,7 @@ impl PlannedTransaction {
     ) -> Result<Self, Problem> {
         let preview = state.handle().preview_catalog(view.clone());
         let mut builder =
-            TransactionBuilder::build(state, preview, steps, SessionZone::default(), None)?;
+            TransactionBuilder::build(state, preview, steps, super::stored::read_zone(view), None)?;
         // The leader reports an invalid last step, unless an earlier one fails first.
         if builder.preview_latest().is_ok()
             && builder.preview.needs_online_validation().map_err(QueryError::from)?

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aerodb_engine::Catalog;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::sql::interpreter::catalog::names::truncate_identifier;
-use aerodb_engine::sql::interpreter::{DOCUMENT_ID_COLUMN, RowType, SessionZone, SqlType};
+use aerodb_engine::sql::interpreter::{DOCUMENT_ID_COLUMN, RowType, SqlType};
 
 use super::clauses::{EmbeddedSelect, SelectClauses, name_output, render_cast};
 use super::links::{SourceLink, find_link};
@@ -184,7 +184,7 @@ fn add_order(
 
 impl<'a> QueryBuilder<'a> {
     pub(crate) fn new(catalog: &'a Catalog, asked: &'a UrlQuery, caller: &'a Caller) -> Self {
-        let zone = asked.time_zone.as_deref().and_then(|name| SessionZone::find(name).ok());
+        let zone = asked.choose_zone(catalog);
         let now_micros = caller.now_ms().cast_signed().saturating_mul(1_000);
         Self {
             catalog,

@@ -41,7 +41,7 @@ impl WrittenRowsQuery {
         let is_filter =
             |item: &SelectItem| matches!(item, SelectItem::Embedded(it) if it.required.is_some());
         let needs_sql = match choose_route(catalog, caller, collection, asked) {
-            QueryRoute::Either => asked.time_zone.is_some(),
+            QueryRoute::Either => asked.choose_zone(catalog).is_some(),
             route => route != QueryRoute::Documents,
         };
         if !needs_sql || asked.items.iter().any(is_filter) || !asked.rows.on_embedded.is_empty() {

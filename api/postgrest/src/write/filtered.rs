@@ -70,8 +70,9 @@ impl<'a> RowWrite<'a> {
                 .is_some_and(|filter| filter.has_typed_test());
         let has_range = limit.is_some() || offset > 0;
         let is_whole = !has_range && self.assigned_id.is_none() && !is_too_new;
-        let needs_query =
-            has_range || self.query.rows.order.is_some() || self.preferences.has_time_zone;
+        let needs_query = has_range
+            || self.query.rows.order.is_some()
+            || self.query.choose_zone(&self.state.catalog()).is_some();
         let can_list = self.sql_key.is_some() && self.state.feature_level() >= FEATURE_LEVEL_10;
         if can_list && (needs_query || self.has_inexact_filter()) && self.has_sql_form() {
             let query = self.build_row_query().await?;

@@ -7,7 +7,6 @@
 use std::sync::{Arc, Weak};
 
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::SessionZone;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
 use futures::StreamExt;
@@ -148,7 +147,7 @@ fn plan_parts(
         for step in &mut plan.script.steps {
             step.line = step.line.saturating_add_signed(line_offset).max(1);
         }
-        let zone = SessionZone::default();
+        let zone = crate::stored::read_zone(view);
         let (mut part, next) =
             PlannedTransaction::build_after(state, preview, &plan.script.steps, zone, None)?;
         preview = next;

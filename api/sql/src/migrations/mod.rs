@@ -260,7 +260,8 @@ pub(crate) async fn change(
                     .all(|it| it.version != file.version);
             state.create_service_collections().await;
             let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-            let result = runner.start(view, file.clone(), snapshot, "UTC").await;
+            let time_zone = choose_time_zone(&view, &file.sql);
+            let result = runner.start(view, file.clone(), snapshot, &time_zone).await;
             if is_new && !file.version.starts_with(records::PART_PREFIX) {
                 history.record(MigrationEvent::Started(&[file]), result.as_ref().err()).await;
             }
@@ -340,4 +341,13 @@ fn respond(view: &StateView, status: SqlMigrationStatus) -> Result<Response, Pro
     let applied = MigrationLedger::read(view)?.applied;
     let current = records::read_progress(view)?;
     serialized(StatusCode::OK, &SqlMigrationStatus { applied, current, ..status })
+}
+
+/// The time zone of a file that runs in steps. No setting lasts from one step to the next, so a
+/// `SET timezone` applies to the whole file.
+fn choose_time_zone(view: &aerodb_engine::StateView, sql: &str) -> String {
+    let name = view.sql_schema().default_zone_name();
+    let sets_utc =
+        || aerodb_ddl::classify_script(sql).is_ok_and(|all| all.iter().any(|it| it.sets_utc()));
+    if name == "UTC" || sets_utc() { "UTC" } else { name }.to_owned()
 }

@@ -545,7 +545,9 @@ pub(crate) async fn query_string(
 /// The request for `statements` in the time zone of `run`.
 fn build_request(run: &RunState, statements: Vec<String>) -> proto::RunSql {
     let mut sql = proto::RunSql { statements, ..Default::default() };
-    if !SessionZone::of_connection(&run.time_zone).is_default() {
+    if SessionZone::of_connection(&run.time_zone).is_default() {
+        sql.settings.insert("timezone".to_owned(), "UTC".to_owned());
+    } else {
         sql.settings.insert(SessionZone::CONNECTION_SETTING.to_owned(), run.time_zone.clone());
     }
     sql

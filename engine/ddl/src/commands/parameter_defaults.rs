@@ -1,8 +1,9 @@
 //! Stores the defaults of configuration parameters that `ALTER DATABASE` and `ALTER ROLE` set. A
 //! `role` of `None` stands for the database.
 //!
-//! The defaults of the database and of logins apply to new PostgreSQL connections. An API role,
-//! such as `anon`, stores only `statement_timeout`.
+//! The defaults of the database and of logins apply to new PostgreSQL connections, and the
+//! database's time zone also applies to HTTP requests. An API role, such as `anon`, stores only
+//! `statement_timeout`.
 
 use aerodb_proto::SqlParameterDefault;
 use aerodb_sql::{
@@ -90,7 +91,7 @@ impl DefinitionReader {
             return Ok(());
         }
 
-        // Scripts and HTTP requests never use these defaults. This check passes if that makes no
+        // Scripts and HTTP requests ignore most defaults. This check passes if that makes no
         // difference, because the parameter has no effect or the value is its built-in default.
         let no_effect_check = accept_setting(&mut { assignment });
         let applies_to_connections = role.is_none_or(can_be_login);
@@ -113,7 +114,9 @@ impl DefinitionReader {
             return Ok(());
         }
         // Warn if the default seems to cover migrations and HTTP requests, which will ignore it.
+        let is_database_zone = name == "timezone" && role.is_none_or(|it| it == "all");
         if no_effect_check.is_err()
+            && !is_database_zone
             && role.is_none_or(|it| ["all", "postgres", "service_role"].contains(&it))
         {
             if name == "default_transaction_read_only"

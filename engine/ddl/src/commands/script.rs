@@ -72,6 +72,18 @@ impl ScriptStatement<'_> {
                 .any(|pair| pair[1].is("lock") && separators.iter().any(|it| pair[0].is(it)))
     }
 
+    /// Whether it sets the time zone to UTC, the only one that a script can name.
+    pub fn sets_utc(&self) -> bool {
+        if self.command != "SET" {
+            return false;
+        }
+        let tokens = tokenize(self.text);
+        let mut cursor = TokenCursor(&tokens);
+        cursor.eat_any(&["set local", "set session", "set"]);
+        cursor.eat_any(&["timezone", "time zone"])
+            && cursor.0.iter().all(|token| !token.is("default") && !token.is("local"))
+    }
+
     /// Whether it renames the label of an enum, which rewrites the rows that contain it.
     pub fn renames_label(&self) -> bool {
         self.command == "ALTER TYPE" && super::type_changes::LabelRename::read(self.text).is_some()

@@ -55,13 +55,20 @@ pub(super) fn keep_constraint_modes(statements: &mut [ScriptStatement<'_>]) {
 
 impl MigrationPlanner<'_, '_> {
     /// Adds a step for each `RESET` in `definitions`, to undo a `set_config` call that an earlier
-    /// step may have made. A `SET` in `definitions` can only assign the default, so it resets too.
+    /// step may have made. A `SET` in `definitions` can only assign the default or UTC, so it gets
+    /// such a step too.
     pub(super) fn plan_resets(&mut self, definitions: &[ScriptStatement<'_>]) {
         // If only DDL has run so far, no setting has changed.
-        if self.planned.steps.iter().all(|it| matches!(it.action, StepAction::Define { .. })) {
-            return;
-        }
+        let is_unchanged =
+            self.planned.steps.iter().all(|it| matches!(it.action, StepAction::Define { .. }));
+        let mut defaults = self.catalog.definitions.parameter_defaults.iter();
+        let has_default_zone = defaults.any(|default| default.name == "timezone");
+        let zone = self.catalog.zone.clone();
+        let zone_name = zone.name();
         for statement in definitions {
+            if is_unchanged && !(has_default_zone && statement.sets_utc()) {
+                continue;
+            }
             let Some(name) = read_setting_name(statement) else { continue };
             // The default value of each setting that a data statement can change.
             let value = match name.as_str() {
@@ -69,7 +76,8 @@ impl MigrationPlanner<'_, '_> {
                 // any data statement that follows a definition is refused.
                 name if is_identity_setting(name) && !self.inputs.is_transaction => continue,
                 "role" => "none",
-                "timezone" => "UTC",
+                "timezone" if statement.sets_utc() => "UTC",
+                "timezone" => zone_name,
                 name if is_identity_setting(name) || is_custom_setting(name) => "",
                 _ => continue,
             };

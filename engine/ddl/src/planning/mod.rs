@@ -321,7 +321,15 @@ fn apply_statements<'s>(
     for (index, statement) in statements.enumerate() {
         reader.origin = Some(index);
         let locate = |error| DefinitionError { error, statement: Some(index), file: None };
-        reader.apply(statement.text).map_err(locate)?;
+        if reader.zone.is_utc() {
+            reader.apply(statement.text).map_err(locate)?;
+            continue;
+        }
+        if statement.sets_utc() {
+            reader.zone = SessionZone::default();
+        }
+        let text = reader.resolve_local_times(statement.text).map_err(locate)?;
+        reader.apply(&text).map_err(locate)?;
     }
     Ok(())
 }

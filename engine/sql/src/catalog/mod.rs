@@ -103,6 +103,8 @@ pub struct SqlCatalog {
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The lowercase names of the settings whose database-wide values are unknown.
     pub(crate) database_settings: BTreeSet<String>,
+    /// The database's default for `TimeZone`.
+    pub(crate) default_zone: crate::value::SessionZone,
     /// Whether a connection has ever run `LISTEN`. Until then, notifications are discarded.
     pub has_listeners: bool,
     /// The extensions that the app has created.
@@ -271,6 +273,16 @@ impl SqlCatalog {
     /// Sets the extensions that the app has created.
     pub fn set_extensions(&mut self, names: &[String]) {
         self.extensions = names.to_vec();
+    }
+
+    /// Sets the time zone of the requests that name none.
+    pub fn set_default_zone(&mut self, zone: crate::value::SessionZone) {
+        self.default_zone = zone;
+    }
+
+    /// The time zone of the requests that name none. A connection has its own setting.
+    pub fn default_zone(&self) -> &crate::value::SessionZone {
+        &self.default_zone
     }
 
     /// Makes `current_setting` fail for a setting whose database-wide value is not stored.

@@ -18,7 +18,8 @@ const PENDING_TRIGGERS_HINT: &str = "Run SET CONSTRAINTS ALL IMMEDIATE first.";
 #[derive(Clone, Default)]
 pub struct SessionState {
     settings: SessionSettings,
-    zone: SessionZone,
+    /// `None` until a statement has run, which then keeps the zone of its request.
+    zone: Option<SessionZone>,
     seeded_generator: Option<SeededGenerator>,
     sequence_values: SequenceValues,
     request_locks: crate::run::session_functions::locks::RequestLocks,
@@ -39,7 +40,7 @@ pub struct SessionState {
 impl SessionState {
     /// Sets the time zone to a connection's value of `TimeZone`.
     pub fn set_zone(&mut self, name: &str) {
-        self.zone = SessionZone::of_connection(name);
+        self.zone = Some(SessionZone::of_connection(name));
     }
 
     /// Whether [`SqlSession::fire_postponed_triggers`] has anything to do.
@@ -150,7 +151,7 @@ impl SqlSession<'_> {
     pub fn save_state(&self) -> SessionState {
         SessionState {
             settings: self.settings.clone(),
-            zone: self.meter.zone.clone(),
+            zone: Some(self.meter.zone.clone()),
             seeded_generator: self.seeded_generator,
             sequence_values: self.sequence_values.clone(),
             request_locks: self.request_locks.clone(),
@@ -220,7 +221,9 @@ impl SqlSession<'_> {
 
     /// Continues an earlier session, with the role that it has set.
     pub fn restore_state(&mut self, state: &SessionState) -> SqlResult<()> {
-        self.set_zone(state.zone.clone());
+        if let Some(zone) = &state.zone {
+            self.set_zone(zone.clone());
+        }
         self.seeded_generator = state.seeded_generator;
         self.request_locks.clone_from(&state.request_locks);
         self.sequence_values.clone_from(&state.sequence_values);

@@ -62,6 +62,16 @@ struct BrokenStatement {
     problem: DefinitionProblem,
 }
 
+/// The default of `TimeZone` for all roles. As on a connection, that of the database takes
+/// precedence over that of `ALTER ROLE ALL`.
+fn find_default_zone(definitions: &SqlDefinitions) -> Option<&str> {
+    [None, Some("all")].into_iter().find_map(|role| {
+        let mut defaults = definitions.parameter_defaults.iter();
+        let found = defaults.find(|it| it.name == "timezone" && it.role.as_deref() == role)?;
+        Some(found.value.as_str())
+    })
+}
+
 type ParsedStatements = BTreeMap<Arc<str>, SqlResult<Arc<SqlStatement>>>;
 
 /// Tables, types, sequences, functions and triggers, ready to run.
@@ -184,6 +194,11 @@ impl SqlSchema {
         notifying.contains(&collection)
     }
 
+    /// The database's time zone as `ALTER DATABASE` has stored it, or else `UTC`.
+    pub fn default_zone_name(&self) -> &str {
+        find_default_zone(&self.stored).unwrap_or("UTC")
+    }
+
     /// The settings that limit what the API serves.
     pub fn api_settings(&self) -> &aerodb_proto::SqlApiSettings {
         &self.api_settings
@@ -211,6 +226,9 @@ impl SqlSchema {
             views: definitions.views.clone(),
             ..SqlDefinitions::default()
         };
+        if let Some(name) = find_default_zone(definitions) {
+            self.catalog.set_default_zone(aerodb_sql::SessionZone::of_connection(name));
+        }
         for name in &definitions.database_settings {
             self.catalog.add_database_setting(name);
         }

@@ -187,7 +187,7 @@ impl<'w> PolicyGuard<'w> {
             path,
             operation,
             is_check: side == PolicySide::After,
-            zone: overlay.sql.policy_session.zone.to_key(),
+            zone: overlay.sql.policy_session.to_zone_key(),
         };
         if let Some(resolved) = self.resolved.borrow().get(&key) {
             return Ok(resolved.clone());

@@ -94,7 +94,9 @@ impl OpenRun {
             }
             Some(Action::Define(definitions)) => {
                 self.statements.session.take_triggers_from(&mut self.connection);
-                self.statements.session.set_zone(&definitions.time_zone);
+                if !definitions.time_zone.is_empty() {
+                    self.statements.session.set_zone(&definitions.time_zone);
+                }
                 let defined = self.run_definitions(definitions);
                 self.connection.take_triggers_from(&mut self.statements.session);
                 let mut results = std::mem::take(&mut self.statements).into_results();

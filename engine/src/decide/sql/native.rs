@@ -171,10 +171,15 @@ impl OverlayWriter<'_> {
         Ok(is_visible_user(&parse_stored(&user)?))
     }
 
-    /// The time zone that the request asks for.
+    /// The time zone that the request asks for, or else the database's. `None` is UTC.
     fn find_request_zone(&self) -> Result<Option<SessionZone>, DecideError> {
         let name = self.overlay.sql.request_settings.as_ref().and_then(|all| all.get("timezone"));
-        name.map(|name| SessionZone::find(name)).transpose().map_err(refuse_sql)
+        if let Some(name) = name {
+            let zone = SessionZone::find(name).map_err(refuse_sql)?;
+            return Ok((!zone.is_utc()).then_some(zone));
+        }
+        let zone = self.overlay.catalog().sql().catalog().default_zone();
+        Ok((!zone.is_utc()).then(|| zone.clone()))
     }
 
     /// Whether the collection stores a SQL table.

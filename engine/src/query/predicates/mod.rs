@@ -247,7 +247,7 @@ impl<'a> PredicateRun<'a> {
             ))));
         }
         let limits = SqlLimits { steps_max, ..self.limits };
-        let session = PolicySession { zone, ..self.session };
+        let session = PolicySession { zone: Some(zone), ..self.session };
         Ok(Self { depth: self.depth + 1, ..Self::new(self.scans, self.members, limits, session) })
     }
 
@@ -468,7 +468,7 @@ impl MembershipLookup for PredicateRun<'_> {
         source: Arc<str>,
     ) -> Result<PredicateOutcome, QueryError> {
         let described = sql::describe_caller(who);
-        let zone = self.session.zone.clone();
+        let zone = self.session.choose_zone(self.scans.catalog().sql().catalog()).clone();
         let caller = Arc::new(PredicateCaller { who: who.clone(), now_ms, described, zone });
         let for_each_row = |prepared: Arc<dyn RowTest>| {
             let caller: Arc<dyn CallerIdentity> = caller.clone();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use aerodb_proto::RunSql;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{ErrorKind, SessionZone, SqlError};
+use aerodb_sql::{ErrorKind, SessionZone, SqlCatalog, SqlError};
 
 use super::fail_policy;
 use crate::document::query_error::QueryError;
@@ -19,8 +19,8 @@ const NOTIFICATION_OVERHEAD_BYTES: usize = 64;
 /// The state of the request's session.
 #[derive(Clone, Default)]
 pub(crate) struct PolicySession {
-    /// The time zone in which policies run.
-    pub(crate) zone: SessionZone,
+    /// The time zone in which policies run. `None` stands for the database's.
+    pub(crate) zone: Option<SessionZone>,
     /// Whether the response has notices.
     pub(crate) returns_notices: bool,
     /// False outside a transaction, as for the change feed.
@@ -31,16 +31,26 @@ impl PolicySession {
     /// The session at the start of a transaction. `request` is `None` for a document write.
     pub(crate) fn begin(request: Option<&RunSql>) -> Self {
         Self {
-            zone: SessionZone::default(),
+            zone: None,
             returns_notices: request.is_some_and(|run| run.call.is_none() && !run.is_generated),
             sends_notifications: true,
         }
     }
+
+    /// A cache key for the time zone.
+    pub(crate) fn to_zone_key(&self) -> Option<String> {
+        self.zone.as_ref().map(|zone| zone.to_key().unwrap_or_default())
+    }
+
+    /// The time zone in which the policies of `catalog` are evaluated.
+    pub(crate) fn choose_zone<'a>(&'a self, catalog: &'a SqlCatalog) -> &'a SessionZone {
+        self.zone.as_ref().unwrap_or(catalog.default_zone())
+    }
 }
 
 /// The time zone that the `settings` of an HTTP request name.
-pub(crate) fn read_zone(settings: &BTreeMap<String, String>) -> SessionZone {
-    settings.get("timezone").and_then(|name| SessionZone::find(name).ok()).unwrap_or_default()
+pub(crate) fn read_zone(settings: &BTreeMap<String, String>) -> Option<SessionZone> {
+    settings.get("timezone").and_then(|name| SessionZone::find(name).ok())
 }
 
 /// A call of `pg_notify`.

@@ -174,7 +174,10 @@ pub(crate) fn execute_with_state(
     };
     let zone = match run.settings.get(SessionZone::CONNECTION_SETTING) {
         Some(name) => Ok(SessionZone::of_connection(name)),
-        None => SessionZone::find(run.settings.get("timezone").map_or("UTC", String::as_str)),
+        None => match run.settings.get("timezone") {
+            Some(name) => SessionZone::find(name),
+            None => Ok(schema.catalog().default_zone().clone()),
+        },
     };
     let result = zone.map(|zone| execution.session.set_zone(zone));
     let result = result.and_then(|()| match &run.call {

@@ -119,7 +119,7 @@ impl StateView {
         };
         let (select, now_ms) = (AccessOperation::Select, caller.now_ms.max(self.time_ms()));
         let mut view = self.with_snapshot(self.snapshot.clone());
-        view.policy_session.zone = caller.zone.clone();
+        view.policy_session.zone = Some(caller.zone.clone());
         view.access(collection, &caller.who, select, PolicySide::Before, now_ms)
     }
 

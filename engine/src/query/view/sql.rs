@@ -156,7 +156,7 @@ impl StateView {
     pub fn with_request_settings(&self, settings: &BTreeMap<String, String>) -> Option<Self> {
         let reads_request = self.sql_schema().reads_request();
         let zone = read_zone(settings);
-        (reads_request || !zone.is_utc()).then(|| Self {
+        (reads_request || zone.is_some()).then(|| Self {
             request_settings: reads_request.then(|| Arc::new(settings.clone())),
             policy_session: PolicySession { zone, ..PolicySession::default() },
             ..self.with_snapshot(self.snapshot.clone())
@@ -470,7 +470,7 @@ impl ReadingHost<'_> {
             collection: collection.id,
             operation: operation.name(),
             function_owner: who.function_owner_name().map(str::to_owned),
-            zone: self.policy_session.zone.to_key(),
+            zone: self.policy_session.to_zone_key(),
         };
         if let Some(access) = self.policies.get(&key) {
             return Ok(access.clone());
@@ -752,7 +752,7 @@ impl SessionHost for ReadingHost<'_> {
     }
 
     fn set_zone(&mut self, zone: &SessionZone) {
-        self.policy_session.zone = zone.clone();
+        self.policy_session.zone = Some(zone.clone());
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {

@@ -274,7 +274,7 @@ impl SessionHost for OverlayHost<'_, '_> {
     }
 
     fn set_zone(&mut self, zone: &aerodb_sql::SessionZone) {
-        self.writer.overlay.sql.policy_session.zone = zone.clone();
+        self.writer.overlay.sql.policy_session.zone = Some(zone.clone());
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {

@@ -298,9 +298,10 @@ async fn run_script(
         if let (Some(_), [statement]) = (inspection.explain, &mut script.statements[..]) {
             statement.command = inspection::EXPLAIN.to_owned();
         }
-        Ok((script, notices, inspection))
+        let parameters = parameters::convert_parameters(&params, &script, &view)?;
+        Ok((script, parameters, notices, inspection))
     };
-    let (script, notices, inspection) = run_planner(&state, &caller, check).await?;
+    let (script, parameters, notices, inspection) = run_planner(&state, &caller, check).await?;
     if key.is_some() && !script.accepts_key(feature_level) {
         return Err(Problem::header(
             "Idempotency-Key",
@@ -308,7 +309,6 @@ async fn run_script(
              feature level 11, one BEGIN block; omit it, or enclose the script in BEGIN and COMMIT",
         ));
     }
-    let parameters = parameters::convert_parameters(&params, &script)?;
     let script = Arc::new(script);
     let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];
     response.add_notices(script.list_lock_warnings());

@@ -146,6 +146,9 @@ impl QueryBinder<'_> {
     /// Binds the parameter that is the variable at `index`.
     pub(super) fn bind_parameter(&mut self, index: usize) -> BoundExpr {
         let mut parameter = self.bind_variable(index);
+        if self.program.is_prepared && parameter.result.is_dynamic() {
+            return super::expr::untyped_parameters::add_check(parameter, index + 1);
+        }
         if parameter.result == SqlType::Unknown
             && let Some(inferred) = self.inferred_parameters.get_mut(index)
         {

@@ -38,6 +38,7 @@ mod templates;
 mod text;
 pub(crate) mod text_search;
 mod time;
+pub(crate) mod untyped_parameters;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -460,6 +461,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         time::time_fields::register,
         numbers::transcendental::register,
         text::unicode::register,
+        untyped_parameters::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));
     registry.add_ascii_forms();

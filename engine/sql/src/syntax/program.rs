@@ -69,6 +69,9 @@ pub(crate) struct ProgramSyntax {
     pub(crate) is_resolved_early: bool,
     /// Whether it belongs to a temporary table. The catalog must not cache its plans.
     pub(crate) is_transient: bool,
+    /// Whether it is a prepared statement. A client cannot declare the type of a schemaless field,
+    /// so a parameter of that type is untyped.
+    pub(crate) is_prepared: bool,
     /// The lines of the source that precede the body.
     pub(crate) lines_before: u64,
     /// Whether it reads `PG_EXCEPTION_CONTEXT`.

@@ -6,7 +6,6 @@ pub(crate) mod collation;
 pub(crate) mod datetime;
 pub(crate) mod declared;
 pub(crate) mod dimensions;
-mod dynamic_parameters;
 mod hashing;
 pub(crate) mod hstore;
 pub(crate) mod json;

@@ -257,6 +257,11 @@ impl SqlType {
         matches!(self, Self::Unknown | Self::Dynamic)
     }
 
+    /// Whether this is the type of a schemaless field, or an array of it.
+    pub fn is_dynamic(&self) -> bool {
+        *self.element().unwrap_or(self) == Self::Dynamic
+    }
+
     /// Whether overload resolution prefers this type within its category, as in PostgreSQL.
     pub(crate) fn is_preferred(&self) -> bool {
         matches!(

@@ -264,6 +264,26 @@ pub(crate) fn check_row_counts(
     Err(error)
 }
 
+/// Prepares a generated query. Its untyped parameters stand for string literals, so they stay
+/// strings beside a schemaless field.
+fn prepare_with_literals(
+    catalog: &aerodb_sql::SqlCatalog,
+    source: &str,
+    mut types: Vec<SqlType>,
+) -> SqlResult<std::sync::Arc<aerodb_sql::PreparedStatement>> {
+    let prepared = catalog.prepare_generated(source, &types, None)?;
+    if !prepared.parameter_types().iter().any(SqlType::is_dynamic) {
+        return Ok(prepared);
+    }
+    for (declared, inferred) in types.iter_mut().zip(prepared.parameter_types()) {
+        if *declared == SqlType::Unknown && inferred.is_dynamic() {
+            let is_array = inferred.element().is_some();
+            *declared = if is_array { SqlType::Text.to_array() } else { SqlType::Text };
+        }
+    }
+    catalog.prepare_generated(source, &types, None)
+}
+
 struct RequestExecution<'a> {
     schema: &'a SqlSchema,
     parameters: &'a [SqlParameter],
@@ -364,19 +384,14 @@ impl RequestExecution<'_> {
             });
         }
         let prepared = if self.is_generated {
-            catalog.prepare_generated(source, &types, None)?
+            prepare_with_literals(catalog, source, types)?
         } else {
             catalog.prepare_as_written(source, &types, &details, None, &Default::default())?
         };
         for parameter in self.parameters {
-            let mut value = match (&parameter.text, prepared.parameter_types().get(values.len())) {
-                // The parameters of generated queries stand for string literals.
-                (Some(text), Some(target)) if target.is_dynamic() && !self.is_generated => self
-                    .session
-                    .meter()
-                    .convert(0, |charge| SqlValue::parse_dynamic_parameter(text, target, charge))?,
-                (Some(text), _) => self.session.parse_parameter(&prepared, values.len(), text)?,
-                (None, _) => SqlValue::Null,
+            let mut value = match &parameter.text {
+                Some(text) => self.session.parse_parameter(&prepared, values.len(), text)?,
+                None => SqlValue::Null,
             };
             if let Some(declared) = details.get(values.len()) {
                 declared.truncate(&mut value);

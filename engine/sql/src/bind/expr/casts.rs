@@ -133,7 +133,10 @@ impl QueryBinder<'_> {
         }
         // `pg_typeof` returns `text` instead of `regtype`, so its OID must be looked up.
         let is_type_name = is_type_of(operand);
-        let operand = self.bind_expr(operand)?;
+        let mut operand = self.bind_expr(operand)?;
+        if !target.is_json() {
+            operand = super::untyped_parameters::remove_check(operand);
+        }
         let operand = if is_type_name && (*target == SqlType::OID || target.is_integer()) {
             convert(operand, &SqlType::Structured(StructuredType::ObjectName(ObjectClass::Type)))?
         } else {

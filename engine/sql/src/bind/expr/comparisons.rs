@@ -3,6 +3,9 @@
 
 use super::casts::{convert, unify_types};
 use super::name_order::{convert_key, describe_element, find_key_type, truncate_literal};
+use super::untyped_parameters::{
+    compare_in_type_of, expand_item, is_untyped_parameter, list_readings, tests_membership,
+};
 use super::{combine, evaluate_once};
 use crate::base::limits::RETAINED_NODES_MAX;
 use crate::base::{SqlResult, sqlstate};
@@ -89,6 +92,14 @@ pub(in crate::bind) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlR
     if common == SqlType::Text && ignores_padding(&a, &b) {
         common = SqlType::PADDED;
     }
+    if common == SqlType::Dynamic && is_untyped_parameter(&b) {
+        return compare_in_type_of(a, comparison, b);
+    }
+    if common == SqlType::Dynamic && is_untyped_parameter(&a) {
+        let [less, equal, greater] = comparison.accepts;
+        let mirrored = ValueComparison { accepts: [greater, equal, less], ..comparison };
+        return compare_in_type_of(b, mirrored, a);
+    }
     note_document_id(&a, &b.declared, SqlType::Text);
     note_document_id(&b, &a.declared, SqlType::Text);
     let a = convert(a, &common)?;
@@ -154,6 +165,11 @@ fn compare_with_array(
     for item in &items {
         note_document_id(item, &subject.declared, SqlType::Text);
     }
+    let items = if *common == SqlType::Dynamic {
+        items.into_iter().flat_map(expand_item).collect()
+    } else {
+        items
+    };
     let items = items.into_iter().map(|item| convert(item, common)).collect::<SqlResult<_>>()?;
     let array = BoundExpr::new(ExprKind::Array, items, common.to_array());
     Ok(combine(
@@ -292,6 +308,13 @@ impl QueryBinder<'_> {
                 })?,
             )?;
             note_document_id(&array, &left.declared, SqlType::Text.to_array());
+            if let ElementTest::Compare(comparison) = test
+                && common == SqlType::Dynamic
+                && tests_membership(comparison, is_all)
+                && is_untyped_parameter(&array)
+            {
+                array = list_readings(array);
+            }
             let mut array = convert(array, &common.to_array())?;
             if is_comparison && !is_inequality {
                 self.resolve_compared_ctids(&mut left, std::slice::from_mut(&mut array))?;

@@ -15,6 +15,7 @@ pub(super) mod pending_calls;
 pub(crate) mod polymorphic;
 pub(super) mod sql_json;
 pub(super) mod type_names;
+pub(super) mod untyped_parameters;
 
 use super::{QueryBinder, describe_columns, read_member};
 use crate::base::limits::with_stack;
@@ -255,6 +256,9 @@ impl QueryBinder<'_> {
                 let mut operands = self.bind_all(operands)?;
                 if lists_types {
                     self.normalize_type_literals(&mut operands);
+                }
+                if matches!(symbol.as_str(), "is null" | "is not null") {
+                    operands = operands.into_iter().map(untyped_parameters::remove_check).collect();
                 }
                 self.bind_written_operator(symbol, operands)
                     .or_else(|error| self.skip_unresolved(symbol, error.at(*position)))

@@ -358,6 +358,7 @@ impl SqlCatalog {
         let mut statement = SqlStatement::parse(source)?;
         if let TopLevelSyntax::Query(program) = &mut statement.0 {
             program.column_types = details.to_vec();
+            program.is_prepared = true;
         }
         contain_panics(|| {
             let mut plan = StatementPlan::new(self, source, statement, search_path);

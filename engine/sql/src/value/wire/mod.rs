@@ -196,9 +196,9 @@ impl ValueDecoder {
     ) -> SqlResult<SqlValue> {
         let is_text = format != WireFormat::Binary || *value_type == SqlType::Dynamic;
         match bytes {
-            Some(bytes) if is_text && value_type.is_dynamic() => contain_panics(|| {
-                SqlValue::parse_dynamic_parameter(decode_utf8(bytes)?, value_type, charge)
-            }),
+            Some(bytes) if is_text && value_type.is_dynamic() => {
+                contain_panics(|| SqlValue::parse_within(decode_utf8(bytes)?, value_type, charge))
+            }
             _ => self.decode(bytes, value_type, format, charge),
         }
     }

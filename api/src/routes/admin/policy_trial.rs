@@ -414,8 +414,10 @@ fn documents(
         (None, None, Some(filter)) => {
             let filter = Filter::parse(&parsed("/filter", filter)?)
                 .map_err(|error| Problem::parameter("/filter", error.to_string()))?;
-            let query = ListQuery { filter: Some(filter), ..ListQuery::of(DOCUMENTS_MAX) };
-            let page = view.list(&*collection()?, &query, &|| false)?;
+            let collection = collection()?;
+            let filter = view.convert_operands(&collection, Some(&filter)).or(Some(filter));
+            let query = ListQuery { filter, ..ListQuery::of(DOCUMENTS_MAX) };
+            let page = view.list(&collection, &query, &|| false)?;
             let with_id = |body: &bytes::Bytes| {
                 let document = stored(body)?;
                 let id = document.get("id").and_then(Value::as_str).map(str::to_owned);

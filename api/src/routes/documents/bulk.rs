@@ -79,7 +79,7 @@ pub(super) async fn patch(
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
     let patch = prepare::patch_many(&body.bytes, &state.write_limits(&name))?;
-    write(&state, &caller, &name, &parts, &body, &which, Action::Patch(patch)).await
+    write(&state, &caller, &name, &parts, &body, which, Action::Patch(patch)).await
 }
 
 /// Deletes all documents that match a filter.
@@ -109,7 +109,7 @@ pub(super) async fn delete(
     let which = selection(&state, &parts)?;
     state.acquire_write()?;
     let body = body::read_default_body(&state, &parts, body).await?;
-    write(&state, &caller, &name, &parts, &body, &which, Action::Delete(true)).await
+    write(&state, &caller, &name, &parts, &body, which, Action::Delete(true)).await
 }
 
 /// Which documents.
@@ -165,7 +165,7 @@ async fn write(
     name: &str,
     parts: &Parts,
     body: &BufferedBody,
-    which: &BulkSelection,
+    mut which: BulkSelection,
     action: Action,
 ) -> Result<Response, Problem> {
     let writer = writer(state, caller, parts, body)?;
@@ -174,10 +174,11 @@ async fn write(
         Action::Delete(_) => AccessOperation::Delete,
     };
     let target = access::WriteTarget::open(state, caller, name, operation, None).await?;
-    let done = writer.bulk(target, which, action).await;
+    which.convert_operands(&target);
+    let done = writer.bulk(target, &which, action).await;
     let access::BulkOutcome { matched, modified, revision, next_cursor, .. } =
         done.map_err(|problem| match problem.code() {
-            Code::TooLarge => problem.advising(in_parts(which)),
+            Code::TooLarge => problem.advising(in_parts(&which)),
             _ => problem,
         })?;
     let answer = BulkResponse { matched, modified, revision, next_cursor };

@@ -157,9 +157,10 @@ pub(super) async fn explain(
         ));
     }
     as_of::resolve_in_body(&state, &mut params, &bytes).await?;
-    let (list, analyze) =
+    let (mut list, analyze) =
         query::list_to_explain(&bytes, params, &parts.headers, &state.query_limits(), caller.id())?;
     let documents = DocumentReader::open(&state, &caller, list.freshness, &name).await?;
+    documents.convert_operands(&mut list.query.filter);
     let access = match assumed {
         Some(AssumedCaller { caller, policies }) => {
             Some(documents.readable_by(caller, policies, state.now_ms()).await?)

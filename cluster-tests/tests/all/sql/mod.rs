@@ -16,6 +16,7 @@ mod final_moves;
 mod indexes;
 mod large_transactions;
 mod migration_files;
+mod native_filters;
 mod oracle;
 mod outbound;
 mod persistence;

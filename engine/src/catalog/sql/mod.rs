@@ -5,6 +5,7 @@ pub(crate) mod cache;
 pub(crate) mod column_differences;
 mod cron_jobs;
 pub(crate) mod errors;
+mod filter_operands;
 mod index_entries;
 pub(crate) mod input;
 mod logins;

@@ -16,10 +16,10 @@ use crate::document::sql_values::{StoredForm, write_value};
 /// A column of a SQL table.
 #[derive(Clone, Copy, Debug)]
 pub struct TypedColumn<'t> {
-    field: &'t str,
+    pub(super) field: &'t str,
     /// The declared type.
     pub column_type: &'t SqlType,
-    form: StoredForm,
+    pub(super) form: StoredForm,
     is_not_null: bool,
     is_exact: bool,
     collection: &'t Collection,
@@ -32,16 +32,25 @@ impl MappedTable {
         collection: &'t Collection,
         name: &str,
     ) -> Option<TypedColumn<'t>> {
-        let mut columns = self.table.definition.columns.iter().zip(&self.columns);
-        let (column, storage) = columns.find(|(column, _)| column.name == name)?;
-        Some(TypedColumn {
+        let at = self.table.definition.columns.iter().position(|column| column.name == name)?;
+        Some(self.describe_column(collection, at))
+    }
+
+    pub(super) fn describe_column<'t>(
+        &'t self,
+        collection: &'t Collection,
+        at: usize,
+    ) -> TypedColumn<'t> {
+        let column = &self.table.definition.columns[at];
+        let storage = &self.columns[at];
+        TypedColumn {
             field: &storage.field,
             column_type: &column.column_type,
             form: storage.form,
             is_not_null: column.is_not_null,
             is_exact: storage.is_exact,
             collection,
-        })
+        }
     }
 }
 
@@ -166,7 +175,7 @@ impl<'t> TypedColumn<'t> {
     }
 
     /// Whether filters order the stored values as SQL orders the column.
-    fn is_ordered(&self) -> bool {
+    pub(super) fn is_ordered(&self) -> bool {
         use SqlType::*;
         let is_date_time = || self.collection.date_time_fields().iter().any(|it| it == self.field);
         match self.column_type.base() {
@@ -182,7 +191,7 @@ impl<'t> TypedColumn<'t> {
     }
 
     /// Encodes `value` as it would be stored. Returns `None` unless it has exactly one stored form.
-    fn encode(&self, value: &SqlValue) -> Option<Value> {
+    pub(super) fn encode(&self, value: &SqlValue) -> Option<Value> {
         let stored = match value {
             // Filters do not order its string relative to numbers.
             _ if value.is_nan() => return None,

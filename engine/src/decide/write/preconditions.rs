@@ -47,7 +47,7 @@ impl OverlayWriter<'_> {
                 Some(Condition::IfAbsent(expected)) => !expected || existing.is_none(),
                 Some(Condition::IfMatches(filter)) => match existing {
                     Some(document) => {
-                        FilterMatcher::new(&self.parse_filter(target, filter)?)
+                        FilterMatcher::new(&self.parse_condition(target, filter)?)
                             .matches_view::<DecideError>(document.body.view(), self.meter)?
                     }
                     None => false,
@@ -68,15 +68,40 @@ impl OverlayWriter<'_> {
         target: &TargetCollection,
         bytes: &[u8],
     ) -> Result<Filter, DecideError> {
+        let filter = self.parse_permitted(target, bytes)?;
+        Ok(match self.overlay.catalog().by_id(target.id) {
+            Some(collection) => filter.in_collection(collection),
+            None => filter,
+        })
+    }
+
+    /// Like [`Self::parse_filter`], for a condition. It arrives as the client wrote it, because it
+    /// is prepared without reading the collection.
+    fn parse_condition(
+        &self,
+        target: &TargetCollection,
+        bytes: &[u8],
+    ) -> Result<Filter, DecideError> {
+        let filter = self.parse_permitted(target, bytes)?;
+        let catalog = self.overlay.catalog();
+        let Some(collection) = catalog.by_id(target.id) else { return Ok(filter) };
+        Ok(catalog
+            .convert_operands(collection, &filter)
+            .unwrap_or(filter)
+            .in_collection(collection))
+    }
+
+    fn parse_permitted(
+        &self,
+        target: &TargetCollection,
+        bytes: &[u8],
+    ) -> Result<Filter, DecideError> {
         let value = json::parse(bytes, &prepare::command_limits(self.limits));
         let value = value.map_err(|error| refusal(error.code(), error.to_string()))?;
         let filter = Filter::parse_metered(&value, self.meter)?;
         let filter = filter.map_err(|error| refusal(error.code(), error.to_string()))?;
         self.check_filtered_fields(target, &filter)?;
-        Ok(match self.overlay.catalog().by_id(target.id) {
-            Some(collection) => filter.in_collection(collection),
-            None => filter,
-        })
+        Ok(filter)
     }
 }
 

@@ -1,5 +1,5 @@
-//! The order of the strings in a SQL table's columns: enums sort in declaration order, and text
-//! sorts linguistically.
+//! The order of the strings in a SQL table's columns: enums sort in declaration order, text
+//! sorts linguistically, and intervals and IP addresses by their values.
 //!
 //! Indexes sort by code point unless a field has `$collate1`. A path with a [`StringOrder`] is not
 //! equal to the same path without one, so the planner never mistakes one order for the other.
@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use aerodb_proto::{Collection, SqlCollation, SqlColumn};
-use aerodb_sql::collate_text;
+use aerodb_sql::{SqlType, SqlValue, StructuredType, collate_text};
 
 use crate::document::json::FieldPath;
 
@@ -18,6 +18,11 @@ pub(crate) enum StringOrder {
     Linguistic,
     /// The position of each label. Other strings come first.
     Labels(BTreeMap<String, usize>),
+    Interval,
+    /// `inet` and `cidr`.
+    Network,
+    /// Integers that are stored as IDs. They sort by code point, so only sums need this mark.
+    IntegerId,
 }
 
 /// The columns of a collection that SQL created. Other collections have none.
@@ -42,6 +47,11 @@ impl StringOrder {
             return Some(Self::Labels(column.enum_labels.iter().cloned().zip(0..).collect()));
         }
         let name = column.sql_type.split('(').next().unwrap_or_default();
+        match name {
+            "interval" => return Some(Self::Interval),
+            "inet" | "cidr" => return Some(Self::Network),
+            _ => {}
+        }
         let is_linguistic = match column.collation() {
             SqlCollation::OfType => {
                 matches!(name, "text" | "character varying" | "varchar" | "citext")
@@ -56,6 +66,14 @@ impl StringOrder {
         match self {
             Self::Linguistic => collate_text(a, b),
             Self::Labels(positions) => (positions.get(a), a).cmp(&(positions.get(b), b)),
+            Self::IntegerId => a.cmp(b),
+            Self::Interval => compare_as(&SqlType::Interval, a, b),
+            Self::Network => compare_as(&SqlType::Structured(StructuredType::Inet), a, b),
         }
     }
+}
+
+fn compare_as(sql_type: &SqlType, a: &str, b: &str) -> Ordering {
+    let parse = |text: &str| SqlValue::parse(text, sql_type).ok();
+    parse(a).cmp(&parse(b)).then_with(|| a.cmp(b))
 }

@@ -20,10 +20,12 @@ use super::scan::run::QueryRun;
 use super::{QueryError, StateView};
 use crate::base::exact_sum::{EXACT_SUM_BYTES, ExactSum};
 use crate::base::hash_maps::IndexMap;
+use crate::catalog::field_access::name_field;
 use crate::document::date_time::{comparable, is_among};
+use crate::document::ids::parse_integer_id;
 use crate::document::index::encode;
 use crate::document::json::{FieldPath, PathMatch, Value};
-use crate::document::order::{SortKey, SortOrder};
+use crate::document::order::{SortKey, SortOrder, StringOrder};
 
 /// The maximum number of paths in a grouping.
 pub const GROUP_PATHS_MAX: usize = 8;
@@ -108,6 +110,10 @@ impl Aggregate {
         }
     }
 
+    fn reads_integer_ids(&self) -> bool {
+        matches!(self.path().and_then(FieldPath::string_order), Some(StringOrder::IntegerId))
+    }
+
     /// Adds a document; returns by how many bytes the state has grown.
     fn add(&self, state: &mut AggregateState, document: &Value) -> Result<isize, QueryError> {
         let value = match self.path() {
@@ -127,6 +133,10 @@ impl Aggregate {
                     Value::Float(number) => float.get_or_insert_with(ExactSum::new).add(*number),
                     Value::Decimal(number) => {
                         float.get_or_insert_with(ExactSum::new).add(number.to_float());
+                    }
+                    Value::String(id) if self.reads_integer_ids() => {
+                        let Some(number) = parse_integer_id(id) else { return Ok(0) };
+                        *integer_sum += i128::from(number);
                     }
                     _ => return Ok(0),
                 }
@@ -266,9 +276,10 @@ impl Grouping {
         order.mark_date_times(|path| date_time_names.contains(&path.to_string()));
     }
 
-    /// Makes `min`, `max` and `order` compare strings as the types of these columns require.
+    /// Makes `min`, `max` and `order` compare strings as the types of these columns require, and
+    /// sums read integer keys as numbers.
     pub(super) fn apply_column_types(&mut self, columns: &[SqlColumn], order: &mut SortOrder) {
-        let find = |path: &FieldPath| crate::document::order::StringOrder::find(columns, path);
+        let find = |path: &FieldPath| StringOrder::find(columns, path);
         let groups = self.group_by.iter().filter_map(|path| Some((path.to_string(), find(path)?)));
         let mut typed: Vec<_> = groups.collect();
         for (name, aggregate) in &mut self.aggregates {
@@ -277,6 +288,13 @@ impl Grouping {
             {
                 path.set_string_order(string_order.clone());
                 typed.push((name.clone(), string_order));
+            }
+            if let Aggregate::Numbers(path) | Aggregate::Sum(path) | Aggregate::Avg(path) =
+                aggregate
+                && let [field] = path.segments()
+                && columns.iter().any(|it| it.stores_integer_id && name_field(it) == field.name())
+            {
+                path.set_string_order(StringOrder::IntegerId);
             }
         }
         order.mark_string_orders(|path| {

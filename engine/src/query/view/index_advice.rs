@@ -189,12 +189,12 @@ impl<'f> IndexableConditions<'f> {
     }
 }
 
-/// The index field that sorts as `path` does. No index has the order of an enum.
+/// The index field that sorts as `path` does. No index has the order of an enum or a parsed value.
 fn name_ordered_field(path: &FieldPath) -> Option<String> {
     match path.string_order() {
-        None => Some(path.to_string()),
+        None | Some(StringOrder::IntegerId) => Some(path.to_string()),
         Some(StringOrder::Linguistic) => Some(format!("{path}.$collate1")),
-        Some(StringOrder::Labels(_)) => None,
+        Some(StringOrder::Labels(_) | StringOrder::Interval | StringOrder::Network) => None,
     }
 }
 

@@ -258,6 +258,16 @@ impl StateView {
         self.catalog.by_id(id).filter(|collection| !is_system(&collection.name)).cloned()
     }
 
+    /// A client's `filter` with the column types of `collection`, or `None` if they do not change
+    /// it.
+    pub fn convert_operands(
+        &self,
+        collection: &Collection,
+        filter: Option<&crate::document::filter::Filter>,
+    ) -> Option<crate::document::filter::Filter> {
+        self.catalog.convert_operands(collection, filter?)
+    }
+
     /// The collections, by name, without the system's own.
     pub fn collections(&self) -> Vec<Arc<Collection>> {
         self.catalog.iter().filter(|collection| !is_system(&collection.name)).cloned().collect()

@@ -117,13 +117,14 @@ async fn compared(
     state: ApiState,
     caller: Caller,
     name: String,
-    filter: Option<Filter>,
+    mut filter: Option<Filter>,
     after: Option<String>,
     ranges: Vec<RangeChecksum>,
 ) -> Result<Response, Problem> {
     let end = ranges.last().and_then(|range| range.to.clone());
     let documents = DocumentReader::open_table(&state, &caller, FRESH, &name).await?;
     documents.check_history(&caller)?;
+    documents.convert_operands(&mut filter);
     let seen = documents.access_digest(&caller, filter.as_ref()).await?;
     let select = Projection::from_value(&Value::from(vec![Value::from("id")]))?;
     let mut found: Vec<(String, u64)> = Vec::new();

@@ -129,12 +129,13 @@ async fn pulled(
     state: ApiState,
     caller: Caller,
     name: String,
-    filter: Option<Filter>,
+    mut filter: Option<Filter>,
     limit: usize,
     position: PullPosition,
 ) -> Result<Response, Problem> {
     let documents = DocumentReader::open_table(&state, &caller, FRESH, &name).await?;
     documents.check_history(&caller)?;
+    documents.convert_operands(&mut filter);
     let seen = documents.access_digest(&caller, filter.as_ref()).await?;
     let mut answer = PullAnswer {
         documents: Vec::new(),

@@ -32,6 +32,17 @@ pub struct BulkSelection {
     pub listed: Option<proto::ListedRows>,
 }
 
+impl BulkSelection {
+    /// Reads the operands of a client's filter as values of the column types of `target`.
+    pub fn convert_operands(&mut self, target: &WriteTarget<'_>) {
+        let CollectionView { view, collection, .. } = &target.documents.reading;
+        if let Some(converted) = view.convert_operands(collection, Some(&self.filter)) {
+            self.text = converted.to_value().to_bytes().into();
+            self.filter = converted;
+        }
+    }
+}
+
 /// The result of a bulk write.
 pub struct BulkOutcome {
     /// The number of documents that matched.

@@ -55,7 +55,8 @@ pub async fn subscribe(
         let fields = find_readable(&reading.view, &caller, &reading.collection)?;
         fields.check_filter(&reading.collection, filter).map_err(refuse_field)?;
     }
-    let filter = filter.in_collection(&reading.collection);
+    let converted = reading.view.convert_operands(&reading.collection, filter.as_ref());
+    let filter = converted.or(filter).in_collection(&reading.collection);
     if filter.as_ref().is_some_and(Filter::lacks_text_index) {
         let collection = reading.collection.name.clone();
         return Err(QueryError::TextIndexMissing { collection }.into());

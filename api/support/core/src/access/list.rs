@@ -40,6 +40,7 @@ pub async fn list<'a>(
     mut request: ListRequest,
 ) -> Result<(DocumentReader<'a>, DocumentPage), Problem> {
     let documents = DocumentReader::open(state, caller, request.freshness, collection).await?;
+    documents.convert_operands(&mut request.query.filter);
     let (query, reading) = (&mut request.query, &documents.reading);
     if query.cursor.is_some()
         && query.as_of.is_none()

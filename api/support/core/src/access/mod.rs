@@ -402,6 +402,14 @@ impl<'a> DocumentReader<'a> {
         self.state.fetching(find).await
     }
 
+    /// Reads the operands of a client's `filter` as values of the collection's column types.
+    pub fn convert_operands(&self, filter: &mut Option<aerodb_engine::filter::Filter>) {
+        let CollectionView { view, collection, .. } = &self.reading;
+        if let Some(converted) = view.convert_operands(collection, filter.as_ref()) {
+            *filter = Some(converted);
+        }
+    }
+
     /// Reads a page of matching documents. `time` is the timeout, excluding time spent queued.
     pub fn page(
         &self,

@@ -79,7 +79,8 @@ impl PageWalker {
             count: page.count,
             next_cursor: page.next_cursor.clone().filter(|_| limited),
         };
-        let query = ListQuery { count: Default::default(), offset: 0, as_of: None, ..query };
+        let mut query = ListQuery { count: Default::default(), offset: 0, as_of: None, ..query };
+        documents.convert_operands(&mut query.filter);
         if !limited && page.next_cursor.is_some() && size.items() == query.limit {
             size = PageSize::new(items_behind(&documents, &query, &page).await?);
         }

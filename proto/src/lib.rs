@@ -155,11 +155,20 @@ impl SqlTableSchema {
     }
 }
 
+/// The table that holds the rows of another one while a change of its primary key copies them.
+pub const FORMER_TABLE: &str = "aerodb_former";
+
 impl Collection {
     /// Whether it stores a table that SQL created.
     #[inline]
     pub fn is_sql_table(&self) -> bool {
         self.sql_table.as_deref().is_some_and(SqlTableSchema::defines_table)
+    }
+
+    /// Whether it is [`FORMER_TABLE`].
+    pub fn holds_former_rows(&self) -> bool {
+        self.name == FORMER_TABLE
+            || self.sql_table.as_deref().is_some_and(|table| table.name == FORMER_TABLE)
     }
 
     /// The sorted paths of the fields that are compared as timestamps.

@@ -81,12 +81,21 @@ async fn follow(
     receiver: &Arc<TriggerReceiver>,
     stop: &CancellationToken,
 ) -> Result<(), Problem> {
-    if place.collection.is_none() {
-        // An older version has stored it without, and would not have the history kept.
+    let view = state.local()?;
+    if place.find_new_name(&view).is_some() {
+        // The trigger starts again under that name.
+        return Ok(());
+    }
+    let source = trigger.collection_in(&view);
+    drop(view);
+    let collection_id = source.as_ref().map(|source| source.id).or(place.collection_id);
+    // Earlier releases omit these fields, and a table that is created again has another ID.
+    if place.collection.is_none() || place.collection_id != collection_id {
         place.collection = Some(trigger.source().to_owned());
+        place.collection_id = collection_id;
         write(state, &place).await?;
     }
-    let copied_until = trigger.collection_in(&*state.local()?).and_then(|it| find_end_of_copy(&it));
+    let copied_until = source.and_then(|it| find_end_of_copy(&it));
     let since = place.revision.max(copied_until).unwrap_or_default();
     let mut changes = ChangeSource::open(state, trigger, since).await?;
     let mut queue = ChangeQueue::new(since, place.delivered.clone());
@@ -156,6 +165,8 @@ async fn follow(
                     place.missed_before = Some(oldest);
                     write(state, &place).await?;
                 }
+                // A rename ends the subscription. Finish the calls, so that none is repeated.
+                Err(_) if place.find_new_name(&*state.local()?).is_some() => stop.cancel(),
                 Err(problem) => return Err(problem),
             },
             Some(done) = calls.join_next() => {

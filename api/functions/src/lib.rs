@@ -67,6 +67,7 @@ mod source_map;
 mod sql_requests;
 mod trigger_filter;
 mod trigger_handover;
+mod trigger_renames;
 mod triggers;
 mod variables;
 mod watch;

@@ -270,7 +270,7 @@ fn plan_webhook(
     let has_new_secret =
         known.as_ref().is_some_and(|known| known.secret != secret || known.url != url);
     let triggers = wanted.triggers;
-    let webhook = WebhookDocument { id: name.to_owned(), url, secret, triggers };
+    let webhook = WebhookDocument { id: name.to_owned(), revision: 0, url, secret, triggers };
     let (view, now_ms) = (context.view.clone(), context.now_ms);
     Ok(PlannedFile {
         file: webhook_file(&webhook)?,

@@ -147,6 +147,9 @@ pub(super) struct TriggerPosition {
     /// ([`TRIGGER_POSITIONS`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) collection: Option<String>,
+    /// The ID of that collection, which a rename keeps. Earlier releases omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) collection_id: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) revision: Option<u64>,
     /// The changes after `revision` that were delivered too. From feature level 10 on.
@@ -302,7 +305,8 @@ pub(super) fn parsed(
         .map_err(|error| Problem::new(Code::InvalidFilter, format!("invalid filter: {error}")))
 }
 
-/// `write`, which also gives the function exactly these triggers. Those that stay keep their place.
+/// `write`, which also gives the function exactly these triggers. Those that stay keep their place,
+/// also under the new name of their table.
 pub(super) fn replace_triggers(
     mut write: SystemWrite,
     view: &StateView,
@@ -318,10 +322,25 @@ pub(super) fn replace_triggers(
             write = write.delete(&TRIGGER_POSITIONS, id)?;
         }
     }
-    for (id, trigger) in wanted.iter().filter(|(id, _)| !places.0.contains_key(id)) {
+    for (id, trigger) in &wanted {
+        let is_former = |place: &&TriggerPosition| {
+            let former_name = place.collection.as_deref().unwrap_or_default();
+            place.find_new_name(view).is_some_and(|name| name == trigger.source())
+                && place.id == trigger.with_collection(former_name).place_id(function)
+        };
+        if let Some(former) = places.0.values().find(is_former) {
+            let collection = Some(trigger.source().to_owned());
+            let moved = TriggerPosition { collection, ..former.clone() };
+            write = write.put(&TRIGGER_POSITIONS, id, &moved)?;
+            continue;
+        }
+        if places.0.get(id).is_some_and(|place| place.find_new_name(view).is_none()) {
+            continue;
+        }
         let place = match trigger {
             Trigger::Database { .. } | Trigger::Signup {} => TriggerPosition {
                 collection: Some(trigger.source().to_owned()),
+                collection_id: trigger.collection_in(view).map(|source| source.id),
                 revision: Some(view.revision()),
                 ..TriggerPosition::default()
             },

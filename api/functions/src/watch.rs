@@ -19,6 +19,7 @@ use super::change_triggers::run_trigger;
 use super::events::{CALL, CallEvent};
 use super::record::all;
 use super::trigger_handover;
+use super::trigger_renames::follow_renames;
 use super::triggers::{Trigger, TriggerPosition, TriggerPositions};
 use super::webhooks;
 use aerodb_api_core::outbox;
@@ -100,6 +101,15 @@ async fn look(
         following.clear();
         return Ok(());
     }
+    let renamed = places.0.values().filter(|place| place.find_new_name(&view).is_some());
+    let renamed: Vec<_> = renamed.map(|place| following.get(&place.id)).collect();
+    renamed.iter().flatten().for_each(|running| running.stop.cancel());
+    if !renamed.is_empty()
+        && renamed.iter().all(Option::is_none)
+        && let Err(problem) = follow_renames(state, &view, &places).await
+    {
+        tracing::warn!(detail = problem.detail(), "failed to move the triggers of a renamed table");
+    }
     let mut wanted = HashMap::new();
     for function in all(&view)? {
         for trigger in function.settings.triggers {
@@ -125,6 +135,7 @@ async fn look(
                     .await?;
                 }
             }
+            Trigger::Database { .. } if place.find_new_name(&view).is_some() => {}
             Trigger::Database { .. } | Trigger::Signup {} => {
                 following.entry(id).or_insert_with(|| {
                     RunningTrigger::start(state.clone(), place.clone(), trigger)

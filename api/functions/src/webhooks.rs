@@ -47,6 +47,8 @@ pub(crate) struct NewWebhook {
 pub(super) struct WebhookDocument {
     #[serde(default, skip_serializing)]
     pub(super) id: String,
+    #[serde(rename = "_revision", default, skip_serializing)]
+    pub(super) revision: u64,
     pub(super) url: String,
     /// Base64, behind `whsec_`.
     pub(super) secret: String,
@@ -193,7 +195,7 @@ pub(crate) async fn put(
     let (is_new, random) = (known.is_none(), rand::random::<[u8; 32]>());
     let secret =
         known.map_or_else(|| format!("{SECRET}{}", STANDARD.encode(random)), |known| known.secret);
-    let webhook = WebhookDocument { id: name, url, secret, triggers };
+    let webhook = WebhookDocument { id: name, revision: 0, url, secret, triggers };
     let write = SystemWrite::new().put(&WEBHOOKS, &webhook.id, &webhook)?;
     let write = triggers::replace_triggers(
         write,

@@ -85,6 +85,35 @@ async fn a_webhook_continues_within_a_transaction_on_the_next_leader() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_follows_its_table_through_renames() -> Result<()> {
+    let test = DeliveryTest::start(1).await?;
+    let client = test.cluster.client(1);
+    client.query_rows("create table orders (number int primary key, id int)").await?;
+    let triggers = json!([{ "kind": "database", "collection": "orders", "form": "row" }]);
+    let webhook = json!({ "url": test.url, "triggers": triggers });
+    client.put("/admin/webhooks/orders", &webhook).await?.ok()?;
+    client.query_rows("insert into orders values (1)").await?;
+    test.wait_for_rows(1).await?;
+    for statement in [
+        "insert into orders values (2)",
+        "alter table orders rename to sales",
+        "alter table sales rename to purchases",
+        "create table orders (number int primary key)",
+        "insert into orders values (9)",
+        "insert into purchases values (3)",
+    ] {
+        client.query_rows(statement).await?;
+    }
+    test.wait_for_rows(3).await?;
+    let mut received = test.received.lock().unwrap().clone();
+    received.sort_unstable();
+    assert_eq!(received, [1, 2, 3]);
+    let listed = client.get("/admin/webhooks").await?.ok()?.body;
+    assert_eq!(listed["items"][0]["triggers"][0]["collection"], "purchases");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stopping_node_finishes_the_requests_that_it_has_claimed() -> Result<()> {
     let test = DeliveryTest::start(1).await?;
     let send = format!(

@@ -55,7 +55,7 @@ async fn reads_compare_values_of_the_column_type() -> Result<()> {
     let page = client.get("/api/orders?order=wait.desc&limit=1").await?.ok()?.body;
     ensure!(list_keys(&page["items"]) == [1], "{page}");
     let totals = json!({ "aggregates": { "sum": { "sum": "customer" }, "mean": { "avg": "id" } } });
-    let groups = client.post("/api/orders/_query", &totals).await?.ok()?.body;
+    let groups = client.post("/api/orders/query", &totals).await?.ok()?.body;
     ensure!(groups["items"] == json!([{ "sum": 3, "mean": 2.5 }]), "{groups}");
     Ok(())
 }

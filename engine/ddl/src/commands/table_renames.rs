@@ -3,6 +3,7 @@
 //! Below feature level 9, a renamed table's collection is dropped and a new one is created, so the
 //! table must be empty.
 
+use aerodb_proto::FORMER_TABLE;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{FullName, SqlError, SqlResult};
@@ -16,8 +17,6 @@ use crate::model::{
 };
 use crate::syntax::cursor::{StatementCursor, refuse};
 
-/// The table that holds the rows of another one while a migration changes its primary key.
-pub(crate) const FORMER_TABLE: &str = "aerodb_former";
 /// The internal `ALTER TABLE` action that moves a table's rows to [`FORMER_TABLE`].
 pub(crate) const SET_ASIDE: &str = "aerodb set rows aside";
 

@@ -4,12 +4,12 @@
 //! becomes [`FORMER_TABLE`], and the statement changes a new, empty table with the original name.
 //! The rows are inserted into that one, and the former table is dropped.
 
-use aerodb_proto::SqlColumnSource;
+use aerodb_proto::{FORMER_TABLE, SqlColumnSource};
 use aerodb_sql::{FullName, SqlResult};
 
 use super::rewrite::{ColumnMove, TableState};
 use super::{MigrationPlanner, PlacedStatement, RowSelection, StepAction, eat_table_head};
-use crate::commands::table_renames::{FORMER_TABLE, SET_ASIDE};
+use crate::commands::table_renames::SET_ASIDE;
 use crate::derivation::foreign_keys::is_key_to_id;
 use crate::derivation::records::is_id_counter;
 use crate::model::DefinitionModel;

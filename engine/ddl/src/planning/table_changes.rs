@@ -6,14 +6,13 @@
 use std::collections::BTreeMap;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_proto::{NativeTable, SqlTableSchema};
+use aerodb_proto::{FORMER_TABLE, NativeTable, SqlTableSchema};
 use aerodb_sql::FullName;
 
 use super::CollectionChange;
 use super::column_edits::{EditedTable, follow_edits};
 use super::rewrites::{ExistingRows, TableVersion, describe_rewrite};
 use super::stored_state::StoredState;
-use crate::commands::table_renames::FORMER_TABLE;
 use crate::model::{DefinitionModel, ModelTable};
 
 /// For the collection of a wanted table, the stored collection that has its rows.

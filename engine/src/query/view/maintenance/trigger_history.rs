@@ -25,6 +25,8 @@ const PAGE_ITEMS_MAX: usize = 1_000;
 #[derive(Default, Deserialize)]
 struct StoredPosition {
     collection: Option<String>,
+    /// Finds the collection after a rename, until the position has its new name.
+    collection_id: Option<u32>,
     revision: Option<u64>,
 }
 
@@ -51,11 +53,17 @@ impl StateView {
             for document in &page.items {
                 // An unreadable position must not block retention for all collections.
                 let position = serde_json::from_slice(document).unwrap_or_default();
-                let StoredPosition { collection: Some(name), revision: Some(revision) } = position
+                let StoredPosition {
+                    collection: Some(name),
+                    collection_id,
+                    revision: Some(revision),
+                } = position
                 else {
                     continue;
                 };
-                if let Some(collection) = self.catalog.get(&name) {
+                let followed = collection_id.and_then(|id| self.catalog.by_id(id));
+                let followed = followed.filter(|it| it.dropped().is_none());
+                for collection in self.catalog.get(&name).into_iter().chain(followed) {
                     let first = positions.entry(collection.id).or_insert(revision);
                     *first = revision.min(*first);
                 }

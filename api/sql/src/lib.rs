@@ -38,6 +38,7 @@ mod secrets;
 mod snapshot_tables;
 mod spool;
 pub mod stored;
+mod table_copies;
 mod transaction;
 mod upgrade;
 mod vacuum;
@@ -93,6 +94,7 @@ pub use ownership::{OBJECTS, list_owned};
 pub use restore::SqlBackupScripts;
 pub use secrets::{hide_secrets, resolve_secrets};
 pub use snapshot_tables::plan_restored_tables;
+pub use table_copies::{create_table_copy, drop_table_copy};
 pub use upgrade::{list_upgrading_tables, start_sql_upgrades, wait_for_definitions};
 pub use vacuum_requests::{StartedVacuum, VacuumProgress};
 

@@ -46,6 +46,9 @@ pub struct SqlBackupScripts {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = Object)]
     layouts: BTreeMap<String, RowLayout>,
+    /// A table in `layouts` to create, for a copy of its rows under this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    copy: Option<String>,
 }
 
 /// The result of restoring SQL definitions.
@@ -57,13 +60,19 @@ pub(crate) struct RestoredSqlDefinitions {
 
 impl SqlBackupScripts {
     pub(super) fn new(tables: SqlScripts, definitions: String) -> Self {
-        Self { tables, definitions, layouts: BTreeMap::new() }
+        Self { tables, definitions, layouts: BTreeMap::new(), copy: None }
     }
 
     /// A request that changes nothing, and only checks that rows with these `layouts` fit their
     /// tables.
     pub fn for_checking(layouts: BTreeMap<String, RowLayout>) -> Self {
         Self { layouts, ..Self::new(SqlScripts::new(), String::new()) }
+    }
+
+    /// A request that creates the empty table `name` for a copy of rows with this `layout`.
+    pub fn for_copy(name: &str, layout: RowLayout) -> Self {
+        let layouts = BTreeMap::from([(name.to_owned(), layout)]);
+        Self { copy: Some(name.to_owned()), ..Self::for_checking(layouts) }
     }
 
     /// This request for a node that does not know layouts.
@@ -88,7 +97,7 @@ impl SqlBackupScripts {
             Some((name.clone(), RowLayout::of(view.collection(name)?.sql_table.as_deref())?))
         });
         let layouts = layouts.collect();
-        (!tables.is_empty()).then_some(Self { tables, definitions, layouts })
+        (!tables.is_empty()).then_some(Self { tables, definitions, layouts, copy: None })
     }
 
     /// Whether the tables use the function, type or sequence `name`, directly or indirectly.
@@ -170,7 +179,12 @@ pub(crate) async fn restore(
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     stored::check_feature_level(&view)?;
-    let revision = if scripts.tables.is_empty() {
+    let revision = if let Some(name) = &scripts.copy {
+        let layout = scripts.layouts.get(name);
+        let layout =
+            layout.ok_or_else(|| Problem::parameter("/copy", "expected a key of layouts"))?;
+        super::create_table_copy(&state, &caller, name, layout).await?
+    } else if scripts.tables.is_empty() {
         for (name, layout) in &mut scripts.layouts {
             if let Some(current) = view.collection(name) {
                 layout.note_replaced_columns(&current);

@@ -70,8 +70,10 @@ async fn restore_into_keeps_definitions_and_sequences_without_firing_triggers() 
     let lines = run_sql(&client, "select line from log order by line").await;
     assert_eq!(lines, json!([["a"], ["b"], ["c"]]));
     check(&cluster, &[&into[..], &["--as", "copy"]].concat(), 0, &["SQL defaults"]).await;
-    let policies = client.get("/admin/collections/copy/policies").await.unwrap().ok().unwrap();
-    assert_eq!(policies.body["items"][0]["enabled"], false);
+    let earlier = run_sql(&client, "select * from orders where id < 'c' order by id").await;
+    assert_eq!(run_sql(&client, "select * from copy order by id").await, earlier);
+    let denied = client.with_token(None).get("/rest/v1/copy").await.unwrap();
+    assert_eq!(denied.code(), Some("42501"), "{denied}");
 }
 
 #[tokio::test]

@@ -7978,6 +7978,8 @@ export interface components {
         };
         /** @description SQL definitions from a backup. */
         SqlBackupScripts: {
+            /** @description A table in `layouts` to create, for a copy of its rows under this name. */
+            copy?: string | null;
             /** @description The statements that define the backup's functions, types and sequences. */
             definitions: string;
             /**

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::check_collection_name;
 use aerodb_engine::snapshots::{RestoreJob, RestoreObstacle, RestoreState};
-use aerodb_engine::sql::{ColumnDifference, ColumnDifferenceKind, compare_columns};
+use aerodb_engine::sql::{ColumnDifference, ColumnDifferenceKind, RowLayout, compare_columns};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use proto::command::Op;
@@ -23,7 +23,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
-use aerodb_api_sql::plan_restored_tables;
+use aerodb_api_sql::{create_table_copy, drop_table_copy, plan_restored_tables};
 
 /// How often the definitions of a restore are planned while other requests change the catalog.
 const ATTEMPTS_MAX: u32 = 10;
@@ -120,34 +120,90 @@ pub(super) async fn begin(
     let RestoreRequest { collections, new_name } = read_json(&state, request).await?;
     new_name.iter().try_for_each(|name| check_collection_name(name))?;
     let job = new_id();
-    let mut begin = proto::BeginRestore {
+    let begin = proto::BeginRestore {
         job: job.clone(),
-        snapshot: name.clone(),
+        snapshot: name,
         collections,
         new_name: new_name.unwrap_or_default(),
         made_by: caller.id().to_owned(),
         definitions: None,
     };
+    let min_revision = match find_copied_table(&state, &caller, &begin).await? {
+        Some(layout) => submit_table_copy(&state, &caller, begin, &layout).await?,
+        None => submit(&state, &caller, begin).await?,
+    };
+    answer(&state, &caller, ReadConsistency::Session { min_revision }, &job, StatusCode::ACCEPTED)
+        .await
+}
+
+/// The layout of the SQL table that `begin` restores under a new name, if it does.
+async fn find_copied_table(
+    state: &ApiState,
+    caller: &Caller,
+    begin: &proto::BeginRestore,
+) -> Result<Option<RowLayout>, Problem> {
+    if begin.new_name.is_empty() {
+        return Ok(None);
+    }
+    let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+    let Some(snapshot) = view.snapshot(&begin.snapshot)? else { return Ok(None) };
+    let saved = match (&begin.collections[..], &snapshot.collections[..]) {
+        ([name], _) => snapshot.collection(name),
+        ([], [only]) => Some(only),
+        _ => None,
+    };
+    let settings = saved.and_then(|saved| saved.settings());
+    Ok(settings.and_then(|settings| RowLayout::for_copy(&settings)))
+}
+
+/// Creates the table that `begin` restores into, and starts the restore.
+async fn submit_table_copy(
+    state: &ApiState,
+    caller: &Caller,
+    begin: proto::BeginRestore,
+    layout: &RowLayout,
+) -> Result<u64, Problem> {
+    let name = begin.new_name.clone();
+    create_table_copy(state, caller, &name, layout).await?;
+    let problem = match submit(state, caller, begin).await {
+        Err(problem) if problem.code() != Code::OutcomeUnknown => problem,
+        outcome => return outcome,
+    };
+    if drop_table_copy(state, caller, &name).await.is_err() {
+        return Err(problem.advising(&format!("drop the empty table {name:?} before you retry")));
+    }
+    if problem.code() == Code::CollectionExists {
+        let detail = "the leader cannot restore a table under a new name: upgrade all nodes";
+        return Err(Problem::new(Code::UpgradeUnfinished, detail));
+    }
+    Err(problem)
+}
+
+/// Starts the restore, and returns the revision of its start.
+async fn submit(
+    state: &ApiState,
+    caller: &Caller,
+    mut begin: proto::BeginRestore,
+) -> Result<u64, Problem> {
+    let name = begin.snapshot.clone();
     let detail = serde_json::json!({ "collections": begin.collections, "as": begin.new_name });
     let mut attempts = 0;
-    let min_revision = loop {
+    loop {
         attempts += 1;
-        let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+        let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
         if let Some(snapshot) = view.snapshot(&name)?.filter(|_| begin.new_name.is_empty()) {
-            let planned = plan_restored_tables(&state, &caller, view, snapshot, &begin.collections);
+            let planned = plan_restored_tables(state, caller, view, snapshot, &begin.collections);
             begin.definitions = planned.await?.map(Box::new);
         }
         let op = Some(Op::BeginRestore(begin.clone()));
         let command = proto::Command { op, ..Default::default() };
         let command =
-            command_with_audit_entry(command, &caller, "snapshot_restored", &name, detail.clone())?;
-        match state.submit(&caller, command).await {
+            command_with_audit_entry(command, caller, "snapshot_restored", &name, detail.clone())?;
+        match state.submit(caller, command).await {
             Err(problem) if problem.code() == Code::Conflict && attempts < ATTEMPTS_MAX => {}
-            outcome => break outcome?.revision,
+            outcome => return Ok(outcome?.revision),
         }
-    };
-    answer(&state, &caller, ReadConsistency::Session { min_revision }, &job, StatusCode::ACCEPTED)
-        .await
+    }
 }
 
 /// Returns the progress of a restore and any problems that it found.

@@ -250,3 +250,32 @@ async fn a_restore_reserves_the_keys_above_the_counter_before_it_writes_rows() -
     check(&cluster, &into, 0, &[]).await;
     expect_rows(&cluster.client(1), "select nextval('parts_id_seq')", json!([[71]])).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_copy_has_the_columns_of_its_table() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let schema = "create type stage as enum ('new', 'paid');
+        create table customers (id int primary key);
+        create table orders (number serial primary key, total numeric(10, 2) not null,
+          customer int references customers on delete cascade, stage stage);
+        insert into customers values (7), (8);
+        insert into orders (total, customer, stage) values (1.5, 7, 'new'), (3, 8, 'paid')";
+    cluster.define_sql(schema).await?;
+    let client = cluster.client(1);
+    check(&cluster, &["snapshot", "create", "good"], 0, &[]).await;
+    client.query_rows("delete from customers where id = 7").await?;
+    let restore = ["snapshot", "restore", "good", "-c", "orders", "--as"];
+    check(&cluster, &[&restore[..], &["orders_old"]].concat(), 0, &["2 documents"]).await;
+    check(&cluster, &[&restore[..], &["customers"]].concat(), 1, &["already exists"]).await;
+    let recovery = "insert into customers values (7);
+        insert into orders select * from orders_old where customer = 7";
+    client.query_rows(recovery).await?;
+    let query = "select total::text, customer, stage from orders where number = 1";
+    expect_rows(&client, query, json!([["1.50", 7, "new"]])).await?;
+    expect_sqlstate(&client.with_token(None).get("/rest/v1/orders_old").await?, "42501")?;
+
+    client.query_rows("drop table orders, orders_old; drop type stage").await?;
+    check(&cluster, &[&restore[..], &["orders_old"]].concat(), 0, &[]).await;
+    expect_rows(&client, "select stage from orders_old order by 1", json!([["new"], ["paid"]]))
+        .await
+}

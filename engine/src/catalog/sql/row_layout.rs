@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use aerodb_proto::{Collection, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::base::lexer::{LexemeKind, take_lexeme};
+use aerodb_sql::catalog::names::{quote_always, quote_string};
+use aerodb_sql::{SqlCatalog, SqlType};
 use serde::{Deserialize, Serialize};
 
 use super::tables::ID_FIELD;
@@ -80,6 +82,22 @@ impl RowLayout {
         })
     }
 
+    /// The layout for a copy of the rows of `collection`. A reference stores a key such as a number
+    /// as a string, which only `text` accepts without that reference.
+    pub fn for_copy(collection: &Collection) -> Option<Self> {
+        const TYPES: [&str; 5] = ["boolean", "double precision", "numeric", "real", "timestamp"];
+        let mut layout = Self::of(collection.sql_table.as_deref())?;
+        let references = collection.indexes.iter().filter(|index| index.reference.is_some());
+        for field in references.flat_map(|index| &index.fields).filter(|it| it.path != ID_FIELD) {
+            if let Some(column) = layout.columns.iter_mut().find(|it| it.field == field.path)
+                && TYPES.iter().any(|name| column.sql_type.starts_with(name))
+            {
+                "text".clone_into(&mut column.sql_type);
+            }
+        }
+        Some(layout)
+    }
+
     /// The layout of `collection` in a backup at `revision`.
     pub fn of_backup(collection: &Collection, revision: u64) -> Option<Self> {
         let origin = Some((collection.id, collection.created_ms, revision));
@@ -137,6 +155,44 @@ impl RowLayout {
         }
     }
 
+    /// The statements that create the table `name` for a copy of these rows. It has their columns
+    /// and primary key, and no other constraint, so that every row fits. No client can use it,
+    /// because it lacks the policies of the original.
+    pub fn render_copy(&self, name: &str, catalog: &SqlCatalog) -> String {
+        let table = format!("public.{}", quote_always(name));
+        let mut elements = Vec::new();
+        let mut options = String::new();
+        for column in &self.columns {
+            let name = quote_always(&column.name);
+            elements.push(format!("{name} {}", column.choose_copied_type(catalog)));
+            if column.stores_integer_id && column.field != ID_FIELD {
+                options +=
+                    &format!("alter table {table} alter {name} set (aerodb.stored_as = 'id');\n");
+            }
+        }
+        if !self.primary_key.is_empty() {
+            let key: Vec<_> = self.primary_key.iter().map(|name| quote_always(name)).collect();
+            elements.push(format!("primary key ({})", key.join(", ")));
+        }
+        format!(
+            "create table {table} ({}) with (aerodb.collection = {});\n{options}\
+             revoke all on {table} from public, anon, authenticated;",
+            elements.join(", "),
+            quote_string(name)
+        )
+    }
+
+    /// Whether this layout stores rows as `saved` does, like a table from [`Self::render_copy`].
+    pub(crate) fn is_copy_of(&self, saved: &Self) -> bool {
+        let mut pairs = self.columns.iter().zip(&saved.columns);
+        self.primary_key == saved.primary_key
+            && self.constraints.is_empty()
+            && self.columns.len() == saved.columns.len()
+            && pairs.all(|(own, saved)| {
+                own.field == saved.field && own.stores_integer_id == saved.stores_integer_id
+            })
+    }
+
     fn find(&self, field: &str) -> Option<&LayoutColumn> {
         self.columns.iter().find(|column| column.field == field)
     }
@@ -176,6 +232,24 @@ impl RowLayout {
 }
 
 impl LayoutColumn {
+    /// The saved type. If that no longer exists or has lost a label, a type for its stored values.
+    fn choose_copied_type(&self, catalog: &SqlCatalog) -> &str {
+        let current = catalog.parse_type(&self.sql_type).ok();
+        let has_labels = |sql_type: &SqlType| match sql_type.element().unwrap_or(sql_type) {
+            SqlType::Enum(found) => self.enum_labels.iter().all(|it| found.labels.contains(it)),
+            _ => self.enum_labels.is_empty(),
+        };
+        if current.as_ref().is_some_and(has_labels) {
+            &self.sql_type
+        } else if self.enum_labels.is_empty() {
+            "jsonb"
+        } else if self.sql_type.ends_with("[]") {
+            "text[]"
+        } else {
+            "text"
+        }
+    }
+
     /// Describes why values of the `saved` column are incompatible with this one, if they are.
     /// `saved` is `None` for a column that was added later, which reads as null in the saved rows.
     fn describe_change(

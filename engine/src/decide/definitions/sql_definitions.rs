@@ -273,7 +273,10 @@ fn has_history(overlay: &Overlay, collection: &Collection) -> Result<bool, Decid
 }
 
 /// Whether `collection` has documents. Pending deletions are ignored, so this errs towards true.
-fn has_documents(overlay: &Overlay, collection: &Collection) -> Result<bool, DecideError> {
+pub(in crate::decide) fn has_documents(
+    overlay: &Overlay,
+    collection: &Collection,
+) -> Result<bool, DecideError> {
     let id = collection.id;
     let mut deleted = 0;
     for (_, _, existed, exists) in overlay.staged_documents().filter(|staged| staged.0 == id) {
@@ -365,9 +368,9 @@ fn check_rpc_names(
     Ok(())
 }
 
-/// Turns a table that is restored under a new name into a plain collection. Its triggers and source
-/// name the original table, so it cannot keep them. Like every new object, the copy starts closed
-/// to clients: its permissive policies are disabled.
+/// Removes the SQL definitions of a collection that is restored under a new name, because they name
+/// the original. Like every new object, the copy starts closed to clients: its permissive policies
+/// are disabled.
 pub fn detach_copy(copy: &mut Collection) {
     copy.column_changes.clear();
     if copy.sql_table.take().is_none() {

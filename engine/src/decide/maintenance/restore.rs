@@ -215,6 +215,13 @@ fn plan_restore(
     };
     if !begin.new_name.is_empty() {
         let mut definition = requested.settings().unwrap_or_else(|| Collection::clone(&source));
+        let name = &begin.new_name;
+        if let Some(copy) = restore_sql::find_prepared_copy(writer.overlay, &definition, name)? {
+            carry_id_counter(writer, &source, &copy)?;
+            let effect = set_restore_mark(writer.overlay, &copy, mark(name, source_at))?;
+            let target = target(copy.id, name);
+            return Ok(Some(RestorePlan { target, undo: absent(name), effect }));
+        }
         sql_definitions::detach_copy(&mut definition);
         return plan_copy(writer, definition, &begin.new_name);
     }

@@ -90,6 +90,21 @@ pub(in crate::decide) fn check_rows_fit(
     Err(refusal(DEFINITIONS_DIFFER, detail))
 }
 
+/// The empty table `name`, if the API has created it for a copy of the table `saved`.
+pub(in crate::decide) fn find_prepared_copy(
+    overlay: &Overlay,
+    saved: &Collection,
+    name: &str,
+) -> Result<Option<std::sync::Arc<Collection>>, DecideError> {
+    let Some(copy) = overlay.catalog().get(name) else { return Ok(None) };
+    let layouts =
+        RowLayout::of(copy.sql_table.as_deref()).zip(RowLayout::of(saved.sql_table.as_deref()));
+    let is_prepared = copy.id != saved.id
+        && layouts.is_some_and(|(own, saved)| own.is_copy_of(&saved))
+        && !sql_definitions::has_documents(overlay, copy)?;
+    Ok(is_prepared.then(|| copy.clone()))
+}
+
 /// Points the foreign keys of the dropped tables that `job` brings back at the tables that will
 /// have the referenced names, which can be other collections than before. The restore then checks
 /// every row against them.

@@ -18,7 +18,7 @@ use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
 use super::sql::{
-    check_existing_tables, find_largest_key, is_sql_table, restore_definitions,
+    check_existing_tables, create_table_copy, find_largest_key, is_sql_table, restore_definitions,
     restore_key_sequence, restore_sequences,
 };
 use super::state::{StateAssembly, UserFiles};
@@ -136,6 +136,13 @@ async fn create_collections(
 ) -> anyhow::Result<Vec<(String, CollectionBodies)>> {
     let (mut created, mut same_names) = (Vec::new(), Vec::new());
     for RestoredCollection { source, name, .. } in collections {
+        if source.name != *name && is_sql_table(source) {
+            if !has_collection(client, name).await? {
+                create_table_copy(client, source, name).await?;
+                created.push((name.clone(), CollectionBodies::default()));
+            }
+            continue;
+        }
         let mut wanted = Collection::clone(source);
         if source.name != *name {
             aerodb_engine::decide::detach_copy(&mut wanted);
@@ -267,6 +274,7 @@ async fn unpacked(
 }
 
 /// What the requests say that make a collection as the backup has it.
+#[derive(Default)]
 struct CollectionBodies {
     /// All but its name and what follows.
     settings: Value,

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::reference_order::RestoredCollection;
 use crate::shared::client::{ApiRequest, ClusterClient};
+use crate::shared::exit::UserError;
 
 const RESTORE_PATH: &str = "/admin/sql/restore";
 
@@ -68,6 +69,20 @@ pub(super) async fn restore_definitions(
         client.send(&ApiRequest::post(RESTORE_PATH).json(&scripts.without_layouts())?).await?;
     }
     Ok(())
+}
+
+/// Creates the empty table `name` for a copy of the backup's table `source`.
+pub(super) async fn create_table_copy(
+    client: &ClusterClient,
+    source: &Collection,
+    name: &str,
+) -> anyhow::Result<()> {
+    let layout = RowLayout::for_copy(source).unwrap_or_default();
+    if send_scripts(client, &SqlBackupScripts::for_copy(name, layout)).await? {
+        return Ok(());
+    }
+    let error = UserError::failed("this node cannot restore a table under a new name");
+    Err(error.remedy("upgrade the cluster").into())
 }
 
 /// Advances the sequences that `collections` use to their values in the backup, so that new rows do

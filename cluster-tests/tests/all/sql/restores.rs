@@ -279,3 +279,26 @@ async fn a_restored_copy_has_the_columns_of_its_table() -> Result<()> {
     expect_rows(&client, "select stage from orders_old order by 1", json!([["new"], ["paid"]]))
         .await
 }
+
+const VISITS: &str = "
+    create table shops (id int primary key, region int, code int, unique (region, code));
+    create table visits (id int primary key, region int, code int,
+      foreign key (region, code) references shops (region, code));
+    create table notes (id int primary key, shop int references shops on delete cascade);
+    insert into shops values (1, 1, 1), (2, 1, 2)";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_restore_orphans_no_row_of_a_composite_key() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql(VISITS).await?;
+    let client = cluster.client(1);
+    check(&cluster, &["snapshot", "create", "good"], 0, &[]).await;
+    client
+        .query_rows("insert into shops values (3, 2, 1); insert into visits values (1, 2, 1)")
+        .await?;
+    let restore = ["snapshot", "restore", "good", "-c", "shops"];
+    check(&cluster, &restore, 1, &["visits_region_code_fkey"]).await;
+    client.query_rows("update visits set region = 1").await?;
+    check(&cluster, &restore, 0, &["1 deleted"]).await;
+    Ok(())
+}

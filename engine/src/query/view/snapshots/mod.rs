@@ -8,6 +8,7 @@
 
 mod differences;
 mod obstacles;
+mod orphans;
 mod restore;
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@ use aerodb_proto::{Collection, RestoreProblem};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::differences::{DifferenceKind, DifferenceWalk, PastCollection};
+use super::orphans::{KeySide, OrphanSearch, find_orphans};
 use crate::catalog::snapshots::{RestoreJob, truncate_restore_error};
 use crate::document::body;
 use crate::document::index::CompiledIndex;
@@ -37,6 +38,7 @@ pub(super) fn find(
             None => search.check_dropped(collection),
         }
     }
+    search.check_column_keys()?;
     Ok((search.found, search.count))
 }
 
@@ -145,6 +147,53 @@ impl ObstacleSearch<'_> {
                     self.check_document(collection.id, name, &found.id, &document.body)?;
                     if !was_dropped {
                         self.check_references(collection.id, name, &found.id, &document.body)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the foreign keys that are no native references, if only one of their two tables is
+    /// restored.
+    fn check_column_keys(&mut self) -> Result<(), QueryError> {
+        let (view, job) = (self.view, self.job);
+        // A table that returns has a hidden name until the restore ends.
+        let name_table = |table: &Collection| {
+            let target = job.collections.iter().find(|target| target.id == table.id);
+            target.map_or(&table.name, |target| &target.name).clone()
+        };
+        for table in view.catalog.iter() {
+            let Some(record) = table.sql_table.as_deref() else { continue };
+            let Some(after) = self.find_final_state(table.id) else { continue };
+            let keys = record.foreign_keys.iter();
+            for key in keys.filter(|key| !key.has_reference && key.partition.is_none()) {
+                let parent = match job.collections.iter().find(|it| it.name == key.collection) {
+                    Some(restored) => view.catalog.by_id(restored.id),
+                    None => view.catalog.get(&key.collection),
+                };
+                let Some(parent) = parent.filter(|parent| parent.is_sql_table()) else { continue };
+                let Some(parent_after) = self.find_final_state(parent.id) else { continue };
+                if self.find_source(table.id).is_some() == self.find_source(parent.id).is_some() {
+                    continue;
+                }
+                let child = KeySide { table, columns: &key.columns, after };
+                let parent =
+                    KeySide { table: parent, columns: &key.referenced, after: parent_after };
+                let name = name_table(table);
+                let link =
+                    format!("foreign key {:?} of {name:?} to {:?}", key.name, key.collection);
+                match find_orphans(view, &child, &parent, DESCRIBED_MAX)? {
+                    OrphanSearch::Found(ids) => {
+                        for id in ids {
+                            let message = format!("it would violate {link}: restore both tables");
+                            self.record_obstacle(&name, &id, message);
+                        }
+                    }
+                    OrphanSearch::TooLarge => {
+                        let message =
+                            format!("{link} has too many rows to check: restore both tables");
+                        self.record_obstacle(&name, "", message);
                     }
                 }
             }

@@ -302,3 +302,42 @@ async fn a_snapshot_restore_orphans_no_row_of_a_composite_key() -> Result<()> {
     check(&cluster, &restore, 0, &["1 deleted"]).await;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_to_a_point_in_time_removes_later_rows() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql(VISITS).await?;
+    let client = cluster.client(1);
+    client.query_rows("insert into notes values (1, 1)").await?;
+    let directory = tempfile::tempdir()?;
+    let archive = directory.path().to_str().context("the path is not UTF-8")?;
+    check(&cluster, &["backup", "schedule", "--to", archive, "--cron", "0 0 1 1 *"], 0, &[]).await;
+    let url = cluster.node(1).url();
+    let merge = ["backup", "restore", "--from", archive, "--into", &url, "--collection", "shops"];
+    let read_revision = || async {
+        let schedule = client.get("/admin/backups/schedule").await?.ok()?.body;
+        ensure!(schedule["recovery"] == "available", "{schedule}");
+        schedule["backups"][0]["revision"].as_u64().with_context(|| format!("none in {schedule}"))
+    };
+    let revision = cluster.wait_until(SOON, "the first backup", read_revision).await?.to_string();
+    let saved = directory.path().join("saved.aero");
+    let saved = saved.to_str().context("the path is not UTF-8")?;
+    check(&cluster, &["backup", "create", saved], 0, &[]).await;
+    let later = "insert into shops values (3, 2, 1); insert into visits values (1, 2, 1);
+                 update notes set shop = 3; insert into notes values (2, 3)";
+    client.query_rows(later).await?;
+    let from_file = [&merge[..2], &[saved], &merge[4..]].concat();
+    check(&cluster, &from_file, 0, &["kept 1 document"]).await;
+
+    let restore = [&merge[..], &["--at", &revision]].concat();
+    check(&cluster, &restore, 1, &["rows of notes reference"]).await;
+    let restore = [&restore[..], &["--collection", "notes"]].concat();
+    check(&cluster, &restore, 1, &["rows of visits reference"]).await;
+    // Another row takes the unique key of a saved one.
+    let replace =
+        "delete from visits; delete from shops where id = 2; insert into shops values (4, 1, 2)";
+    client.query_rows(replace).await?;
+    check(&cluster, &restore, 0, &["removed 3 documents", "before-backup-restore-"]).await;
+    expect_rows(&client, "select id from shops order by id", json!([[1], [2]])).await?;
+    expect_rows(&client, "select * from notes", json!([[1, 1]])).await
+}

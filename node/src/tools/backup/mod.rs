@@ -134,8 +134,8 @@ pub(crate) struct RestoreCommand {
     file: Option<PathBuf>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Point in time to restore: a timestamp such as 2026-12-20T09:41:00Z, or a revision [default:
-    /// the latest available]
+    /// Point in time to restore: a timestamp such as 2026-12-20T09:41:00Z, or a revision. With
+    /// --into, rows that were added later are removed [default: the latest available]
     #[arg(long, value_name = "TIME|REVISION")]
     at: Option<RestorePoint>,
     /// Data directory to restore into; must be empty or not exist

@@ -15,6 +15,7 @@ use tokio::runtime::Handle;
 
 use super::document_sender::{DocumentSender, check_support};
 use super::index_checks::{list_ttl_warnings, wait_for_builds};
+use super::later_rows::{LaterRowPolicy, LaterRows};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
 use super::sql::{
@@ -47,6 +48,7 @@ pub(in crate::tools::backup) async fn restore_collections(
     command.connect.url = command.into.iter().cloned().collect();
     let client = command.connect.patient_client()?;
     check_support(&client).await?;
+    let policy = if command.at.is_some() { LaterRowPolicy::Remove } else { LaterRowPolicy::Keep };
     let scratch = command.scratch.clone().unwrap_or_else(std::env::temp_dir);
     let folder = tempfile::Builder::new().prefix("aerodb-restore-").tempdir_in(&scratch)?;
     let view = unpacked(command, folder.path().join("state"), output).await?;
@@ -54,6 +56,11 @@ pub(in crate::tools::backup) async fn restore_collections(
     let targets: Vec<String> = collections.iter().map(|found| found.name.clone()).collect();
     let mut warnings = list_renaming_warnings(&collections);
     warnings.extend(check_existing_tables(&client, &view, &collections).await?);
+    let later_rows = LaterRows::find(&client, &view, &collections, policy).await?;
+    let undo = later_rows.take_snapshot().await?;
+    if let Some(name) = &undo {
+        output.note(format!("to undo this restore, run: aerodb snapshot restore {name}"));
+    }
     let mut created = create_collections(&client, &view, &collections).await?;
     if created.iter().any(|(_, definition)| definition.is_sql_table) {
         // A table's permissive policies are already in effect, so its native restrictive ones must
@@ -63,8 +70,7 @@ pub(in crate::tools::backup) async fn restore_collections(
     for collection in &mut collections {
         prepare_collection(&client, &view, collection, &targets).await?;
     }
-    let mut sender = DocumentSender::new(&client, &collections);
-    let counts = sender.send_all(&view).await?;
+    let (sender, counts) = write_documents(&client, &view, &collections, &later_rows).await?;
     create_access_rules(&client, &mut created).await?;
     for (name, definition) in &created {
         if !definition.quota_bytes.is_null() {
@@ -103,16 +109,51 @@ pub(in crate::tools::backup) async fn restore_collections(
     let (revision, time) = (view.revision(), time(view.time_ms()));
     let mut value = json!({
         "collections": results, "documents": documents, "revision": revision, "time": time,
-        "warnings": warnings,
+        "warnings": warnings, "undo": undo,
     });
+    let (member, count) = match policy {
+        LaterRowPolicy::Remove => ("removed", later_rows.count_removed()),
+        LaterRowPolicy::Keep => ("kept", later_rows.count_kept(targets.iter().zip(&counts)).await?),
+    };
+    value[member] = count.into();
     if let [only] = results.as_slice() {
         value["collection"] = only["collection"].clone();
         value["created"] = only["created"].clone();
     }
     Ok(output.result(&value, || {
         let (documents, names) = (units::plural(documents, "document"), targets.join(", "));
-        format!("restored {documents} into {names} from the backup (revision {revision} at {time})")
+        format!(
+            "restored {documents} into {names} from the backup (revision {revision} at {time})\n\
+             {member} {} that the backup lacks",
+            units::plural(count, "document")
+        )
     })?)
+}
+
+/// Removes the later rows and sends the backup's. Returns their number in each collection, and the
+/// sender, which knows the rejected ones.
+async fn write_documents<'a>(
+    client: &'a ClusterClient,
+    view: &StateView,
+    collections: &'a [RestoredCollection],
+    later_rows: &LaterRows<'_>,
+) -> anyhow::Result<(DocumentSender<'a>, Vec<u64>)> {
+    // Later rows go first if they can, because they may hold the unique values of saved rows.
+    let is_removed = later_rows.remove().await?.is_none();
+    let mut sender = DocumentSender::new(client, collections);
+    let counts = sender.send_all(view).await?;
+    if is_removed {
+        return Ok((sender, counts));
+    }
+    if let Some(name) = later_rows.remove().await? {
+        let what = format!("the restore is incomplete: rows of {name} still reference later rows");
+        return Err(UserError::failed(what).remedy("delete those references, and retry").into());
+    }
+    if sender.check_complete().is_err() {
+        sender = DocumentSender::new(client, collections);
+        sender.send_all(view).await?;
+    }
+    Ok((sender, counts))
 }
 
 /// The statements of a table contain its name, so a copy under another name does not get them.

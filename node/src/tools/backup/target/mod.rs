@@ -4,6 +4,7 @@
 mod collection;
 mod document_sender;
 mod index_checks;
+mod later_rows;
 mod list;
 mod log_end;
 mod proof;

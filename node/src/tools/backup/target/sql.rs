@@ -175,7 +175,7 @@ pub(super) async fn restore_key_sequence(
     Ok(())
 }
 
-fn list_items(array: &Value) -> &[Value] {
+pub(super) fn list_items(array: &Value) -> &[Value] {
     array.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 

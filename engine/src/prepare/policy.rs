@@ -232,8 +232,7 @@ fn read_roles(value: &Value) -> Result<Vec<String>, Error> {
             ADMIN | "service_role" | "service" => {
                 "policies do not apply to admins and secret keys, which bypass row-level security"
             }
-            "public" | "anonymous" | "user" | "users" | "everyone" | "all"
-            | "authenticated_user" => {
+            "public" | "anonymous" | "users" | "everyone" | "all" | "authenticated_user" => {
                 "unknown role: use `anon` for unauthenticated callers or `authenticated` for all \
                  signed-in users"
             }

@@ -85,13 +85,13 @@ async fn apps_keep_their_access_and_nothing_opens() {
     admin.post("/storage/v1/bucket", &json!({ "name": "secret" })).await.unwrap().ok().unwrap();
     let mut callers: Callers =
         vec![("anon", None), ("service", Some(cluster_tests::SERVICE_KEY.to_owned()))];
-    for role in ["authenticated", "viewer", "editor", "guest"] {
+    for role in ["authenticated", "viewer", "editor", "user"] {
         callers.push((role, Some(sign_in(&admin, role).await)));
     }
     let files = admin.get("/admin/project").await.unwrap().ok().unwrap().body["files"].take();
     let before = probe(&cluster, 1, &callers).await;
     let posts = |role: &str| &before[&format!("{role} reads {}", READS[0])];
-    assert_eq!(*posts("guest"), json!([{ "body": "red foxes" }]));
+    assert_eq!(*posts("user"), json!([{ "body": "red foxes" }]));
     assert_eq!(*posts("editor"), json!([{ "body": "draft" }]));
     let history = "/api/posts/_changes?since=0";
     admin.with_token(None).get(history).await.unwrap().ok().unwrap();
@@ -135,7 +135,7 @@ async fn apps_keep_their_access_and_nothing_opens() {
     // What was set aside is reported until it is restated.
     let expected = [
         "The policy listen on realtime.messages is not in force",
-        "The policy browse on storage.buckets is not in force",
+        "The policy browse on \"storage\".buckets is not in force",
         "The grant on public.salaries to editor is not in force",
         "The grant on public.reviews, public.salaries to viewer is not in force",
     ];

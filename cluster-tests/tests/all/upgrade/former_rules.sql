@@ -1,6 +1,6 @@
 -- An app that relies on each behavior of 0.4.0 with `aerodb.postgres_rules` off.
 
--- No policy names `viewer`, and `guest` is a role that only a user has.
+-- No policy names `viewer`, and no statement names the role `user`.
 create role viewer;
 create role editor;
 grant authenticated to editor;

@@ -278,7 +278,7 @@ pub(crate) fn is_user_role(role: &str) -> bool {
 
 /// Whether a native policy can name this custom role.
 pub(crate) fn is_policy_role(role: &str) -> bool {
-    let reserved = ["user", "users", "all", "everyone", "anonymous", "authenticated_user"];
+    let reserved = ["users", "all", "everyone", "anonymous", "authenticated_user"];
     is_user_role(role) && !reserved.contains(&role)
 }
 

@@ -37,13 +37,8 @@ async fn smtp_without_public_url_fails_sign_ups_and_names_the_setting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readiness_reports_postgres_rules_and_backups_until_they_are_fixed() {
+async fn readiness_reports_backups_until_they_are_fixed() {
     let api = TestApi::start().await;
-    api.done("POST", "/admin/collections", Some(KEY), &json!({ "name": "native" })).await;
-    assert!(list_issues(&api, "postgres_rules").await.is_empty());
-    api.run_sql("create table notes (id int primary key)").await;
-    assert_eq!(list_issues(&api, "postgres_rules").await.len(), 1);
-    assert!(list_issues(&api, "postgres_rules").await.is_empty());
 
     assert!(list_issues(&api, "backups").await[0].contains("No backups"));
     let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;

@@ -45,7 +45,7 @@ async fn sql_calls_obey_grants_and_rate_limits_and_hide_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn postgres_rules_show_sql_only_the_authorization_of_apps() {
+async fn sql_sees_only_the_authorization_of_apps() {
     let api = TestApi::start().await;
     api.load_rpc_script(
         "create function header() returns text language sql as $$

@@ -57,7 +57,7 @@ async fn wait_for_failures(api: &TestApi, count: usize) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sql_requests_follow_the_commit_and_are_retried() {
+async fn sql_requests_follow_the_commit_and_failures_are_listed() {
     let (api, listener) = start_with_receiver(&["127.0.0.0/8"]).await;
     let failed = api.ask("POST", "/rest/v1/rpc/notify", None, r#"{"n":-1}"#).await;
     assert_eq!(failed.json()["code"], "P0001", "{failed:?}");
@@ -71,8 +71,7 @@ async fn sql_requests_follow_the_commit_and_are_retried() {
     assert_eq!(failures[0]["error"], "the receiver returned 503 Service Unavailable");
     assert!(!failures.to_string().contains("sesame"), "{failures}");
 
-    assert_eq!(receive(&listener, "200 OK").await, first);
-    wait_for_failures(&api, 0).await;
+    assert_eq!(failures[0]["next_at"], Value::Null);
 
     let address = listener.local_addr().unwrap();
     api.run_sql(&format!("select net.http_delete('http://{address}/a', body := '{{}}')")).await;
@@ -81,7 +80,7 @@ async fn sql_requests_follow_the_commit_and_are_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sql_requests_are_not_repeated_under_postgres_rules() {
+async fn sql_requests_are_not_repeated() {
     let (api, listener) = start_with_receiver(&["127.0.0.0/8"]).await;
     let url = format!("http://{}/", listener.local_addr().unwrap());
     api.run_sql(&format!("select net.http_get('{url}', timeout_milliseconds := 50)")).await;

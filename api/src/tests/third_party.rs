@@ -429,8 +429,6 @@ async fn third_party_tokens_need_a_listed_role() {
     };
     let strict = json!(["anon", 401, "authenticated", "editor"]);
     configure(json!({ "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"] })).await;
-    let lenient = json!(["authenticated", "authenticated", "authenticated", "editor"]);
-    assert_eq!(list_roles().await, lenient);
     api.run_sql("create role editor; grant editor to authenticator").await;
     assert_eq!(list_roles().await, strict);
     let note = r#"{"id":"a","owner":"user_2abc"}"#;

@@ -149,8 +149,8 @@ async fn supabase_js_uses_sql_functions_and_triggers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn postgres_rules_close_old_rows_and_separate_roles() {
-    run("postgres_rules.cjs").await;
+async fn old_rows_are_closed_and_roles_are_separate() {
+    run("old_rows_and_roles.cjs").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

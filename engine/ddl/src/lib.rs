@@ -86,7 +86,7 @@ pub use planning::{
     CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection,
     apply_plan, plan_earlier_files, plan_files, plan_restored_files, plan_statements,
 };
-pub use rendering::settings::{POSTGRES_RULES_ON, SUPABASE_DEFAULT_GRANTS_ON};
+pub use rendering::settings::SUPABASE_DEFAULT_GRANTS_ON;
 pub use rendering::{render_definitions_file, render_table_file};
 pub use syntax::statement_scanner::StatementScanner;
 pub use syntax::targets::{InsertStart, RowTarget, attached_partition, copy_target, insert_start};

@@ -11,7 +11,6 @@ const TEAM: &str = "0190aaaa-bbbb-7ccc-8ddd-eeeeffff0000";
 #[tokio::test]
 async fn mistyped_conditions_and_claim_settings_keep_working() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
-    cluster.define_sql("alter database postgres set aerodb.postgres_rules = off").await?;
     let schema = "create table desks (id int primary key, team uuid, office text);
         alter table desks enable row level security;
         create policy p on desks for select to authenticated using (false)";

@@ -7,26 +7,21 @@ use super::{OK, expect, start_cluster, wait_until_closed};
 #[tokio::test]
 async fn the_most_specific_default_applies() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
-    for rules in ["on", "off"] {
-        cluster
-            .define_sql(&format!("alter database postgres set aerodb.postgres_rules = {rules}"))
-            .await?;
-        for name in ["statement_timeout", "lock_timeout"] {
-            for (change, expected) in [
-                (format!("alter role postgres set {name} = '40s'"), "40s"),
-                (format!("alter database postgres set {name} = '50s'"), "40s"),
-                (format!("alter role other set {name} = '20s'"), "40s"),
-                (format!("alter role app set {name} = 0"), "0"),
-                (format!("alter role app reset {name}"), "40s"),
-                (format!("alter role postgres set {name} to default"), "50s"),
-                ("alter database postgres reset all".to_owned(), "0"),
-            ] {
-                cluster.define_sql(&change).await?;
-                let client = login.connect(cluster.node(1)).await?;
-                expect(&client, &format!("show {name}"), expected).await?;
-                let script = format!("set {name} = '1h'; reset all; show {name}");
-                expect(&client, &script, expected).await?;
-            }
+    for name in ["statement_timeout", "lock_timeout"] {
+        for (change, expected) in [
+            (format!("alter role postgres set {name} = '40s'"), "40s"),
+            (format!("alter database postgres set {name} = '50s'"), "40s"),
+            (format!("alter role other set {name} = '20s'"), "40s"),
+            (format!("alter role app set {name} = 0"), "0"),
+            (format!("alter role app reset {name}"), "40s"),
+            (format!("alter role postgres set {name} to default"), "50s"),
+            ("alter database postgres reset all".to_owned(), "0"),
+        ] {
+            cluster.define_sql(&change).await?;
+            let client = login.connect(cluster.node(1)).await?;
+            expect(&client, &format!("show {name}"), expected).await?;
+            let script = format!("set {name} = '1h'; reset all; show {name}");
+            expect(&client, &script, expected).await?;
         }
     }
     Ok(())

@@ -55,7 +55,6 @@ const JSON_PATHS: [(&str, &str); 6] = [
 ];
 /// What clients send by mistake.
 const STRAY_VALUES: [&str; 5] = ["undefined", "null", "", "[object Object]", "{}"];
-pub(super) const POSTGRES_RULES: &str = "alter database postgres set aerodb.postgres_rules = on";
 pub(super) const ORACLE: &str = "
     create function find(condition text) returns jsonb language plpgsql as $$
     declare ids jsonb;
@@ -217,7 +216,6 @@ async fn filters_select_the_rows_that_postgresql_selects() -> Result<()> {
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     cluster.define_sql(&build_schema(&columns)).await?;
     let client = cluster.client(1);
-    cluster.wait_until(SOON, "the setting", || client.query_rows(POSTGRES_RULES)).await?;
     let (mut differences, mut total, mut with_rows) = (Vec::new(), 0, 0);
     for column in &columns {
         let paths =

@@ -27,23 +27,19 @@ async fn a_scoped_key_cannot_change_the_sequences_of_other_tables() -> Result<()
     let key = json!({ "name": "device", "kind": "scoped", "collections": ["readings"] });
     let created = service.post("/admin/api-keys", &key).await?.ok()?.body;
     let device = service.with_token(created["key"].as_str());
-    for (id, rules) in [(1, "off"), (2, "on")] {
-        let setting = format!("alter database postgres set aerodb.postgres_rules = {rules}");
-        cluster.define_sql(&setting).await?;
-        device.post("/rest/v1/readings", &json!({ "id": id })).await?.ok()?;
-        for name in ["readings_own_seq", "granted"] {
-            device.call_rpc("restart", &json!({ "name": name })).await?.ok()?;
-        }
-        for (function, name) in [
-            ("advance", "closed"),
-            ("restart", "closed"),
-            ("restart", "by_default"),
-            ("restart", "invoices_id_seq"),
-            ("restart", "invoices_number_seq"),
-        ] {
-            let response = device.call_rpc(function, &json!({ "name": name })).await?;
-            ensure!(response.body["code"] == "42501", "{function} {name}: {response}");
-        }
+    device.post("/rest/v1/readings", &json!({ "id": 1 })).await?.ok()?;
+    for name in ["readings_own_seq", "granted"] {
+        device.call_rpc("restart", &json!({ "name": name })).await?.ok()?;
+    }
+    for (function, name) in [
+        ("advance", "closed"),
+        ("restart", "closed"),
+        ("restart", "by_default"),
+        ("restart", "invoices_id_seq"),
+        ("restart", "invoices_number_seq"),
+    ] {
+        let response = device.call_rpc(function, &json!({ "name": name })).await?;
+        ensure!(response.body["code"] == "42501", "{function} {name}: {response}");
     }
     Ok(())
 }

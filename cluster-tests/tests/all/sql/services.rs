@@ -161,8 +161,7 @@ async fn auth_triggers_have_the_privileges_of_the_auth_role() -> Result<()> {
     let service = cluster.client(1);
     let (owner, auth) = (Some("users postgres"), Some("users supabase_auth_admin"));
     let steps = [
-        ("select 1", owner),
-        ("alter database postgres set aerodb.postgres_rules = on", None),
+        ("select 1", None),
         ("grant insert on events to supabase_auth_admin", auth),
         ("alter table events enable row level security", None),
         ("create policy p on events for insert to supabase_auth_admin with check (true)", auth),
@@ -172,7 +171,6 @@ async fn auth_triggers_have_the_privileges_of_the_auth_role() -> Result<()> {
         ("alter function note() security definer", owner),
         ("grant all on events to supabase_auth_admin", owner),
         ("grant usage on schema public to supabase_auth_admin", owner),
-        ("alter database postgres set aerodb.postgres_rules = off", owner),
     ];
     for (number, (change, expected)) in steps.into_iter().enumerate() {
         cluster.define_sql(change).await?;

@@ -13,7 +13,7 @@ pub(crate) const CLIENT_HISTORY: &str = "aerodb.client_history";
 pub(crate) const TEMPORARY_MARK: &str = "aerodb.temporary";
 /// Tells stored definitions and project files from those that still need the
 /// conversion of their access rules.
-pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres_rules = on";
+pub(crate) const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres_rules = on";
 /// The statement that turns Supabase's default grants on.
 pub const SUPABASE_DEFAULT_GRANTS_ON: &str =
     "alter database postgres set aerodb.supabase_default_grants = on";

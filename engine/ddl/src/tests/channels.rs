@@ -5,12 +5,10 @@ use super::alterations::render_after;
 use super::exports::diff_change;
 use super::*;
 use crate::planning::StoredCatalog;
-use crate::rendering::settings::POSTGRES_RULES_ON;
 
 #[test]
 fn a_revoked_privilege_closes_channels_until_it_is_granted_again() {
     let mut stored = StoredCatalog::default();
-    apply(&mut stored, POSTGRES_RULES_ON);
     let revoke = "revoke insert on realtime.messages from authenticated";
     let older = StoredCatalog { is_below_level_10: true, ..stored.clone() };
     assert!(try_plan(&older, revoke).is_err());
@@ -51,5 +49,5 @@ fn a_revocation_of_the_schema_storage_is_kept_in_files_and_diffs() {
     assert!(render_after(&mut stored, revoke).contains(revoke));
     assert!(render_after(&mut stored, "grant all on storage.objects to anon").contains(revoke));
     assert!(!render_after(&mut stored, "grant all on schema storage to anon").contains(revoke));
-    assert!(diff_change(POSTGRES_RULES_ON, revoke).script.contains(revoke));
+    assert!(diff_change("", revoke).script.contains(revoke));
 }

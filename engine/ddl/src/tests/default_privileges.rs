@@ -54,13 +54,11 @@ fn a_temporary_table_is_closed_to_custom_roles() {
 }
 
 #[test]
-fn defaults_of_custom_roles_need_the_rules_and_level_10() {
+fn defaults_of_custom_roles_need_level_10() {
     for is_below_level_10 in [false, true] {
         let mut stored = StoredCatalog { is_below_level_10, ..StoredCatalog::default() };
         apply(&mut stored, SCHEMA);
         assert_eq!(stored.definitions.source.contains("default privileges"), !is_below_level_10);
-        apply(&mut stored, "alter database postgres reset aerodb.postgres_rules");
-        assert!(!stored.definitions.source.contains("default privileges"));
     }
 }
 
@@ -86,7 +84,6 @@ fn project_files_store_privileges_on_types_and_the_database() {
 #[test]
 fn a_grant_on_files_that_includes_an_internal_role_loads_again() {
     let mut stored = StoredCatalog::default();
-    apply(&mut stored, crate::POSTGRES_RULES_ON);
     apply(&mut stored, "grant all on storage.objects to authenticated, supabase_storage_admin");
     stored_records::check_round_trip(&stored);
 }

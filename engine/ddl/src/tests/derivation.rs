@@ -10,7 +10,6 @@ use super::*;
 use crate::planning::changes::plan_changes;
 use crate::planning::stored_state::{PlannerCache, StoredState};
 use crate::planning::{StoredCatalog, apply_plan, run_guarded};
-use crate::rendering::settings::POSTGRES_RULES_ON;
 
 const TABLES: [&str; 4] = ["teams", "members", "\"Team Notes\"", "\"表\""];
 const FUNCTIONS: [&str; 2] = ["is_member", "can_read"];
@@ -110,9 +109,6 @@ fn random_changes_leave_what_a_complete_derivation_produces() {
     for seed in 0..10 {
         let mut random = SeededRandom(seed);
         let mut stored = StoredCatalog::default();
-        if seed % 2 == 0 {
-            apply(&mut stored, POSTGRES_RULES_ON);
-        }
         apply(&mut stored, INITIAL_SCHEMA);
         let mut history = format!("\nseed {seed}");
         for _ in 0..40 {

@@ -1,12 +1,10 @@
 //! Warnings about changes of access that have no effect.
 
 use super::{apply, try_plan};
-use crate::POSTGRES_RULES_ON;
 use crate::planning::StoredCatalog;
 
-fn create_strict_catalog() -> StoredCatalog {
+fn create_catalog_with_role() -> StoredCatalog {
     let mut stored = StoredCatalog::default();
-    apply(&mut stored, POSTGRES_RULES_ON);
     apply(&mut stored, "create role editor");
     stored
 }
@@ -19,7 +17,7 @@ fn join_warnings(stored: &StoredCatalog, script: &str) -> String {
 
 #[test]
 fn ignored_changes_of_access_get_a_warning() {
-    let stored = create_strict_catalog();
+    let stored = create_catalog_with_role();
     for (script, expected) in [
         ("grant select on all tables in schema auth to authenticated", "objects in auth"),
         ("grant select (id) on auth.users to editor", "no privileges on auth.users"),
@@ -31,7 +29,6 @@ fn ignored_changes_of_access_get_a_warning() {
         ("alter default privileges in schema extensions grant all on tables to anon", "no effect"),
         ("create policy p on auth.users using (true)", "open nothing"),
         ("create policy p on storage.buckets for delete using (true)", "open nothing"),
-        ("alter database postgres reset aerodb.postgres_rules", "custom role"),
     ] {
         let warnings = join_warnings(&stored, script);
         assert!(warnings.contains(expected), "{script}: {warnings}");
@@ -80,16 +77,17 @@ fn repeating_the_privileges_of_supabase_gets_no_warning() {
         alter default privileges for role postgres in schema storage grant all on functions to anon;
         revoke all on all tables in schema auth from anon;
         revoke all on schema auth, vault from public";
-    for stored in [StoredCatalog::default(), create_strict_catalog()] {
+    for stored in [StoredCatalog::default(), create_catalog_with_role()] {
         assert_eq!(join_warnings(&stored, script), "");
     }
 }
 
 #[test]
-fn statements_that_need_postgres_rules_get_a_warning() {
-    for script in ["create role clerk", "revoke usage on schema storage from anon"] {
-        let warnings = join_warnings(&StoredCatalog::default(), script);
-        assert!(warnings.contains("without aerodb.postgres_rules"), "{script}: {warnings}");
-        assert_eq!(join_warnings(&create_strict_catalog(), script), "");
+fn postgres_rules_cannot_be_turned_off() {
+    let stored = create_catalog_with_role();
+    let change = |action: &str| try_plan(&stored, &format!("alter database postgres {action}"));
+    for action in ["set aerodb.postgres_rules = on", "reset aerodb.postgres_rules", "reset all"] {
+        assert!(change(action).unwrap().definitions.is_none(), "{action}");
     }
+    assert_eq!(change("set aerodb.postgres_rules = off").unwrap_err().error.code, "0A000");
 }

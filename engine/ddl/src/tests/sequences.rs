@@ -24,7 +24,6 @@ fn a_sequence_keeps_its_maximum_unless_its_column_enforces_it() {
 fn revocations_from_the_service_role_are_stored_from_level_10() {
     for is_below_level_10 in [false, true] {
         let mut stored = StoredCatalog { is_below_level_10, ..StoredCatalog::default() };
-        apply(&mut stored, crate::POSTGRES_RULES_ON);
         let revoke = "revoke update on sequence public.s from service_role";
         apply(&mut stored, &format!("create sequence s; {revoke}"));
         assert_eq!(stored.definitions.source.contains(revoke), !is_below_level_10);
@@ -42,7 +41,6 @@ fn the_upgrade_lets_only_roles_with_select_read_a_sequence() {
         records.flat_map(|it| it.grantees.clone()).collect()
     };
     let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    apply(&mut stored, crate::POSTGRES_RULES_ON);
     apply(&mut stored, "create sequence s; revoke select on sequence s from anon");
     assert!(list_readers(&stored.definitions).is_empty());
 

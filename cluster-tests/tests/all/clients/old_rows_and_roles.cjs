@@ -1,12 +1,10 @@
-// What clients can read of old rows, and what custom roles can do, without and with
-// `aerodb.postgres_rules`. Run by `supabase.rs`.
+// What clients can read of old rows, and what custom roles can do. Run by `supabase.rs`.
 const assert = require("node:assert/strict")
 const { execFileSync } = require("node:child_process")
 const { createClient } = require("@supabase/supabase-js")
 const { project, admin, done, refused, until, run } = require("./apps/project.cjs")
 
 const PASSWORD = "correct horse"
-const RULES = "alter database postgres set aerodb.postgres_rules"
 const connect = () =>
   createClient(project.url, project.key, {
     auth: { persistSession: false, autoRefreshToken: false },
@@ -74,7 +72,7 @@ async function watchHistory(table) {
 
 async function droppedColumnsStayHidden() {
   await sql(`
-    create table letters (id text primary key, body text, sender text);
+    create table letters (id text primary key, body text, sender text) with (aerodb.client_history = on);
     revoke all on letters from anon; grant select (id, body) on letters to anon;
     insert into letters values ('a', '', ''), ('b', 'greeting', 'confidential')`)
   const showing = await watchHistory("letters")
@@ -93,7 +91,7 @@ async function droppedColumnsStayHidden() {
 
 async function droppedValuesDoNotReturn() {
   await sql(`
-    create table cards (id text primary key, pin text, code text);
+    create table cards (id text primary key, pin text, code text) with (aerodb.client_history = on);
     insert into cards values ('a', 'old pin', 'old code')`)
   await admin("POST", "/admin/snapshots", { name: "cards" })
   migrate("alter table cards drop column pin; update cards set code = null")
@@ -110,7 +108,7 @@ async function droppedValuesDoNotReturn() {
 }
 
 async function realtimeFiltersHaveTypes() {
-  await sql("create table timers (id int primary key, span interval)")
+  await sql("create table timers (id int primary key, span interval); alter publication supabase_realtime add table timers")
   const { events } = await subscribe(connect(), "timers", undefined, "span=gt.1 day")
   await sql("insert into timers values (1, '20 hours'); insert into timers values (2, '2 days')")
   await until("the long timer", () => events.some((event) => event.new.id === 2))
@@ -130,18 +128,6 @@ async function revokedRoleHasNoAccess() {
   await sql("grant anon to authenticator")
   assert.deepEqual(results.map(({ error }) => error?.code), ["42501", "42501", "42501"])
   await Promise.all(calls().map(done))
-}
-
-async function settingSurvivesResetsAndPushes() {
-  const { files } = await admin("GET", "/admin/project")
-  await sql(`${RULES} = on; alter database postgres reset all`)
-  await admin("PUT", "/admin/project", { files })
-  assert.equal((await admin("GET", "/admin/sql/definitions")).postgres_rules, true)
-  const pulled = await admin("GET", "/admin/project")
-  await sql(`${RULES} = off`)
-  await admin("PUT", "/admin/project", { files: pulled.files })
-  const { results } = await admin("POST", "/admin/sql", { sql: "select current_setting('aerodb.postgres_rules')" })
-  assert.deepEqual(results[0].rows, [["on"]])
 }
 
 async function oldRowsNeedAnOptIn() {
@@ -335,8 +321,6 @@ run(async () => {
     droppedValuesDoNotReturn,
     realtimeFiltersHaveTypes,
     revokedRoleHasNoAccess,
-    // The setting is on from here.
-    settingSurvivesResetsAndPushes,
     oldRowsNeedAnOptIn,
     systemFieldsAreHidden,
     readsSucceedDuringWrites,

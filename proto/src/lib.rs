@@ -19,7 +19,7 @@ pub use v1::*;
 
 /// The highest feature level that this binary can read in log entries and stored records. A node
 /// that encounters a higher one stops (A9).
-pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_11;
+pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_12;
 /// The level of a cluster that has never raised it: that of the first release.
 pub const FEATURE_LEVEL_FIRST: u32 = 5;
 /// From this level on, entries may have parts that the first release cannot apply identically.
@@ -39,6 +39,8 @@ pub const FEATURE_LEVEL_10: u32 = 10;
 /// From this level on, the log and messages between nodes may have operations and fields that nodes
 /// at level 10 do not know.
 pub const FEATURE_LEVEL_11: u32 = 11;
+/// From this level on, clients may hold signed realtime positions, which older nodes reject.
+pub const FEATURE_LEVEL_12: u32 = 12;
 /// The value of `Index::replaces` that makes a `CreateIndex` command rebuild the existing text
 /// index of the same name. It is never stored.
 pub const REPLACES_BY_NAME: u32 = u32::MAX;

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::config::ChangeBinding;
 use super::frame::quoted;
+use super::position::{PositionHolder, ResumePosition};
 use aerodb_api_core::access::{
     FollowedChanges, PolicyNotifier, SettledCollections, follow, retain_readable,
 };
@@ -37,6 +38,12 @@ pub(super) struct ChangeSubscription {
     settled: SettledCollections,
     /// The collections that the caller was allowed to follow at `since`.
     collections: BTreeSet<u32>,
+    /// The revision since which it has followed exactly these collections, if its positions need a
+    /// signature. Signing an earlier one would open changes that the caller has never been sent.
+    signs_from: Option<u64>,
+    /// The position that it resumed from, and the revision at that time. Positions before that
+    /// revision keep its expiry, so that rejoining cannot keep old changes readable.
+    catch_up: Option<(ResumePosition, u64)>,
     /// A requested table that the publication lacks.
     pub(super) unpublished: Option<String>,
     /// Whether it began at the current revision because the caller cannot resume.
@@ -59,12 +66,12 @@ fn list_checked_kinds(binding: &ChangeBinding) -> Vec<ChangeKind> {
 }
 
 impl ChangeSubscription {
-    /// Subscribes to `bindings`, starting after revision `since` or, without it, now.
+    /// Subscribes to `bindings`, starting after `position` or, without it, now.
     pub(super) async fn begin(
         state: &ApiState,
         caller: &Caller,
         mut bindings: Vec<ChangeBinding>,
-        since: Option<u64>,
+        position: Option<ResumePosition>,
         woken: &Arc<Notify>,
     ) -> Result<Self, Problem> {
         if bindings.iter().any(|binding| binding.sql_name.is_some()) {
@@ -75,15 +82,29 @@ impl ChangeSubscription {
             bindings,
             follower: None,
             notifier: None,
-            since: since.unwrap_or(0),
+            since: 0,
             resume_at: None,
             may_change: false,
             settled: SettledCollections::default(),
             collections: BTreeSet::new(),
+            signs_from: None,
+            catch_up: None,
             unpublished: None,
             has_gap: false,
         };
-        match changes.follow(state, caller, since, woken).await {
+        if let Some(position) = position.filter(|it| it.is_signed()) {
+            // This finds the collections, which then count as followed since a valid position.
+            changes.skip(state, caller, woken).await?;
+            let holder = PositionHolder { caller, collections: &changes.collections };
+            if position.is_valid(state, &holder)? {
+                changes.catch_up = Some((position, changes.since));
+            } else {
+                changes.collections.clear();
+            }
+            changes.signs_from = None;
+            changes.settled = SettledCollections::default();
+        }
+        match changes.follow(state, caller, position.map(|it| it.revision), woken).await {
             Err(problem) if problem.code() == Code::Compacted => {
                 changes.has_gap = true;
                 changes.skip(state, caller, woken).await?;
@@ -136,9 +157,16 @@ impl ChangeSubscription {
             may_change,
             settled,
             collections,
+            has_closed_history,
             unpublished,
             policy_changes,
         } = follower?;
+        let is_continued = since.is_some() && collections == self.collections;
+        self.signs_from = match self.signs_from {
+            _ if !has_closed_history => None,
+            Some(revision) if is_continued => Some(revision),
+            _ => Some(follower.since().max(settled.revision())),
+        };
         (self.collections, self.unpublished) = (collections, unpublished);
         // A resumed subscription may still receive changes from before its renewal, so it keeps
         // `settled`.
@@ -169,6 +197,24 @@ impl ChangeSubscription {
     /// All changes up to this revision have been sent.
     pub(super) fn since(&self) -> u64 {
         self.since
+    }
+
+    /// Signs the position at `revision`, if resuming needs that and every node accepts it. Without
+    /// a signature, the client is asked to reload what it has missed.
+    pub(super) fn sign(
+        &self,
+        state: &ApiState,
+        caller: &Caller,
+        revision: u64,
+    ) -> Option<ResumePosition> {
+        if revision < self.signs_from? || state.feature_level() < aerodb_proto::FEATURE_LEVEL_12 {
+            return None;
+        }
+        let holder = PositionHolder { caller, collections: &self.collections };
+        let resumed = self.catch_up.filter(|(_, end)| revision < *end);
+        let signed_ms = resumed.and_then(|(position, _)| position.signed_ms());
+        ResumePosition::sign(state, &holder, revision, signed_ms.unwrap_or_else(|| state.now_ms()))
+            .ok()
     }
 
     /// Whether any document change can affect the caller's access.

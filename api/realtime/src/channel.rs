@@ -3,7 +3,9 @@
 use super::changes::ChangeSubscription;
 use super::hub::{ChannelId, ChannelMembership};
 use super::rights::ChannelRights;
+use crate::position::{RENEWAL_MS, ResumePosition};
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
 /// Prefix of topics on the wire.
@@ -35,9 +37,29 @@ pub(super) struct ResumePoint {
     pub(super) messages: Option<u64>,
     /// The last revision reported to the client.
     pub(super) told: u64,
+    /// When the last position was signed, unless it was bare.
+    pub(super) signed_ms: Option<u64>,
 }
 
 impl JoinedChannel {
+    /// The position that lets the client resume after `revision`.
+    pub(super) fn issue_position(&mut self, state: &ApiState, revision: u64) -> ResumePosition {
+        let signed = self.changes.as_ref().and_then(|it| it.sign(state, &self.caller, revision));
+        if let Some(progress) = &mut self.progress {
+            progress.signed_ms = signed.map(|_| state.now_ms());
+        }
+        signed.unwrap_or(ResumePosition::bare(revision))
+    }
+
+    /// Has the position reported again before its signature gets old.
+    pub(super) fn renew_position(&mut self, now_ms: u64) {
+        if let Some(progress) = &mut self.progress
+            && progress.signed_ms.is_some_and(|signed_ms| now_ms >= signed_ms + RENEWAL_MS)
+        {
+            progress.told = 0;
+        }
+    }
+
     /// Returns the revision up to which the client has everything, if it has not been reported yet.
     pub(super) fn unreported_revision(&mut self) -> Option<u64> {
         let progress = self.progress.as_mut()?;

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::hub::ReplayRange;
 use super::limits::BINDINGS_MAX;
+use super::position::ResumePosition;
 use aerodb_api_core::access::ChangeFilter;
 use aerodb_api_core::postgrest_query::RowCondition;
 use aerodb_api_http::error::{Code, Problem};
@@ -36,7 +37,7 @@ pub(super) struct JoinPayload {
 pub(super) struct ResumeRequest {
     /// The client has everything up to this revision. Without it, the channel starts now.
     #[serde(default)]
-    pub(super) since: Option<u64>,
+    pub(super) since: Option<ResumePosition>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -144,7 +145,8 @@ impl JoinPayload {
 
     /// Messages to replay from a persistent topic.
     pub(super) fn replay(&self) -> Option<ReplayRange> {
-        let since = self.resume.and_then(|resume| resume.since).map(ReplayRange::After);
+        let since =
+            self.resume.and_then(|resume| resume.since).map(|it| ReplayRange::After(it.revision));
         let latest = |latest: ReplayConfig| ReplayRange::Latest {
             since_ms: latest.since,
             // The hub applies its own limit.

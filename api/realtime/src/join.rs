@@ -12,6 +12,7 @@ use super::connections::ChannelEntry;
 use super::frame::{ClientMessage, MessageBody};
 use super::hub::{ChannelId, JoinOptions};
 use super::limits::CHANNELS_MAX;
+use super::position::ResumePosition;
 use super::rights::ChannelRights;
 use super::socket::SocketClose;
 use aerodb_api_core::caller::{Caller, RouteAccess};
@@ -154,11 +155,11 @@ fn restart_after_restore(state: &ApiState, join: &mut JoinPayload) -> Result<Opt
     let Some(since) = join.resume.as_mut().and_then(|resume| resume.since.as_mut()) else {
         return Ok(None);
     };
-    if state.find_revision_origin(*since)? == RevisionOrigin::Own {
+    if state.find_revision_origin(since.revision)? == RevisionOrigin::Own {
         return Ok(None);
     }
-    *since = state.read_local_revision()?;
-    Ok(Some(*since))
+    *since = ResumePosition::bare(state.read_local_revision()?);
+    Ok(Some(since.revision))
 }
 
 async fn confirm_join(

@@ -25,6 +25,7 @@ pub mod hub;
 mod join;
 mod limits;
 mod metrics;
+mod position;
 mod project;
 mod rights;
 mod socket;

@@ -149,6 +149,7 @@ impl WebSocketConnection {
             let channel = &mut self.channels[at];
             channel.changes.iter_mut().for_each(ChangeSubscription::advance);
             if channel.progress.is_some() {
+                channel.renew_position(self.open.connections.state().now_ms());
                 channel.member.mark();
                 self.report_progress(at).await?;
             }

@@ -26,8 +26,11 @@ impl WebSocketConnection {
             quoted(name),
             quoted(text),
         );
-        if let Some(revision) = revision {
-            payload.push_str(&format!(r#","revision":{revision}"#));
+        if let Some(revision) = revision
+            && let Some(channel) = self.channels.iter_mut().find(|it| it.topic == topic)
+        {
+            let position = channel.issue_position(self.open.connections.state(), revision);
+            payload.push_str(&format!(r#","revision":{position}"#));
         }
         if text == COMPACTED {
             payload.push_str(r#","code":"compacted""#);

@@ -248,6 +248,38 @@ async function realtimeFollowsThePublication() {
   await sql("alter publication supabase_realtime set (publish = 'insert, update, delete')")
 }
 
+async function realtimeResumesFromItsOwnPositions() {
+  const [ann, ben] = [await signIn("authenticated", "ann"), await signIn("authenticated", "ben")]
+  const earlier = await sql(`
+    create table chats (id int primary key, body text); create table memos (id int primary key);
+    alter publication supabase_realtime add table chats, memos;
+    insert into chats values (1, 'before')`)
+  await sql("update chats set body = 'edited'; insert into memos values (1)")
+  const since = (await subscribe(ann, "chats", { resume: {} })).messages[0].revision
+  await ann.removeAllChannels()
+  await sql("insert into chats values (2, 'missed'); delete from memos")
+  await sql("delete from chats where id = 2")
+
+  const { events, messages } = await subscribe(ann, "chats", { resume: { since } })
+  await until("the missed changes", () => events.length === 2)
+  assert.deepEqual(events.map((it) => [it.eventType, it.new.body]), [["INSERT", "missed"], ["DELETE", undefined]])
+  assert.ok(messages.every((it) => !it.code))
+  // Rejoining does not extend the life of a position.
+  assert.equal(messages[0].revision, since)
+  for (const [app, table, position] of [
+    [ann, "chats", Math.floor(since)],
+    [ann, "chats", since.replace(/^\d+/, earlier)],
+    [ann, "memos", since],
+    [ben, "chats", since],
+    [connect(), "chats", since],
+  ]) {
+    await app.removeAllChannels()
+    const refused = await subscribe(app, table, { resume: { since: position } })
+    await until("the gap", () => refused.messages.some((it) => it.code === "compacted"))
+    assert.deepEqual(refused.events, [])
+  }
+}
+
 async function realtimeSeesRevocationsAtOnce() {
   const app = await signIn("authenticated", "listener")
   await sql(`
@@ -325,6 +357,7 @@ run(async () => {
     systemFieldsAreHidden,
     readsSucceedDuringWrites,
     realtimeFollowsThePublication,
+    realtimeResumesFromItsOwnPositions,
     realtimeSeesRevocationsAtOnce,
     customRolesHaveOnlyTheirOwnAccess,
   ]) {

@@ -152,9 +152,9 @@ async function checkRound({ leader, psql, publishableKey }) {
       const n = await insert(survivor)
       await waitFor("the change", () => subscriber.values.includes(n))
     },
-    "anyNode reload signal": async () => {
+    "anyNode changes of a closed table": async () => {
       for (const n of [-1, leader]) await survivor.from("counter").update({ n }).eq("id", 1).throwOnError()
-      await waitFor("the signal", () => restricted.messages.some(({ code }) => code === "compacted"))
+      await waitFor("the missed changes", () => restricted.values.includes(leader))
     },
     // With one connection per node, one of them reaches the silent node.
     "HAProxy HTTP": () => Promise.all(IDS.map(() => insert(balanced))),
@@ -167,7 +167,8 @@ async function checkRound({ leader, psql, publishableKey }) {
   }))
   console.log(`node ${leader} was the leader:`, durations)
   assert.deepEqual(durations.filter(({ ms }) => ms > RECOVERY_MS_MAX), [])
-  assert.ok(!restricted.values.includes(-1), "a client read an overwritten row")
+  assert.deepEqual(restricted.values, [-1, leader])
+  assert.ok(restricted.messages.every(({ code }) => !code), "a client had to reload")
 
   // The node now receives the requests that its clients have abandoned.
   fault.heal(1)

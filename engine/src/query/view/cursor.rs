@@ -90,6 +90,30 @@ impl StateView {
         Ok((cursor.revision, position))
     }
 
+    /// Authenticates the position of a subscriber, which `description` identifies.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn seal_position(&self, description: &str) -> Result<u128, QueryError> {
+        let mac = self.build_position_mac(description)?.finalize().into_bytes();
+        let mut seal = [0; SEAL_BYTES];
+        seal.copy_from_slice(&mac[..SEAL_BYTES]);
+        Ok(u128::from_be_bytes(seal))
+    }
+
+    /// Whether `seal` is the result of [`Self::seal_position`].
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn has_sealed_position(&self, description: &str, seal: u128) -> Result<bool, QueryError> {
+        Ok(self.build_position_mac(description)?.verify_truncated_left(&seal.to_be_bytes()).is_ok())
+    }
+
+    fn build_position_mac(&self, description: &str) -> Result<Hmac<Sha256>, QueryError> {
+        // No query has this fingerprint, so a position cannot pass for a cursor.
+        self.build_mac(description.as_bytes(), format!("position in {}", self.epoch()).as_bytes())
+    }
+
     fn build_mac(&self, bytes: &[u8], fingerprint: &[u8]) -> Result<Hmac<Sha256>, QueryError> {
         let identity = self.statistic(keys::IDENTITY).map_err(Error::from)?.unwrap_or_default();
         let identity =

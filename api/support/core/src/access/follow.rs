@@ -94,8 +94,32 @@ pub async fn follow(
     } else {
         None
     };
+    let has_closed_history =
+        seen.iter().flat_map(|(sights, _)| sights).any(|it| it.rules.is_some());
     let follower = state.feed().follow(&view, seen, since, woken);
-    Ok(FollowedChanges { follower, may_change, settled, collections, unpublished, policy_changes })
+    Ok(FollowedChanges {
+        follower,
+        may_change,
+        settled,
+        collections,
+        has_closed_history,
+        unpublished,
+        policy_changes,
+    })
+}
+
+/// Signs the description of a subscriber's position with the cluster's key.
+pub fn seal_position(state: &ApiState, description: &str) -> Result<u128, Problem> {
+    Ok(state.local()?.seal_position(description)?)
+}
+
+/// Whether `seal` is from [`seal_position`], on any node.
+pub fn has_sealed_position(
+    state: &ApiState,
+    description: &str,
+    seal: u128,
+) -> Result<bool, Problem> {
+    Ok(state.local()?.has_sealed_position(description, seal)?)
 }
 
 /// Removes the events of published SQL tables whose rows `caller` can no longer read. A group's
@@ -166,6 +190,11 @@ pub struct SettledCollections {
 }
 
 impl SettledCollections {
+    /// The revision up to which [`Self::had`] can hold.
+    pub fn revision(&self) -> u64 {
+        if self.ids.is_empty() { 0 } else { self.revision }
+    }
+
     /// Whether a change to `collection` happened before the subscriber joined.
     pub fn had(&self, collection: u32, revision: u64) -> bool {
         revision <= self.revision && self.ids.contains(&collection)
@@ -183,6 +212,8 @@ pub struct FollowedChanges {
     pub settled: SettledCollections,
     /// The IDs of the collections whose changes are delivered.
     pub collections: BTreeSet<u32>,
+    /// Whether the caller cannot read the history of one of them.
+    pub has_closed_history: bool,
     /// A requested table whose changes are not delivered, because the publication lacks it.
     pub unpublished: Option<String>,
     /// The input of a [`super::PolicyNotifier`], if policies can call `pg_notify`.

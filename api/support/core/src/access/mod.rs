@@ -65,8 +65,9 @@ use fields::find_field_access;
 pub use fields::refuse_field;
 pub(crate) use fields::{find_readable, mask_change, mask_outcome};
 pub use follow::{
-    ChangeFilter, FollowedChanges, SettledCollections, callers_version, follow, refresh_callers,
-    retain_readable, system_access, system_access_may_change,
+    ChangeFilter, FollowedChanges, SettledCollections, callers_version, follow,
+    has_sealed_position, refresh_callers, retain_readable, seal_position, system_access,
+    system_access_may_change,
 };
 pub use history::history;
 pub use list::{ListRequest, list};

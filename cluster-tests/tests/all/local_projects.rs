@@ -313,6 +313,9 @@ async fn local_keys_and_seeds_never_reach_a_cluster() {
     let service = app.connect(CLUSTER_KEY);
     let url = format!("--url=http://{}", app.port.addr());
     let deploy = ["deploy", &url, "--token", CLUSTER_KEY];
+    // Only the development node can do without a restriction.
+    assert!(app.run(&deploy, 2).contains("does not support CAPTCHA"));
+    app.write("config.toml", &CONFIG.replace("enabled = true", "enabled = false"));
     let preview = app.run(&deploy, 2);
     for change in ["1_notes.sql", "functions/hook", "creating a public bucket", "not confirmed"] {
         assert!(preview.contains(change), "{change}: {preview}");

@@ -96,5 +96,8 @@ async fn lost_mfa_factors_and_new_policies_fail_the_run() -> Result<()> {
     project.write(DUMP, &format!("{rehearsed}{policy}"))?;
     assert!(project.run(MOVE, 1).await?.contains("they differ from the cluster's"));
     project.cluster.define_sql(policy).await?;
+    project.run(MOVE, 0).await?;
+    // A change that only the cluster has is no failure.
+    project.cluster.define_sql("drop policy nobody on staff").await?;
     project.run(MOVE, 0).await.map(drop)
 }

@@ -91,7 +91,8 @@ async fn a_move_applies_or_reports_each_restriction() -> Result<()> {
     assert_eq!(project.count("/api/books").await?, 2);
     project.write(CONFIG, "remotes.live.api.enabled = false")?;
     assert!(project.run(MOVE, 2).await?.contains("--remote"));
-    project.run("move dump.sql --yes --remote live", 0).await?;
+    // The schema is hidden, but the table keeps the definitions of the first run.
+    assert!(project.run("move dump.sql --yes --remote live", 1).await?.contains("they differ"));
     assert_eq!(project.count("/api/books").await?, 0);
     Ok(())
 }

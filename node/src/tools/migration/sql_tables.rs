@@ -13,6 +13,8 @@ use crate::shared::client::{ApiRequest, ClusterClient, Error};
 
 /// Where the ledger records that the jobs have been scheduled.
 const JOBS: &str = "_cron";
+/// Where the ledger records the scripts of definitions that the cluster has had.
+const SCRIPTS: &str = "_sql";
 
 /// The state of a project's SQL definitions in the cluster.
 #[derive(Debug, PartialEq, Eq)]
@@ -124,6 +126,29 @@ impl SqlMigration {
     pub(super) fn is_outdated(&self) -> bool {
         matches!(self.state, SqlState::Refused(_))
             && self.adoption.collections.iter().any(|it| self.tables.contains(it))
+    }
+
+    /// Fails the run if the source has changed its definitions and the cluster has not followed. A
+    /// change that was made only in the cluster is the user's choice.
+    pub(super) async fn compare_with_earlier_runs(
+        &self,
+        client: &ClusterClient,
+        result: &mut MoveResult,
+    ) -> anyhow::Result<()> {
+        let script = &self.adoption.script;
+        if EarlierMoves::read(client, SCRIPTS, 0).await?.have_moved(script) {
+            return Ok(());
+        }
+        if self.is_outdated() {
+            let why = "they differ from the cluster's, which are kept, so a new policy or REVOKE \
+                       would not apply; make the same change in the cluster, or use a new one";
+            result.refuse("SQL definitions", why);
+        } else if self.state == SqlState::Installed {
+            let mut ledger = MoveLedger::new(SCRIPTS, 0);
+            ledger.note_document(script);
+            ledger.save(client).await?;
+        }
+        Ok(())
     }
 
     /// Adapts the plan without SQL to a cluster that refuses the definitions. If an earlier

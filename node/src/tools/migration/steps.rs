@@ -124,11 +124,6 @@ impl ProjectMove<'_> {
         let Some(sql) = &mut self.sql else { return Ok(()) };
         let is_pending = sql.state == SqlState::Pending;
         let ProjectTransfer { clients, result, .. } = &mut self.transfer;
-        if sql.is_outdated() {
-            let why = "they differ from the cluster's, which are kept, so a new policy or REVOKE \
-                       would not apply; make the same change in the cluster, or use a new one";
-            result.refuse("the source's SQL definitions", why);
-        }
         if is_pending {
             sql.install(&clients[0], missing).await?;
             if let SqlState::Refused(reason) = &sql.state {
@@ -137,6 +132,7 @@ impl ProjectMove<'_> {
                 return Ok(());
             }
         }
+        sql.compare_with_earlier_runs(&clients[0], result).await?;
         sql.advance_sequences(&clients[0], result).await?;
         // Writing the rows again computes their generated columns. They are counted only once.
         let counted = result.records.len();

@@ -7137,7 +7137,7 @@ export interface components {
             other_client_ids: string[];
             /**
              * @description Whether an unverified email address is refused while confirmations are on. Defaults to
-             *     `aerodb.postgres_rules`.
+             *     true.
              * @default null
              */
             require_verified_email: boolean | null;
@@ -7451,7 +7451,7 @@ export interface components {
          * @description The subject of a readiness issue.
          * @enum {string}
          */
-        ReadinessKind: "open_objects" | "login_roles" | "postgres_rules" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
+        ReadinessKind: "open_objects" | "login_roles" | "dormant_access" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
         /**
          * @description How an event presents a row of a SQL table.
          * @enum {string}
@@ -8115,7 +8115,6 @@ export interface components {
             /** @enum {string} */
             action: "diff_schemas";
             files: components["schemas"]["SqlMigrationFile"][];
-            postgres_rules: boolean;
             schemas: components["schemas"]["SqlMigrationFile"][];
         } | {
             /** @enum {string} */

@@ -24,7 +24,7 @@ const ADVISORS = { action: 'Advisors', link: linkOptions({ to: '/advisors' }) };
 const PAGES = {
   open_objects: SQL_EDITOR,
   login_roles: { action: 'API keys', link: linkOptions({ to: '/keys' }) },
-  connection_objects: SQL_EDITOR,
+  dormant_access: SQL_EDITOR,
   tls: NODES,
   email: { action: 'Emails', link: linkOptions({ to: '/sign-in', search: { tab: 'mails' } }) },
   urls: { action: 'Auth settings', link: linkOptions({ to: '/sign-in' }) },

@@ -21,6 +21,7 @@ test.describe('an app without a network', () => {
   test('starts, reads and writes, and agrees afterwards', async ({ context }) => {
     await ask('POST', '/admin/collections', {
       name: 'todos',
+      client_history: true,
       defaults: { owner: '$auth.uid' },
     });
     const using = { owner: '$auth.uid', task: { $ne: 'Beer' } };

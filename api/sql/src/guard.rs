@@ -10,7 +10,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Refuses a change to the schema, the defaults or the foreign keys of a table.
+/// Refuses a change to the schema, the defaults, the foreign keys or `client_history` of a table.
 pub async fn check_settings(
     state: &ApiState,
     caller: &Caller,
@@ -20,13 +20,20 @@ pub async fn check_settings(
         || change.drop_schema
         || change.validation.is_some()
         || change.defaults.is_some();
-    if !changes_columns && change.references.is_none() {
+    if !changes_columns && change.references.is_none() && change.client_history.is_none() {
         return Ok(());
     }
     let name = &change.collection;
     let Some(table) = find_table(state, caller, name).await? else { return Ok(()) };
     if changes_columns {
         return Err(refuse("the schema or defaults", name, "ALTER TABLE"));
+    }
+    if change.client_history.is_some() {
+        return Err(refuse(
+            "`client_history`",
+            name,
+            "ALTER TABLE ... SET (aerodb.client_history)",
+        ));
     }
     let wanted = change.references.as_ref().map_or(&[][..], |new| &new.references);
     match table.references.iter().find(|defined| !wanted.contains(defined)) {

@@ -43,6 +43,7 @@ mod phone_sign_in;
 mod policies;
 mod policy_predicates;
 mod policy_trials;
+mod private_history;
 mod projects;
 mod provider_presets;
 mod providers;

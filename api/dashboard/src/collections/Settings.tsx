@@ -117,6 +117,15 @@ export function Settings({ collection, editable }: { collection: Collection; edi
           </Button>
         )}
       </Group>
+      {typeof collection.client_history === 'boolean' && (
+        <Switch
+          label="Let clients read history"
+          description="Policies then also admit overwritten and deleted documents. Offline sync needs this"
+          checked={collection.client_history}
+          disabled={!editable}
+          onChange={({ currentTarget: { checked } }) => change(() => ({ client_history: checked }))}
+        />
+      )}
       <Switch
         label="Allow full scans"
         description="When off, queries that cannot use an index are rejected"

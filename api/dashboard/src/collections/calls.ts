@@ -164,7 +164,7 @@ export function examples(
                 `channel.on_postgres_changes("*", schema="public", table=${name}, callback=print)`,
                 'await channel.subscribe()',
               ].join('\n'),
-              curl: `curl -sSN "${'$'}{URL%/rest/v1}/api/${encodeURIComponent(collection)}/_changes?follow=true" \\\n  -H "apikey: $${NAME}"`,
+              curl: `# Needs the setting client_history\ncurl -sSN "${'$'}{URL%/rest/v1}/api/${encodeURIComponent(collection)}/_changes?follow=true" \\\n  -H "apikey: $${NAME}"`,
             },
           },
         ]

@@ -23,6 +23,7 @@ const ADVISORS = { action: 'Advisors', link: linkOptions({ to: '/advisors' }) };
 
 const PAGES = {
   open_objects: SQL_EDITOR,
+  open_history: { action: 'Collections', link: linkOptions({ to: '/collections' }) },
   login_roles: { action: 'API keys', link: linkOptions({ to: '/keys' }) },
   dormant_access: SQL_EDITOR,
   tls: NODES,

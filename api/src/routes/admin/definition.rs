@@ -53,6 +53,10 @@ pub(crate) struct NewCollection {
     /// rejected. Null means no quota.
     #[serde(default)]
     pub(super) quota_bytes: Option<u64>,
+    /// Whether users and anonymous callers can read overwritten and deleted documents, as the
+    /// change feed and offline sync need. Defaults to false.
+    #[serde(default)]
+    pub(super) client_history: Option<bool>,
 }
 
 impl NewCollection {
@@ -78,6 +82,7 @@ impl NewCollection {
             defaults: defaults.transpose()?.unwrap_or_default(),
             id_name: self.id_name.unwrap_or_default(),
             quota_bytes: stored_quota(self.quota_bytes)?,
+            client_history: self.client_history,
         })
     }
 }
@@ -161,7 +166,7 @@ mod tests {
             .unwrap_or_default();
         assert_eq!(
             unknown,
-            "unknown field `schemas`, expected one of `name`, `history`, `full_scans`, `audit`, `schema`, `validation`, `references`, `ids`, `id_name`, `defaults`, `quota_bytes`"
+            "unknown field `schemas`, expected one of `name`, `history`, `full_scans`, `audit`, `schema`, `validation`, `references`, `ids`, `id_name`, `defaults`, `quota_bytes`, `client_history`"
         );
     }
 }

@@ -24,6 +24,10 @@ pub(crate) struct CollectionDescription {
     created_at: String,
     created_revision: u64,
     history: HistorySettings,
+    /// Whether users and anonymous callers can read overwritten and deleted documents. Absent for a
+    /// SQL table, which has the storage parameter `aerodb.client_history`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client_history: Option<bool>,
     ids: IdType,
     /// The name of the ID column in `/rest/v1`. If absent, the column is `id`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -157,6 +161,7 @@ impl CollectionDescription {
                 revisions_max: Some(collection.history_revisions_max).filter(|max| *max != 0),
                 bytes_max: Some(collection.history_bytes_max).filter(|max| *max != 0),
             },
+            client_history: (!collection.is_sql_table()).then_some(!collection.has_private_history),
             ids: if collection.integer_ids { IdType::Integer } else { IdType::Text },
             id_name: Some(collection.id_name.clone()).filter(|name| !name.is_empty()),
             full_scans: !collection.full_scans_forbidden,

@@ -132,6 +132,9 @@ async fn create(
     if new.quota_bytes.is_some() {
         check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
     }
+    if new.client_history == Some(false) {
+        check_known(&state, proto::FEATURE_LEVEL_12, "A private history").await?;
+    }
     let definition = new.definition(&state)?;
     references::create_users(&definition.references, &state, &caller).await?;
     let name = definition.name.clone();

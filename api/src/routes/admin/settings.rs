@@ -74,6 +74,10 @@ pub(crate) struct CollectionChange {
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<u64>)]
     quota_bytes: Option<Option<u64>>,
+    /// Whether users and anonymous callers can read overwritten and deleted documents, as the
+    /// change feed and offline sync need.
+    #[serde(default)]
+    client_history: Option<bool>,
 }
 
 /// A member that is there, be it null.
@@ -280,6 +284,9 @@ pub(super) async fn change(
     if settings.quota_bytes.is_some_and(|bytes| bytes != 0) {
         super::check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
     }
+    if settings.client_history == Some(false) {
+        super::check_known(&state, proto::FEATURE_LEVEL_12, "A private history").await?;
+    }
     aerodb_api_sql::guard::check_settings(&state, &caller, &settings).await?;
     // An earlier failure is not reported to a request that changes something else.
     let asked = settings.schema.is_some() || settings.validation.is_some();
@@ -420,6 +427,7 @@ fn settings(
         columns: None,
         trained_index: None,
         quota_bytes: change.quota_bytes.map(stored_quota).transpose()?,
+        client_history: change.client_history,
         audit: change.audit.map(|audit| proto::AuditScope::from(audit).into()),
     };
     Ok((settings, change.next_id))

@@ -24,6 +24,8 @@ pub struct ReadinessIssue {
 pub enum ReadinessKind {
     /// Anonymous callers can use SQL objects that no policy protects.
     OpenObjects,
+    /// Clients can read the overwritten and deleted documents of collections.
+    OpenHistory,
     /// A login has more rights than the SQL role of the same name.
     LoginRoles,
     /// An upgrade has set a policy or grant aside, because it had no effect before.

@@ -9,7 +9,6 @@ use rand::{RngExt, SeedableRng};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::SOON;
 use super::oracle::{quote, read_seed, start_postgres};
 
 const ROWS: usize = 12;

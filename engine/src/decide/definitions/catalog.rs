@@ -54,6 +54,10 @@ pub(in crate::decide) fn create(
     if create.quota_bytes != 0 {
         overlay.require_level(proto::FEATURE_LEVEL_8, "A size quota")?;
     }
+    let is_private_by_default = overlay.feature_level() >= proto::FEATURE_LEVEL_12;
+    if create.client_history == Some(false) {
+        overlay.require_level(proto::FEATURE_LEVEL_12, "A private history")?;
+    }
     let id = overlay.next_collection_id();
     let mut collection = Collection {
         id,
@@ -77,6 +81,7 @@ pub(in crate::decide) fn create(
         audit: create.audit,
         id_name: create.id_name.clone(),
         quota_bytes: create.quota_bytes,
+        has_private_history: create.client_history.map_or(is_private_by_default, |it| !it),
         ..Collection::default()
     };
     references::create_references(overlay, &mut collection, &create.references, stamp, limits)?;

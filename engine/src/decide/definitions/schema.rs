@@ -108,6 +108,12 @@ pub(in crate::decide) fn change_settings(
     if let Some(forbidden) = change.full_scans_forbidden {
         after.full_scans_forbidden = forbidden;
     }
+    if let Some(is_open) = change.client_history {
+        if !is_open {
+            overlay.require_level(proto::FEATURE_LEVEL_12, "A private history")?;
+        }
+        after.has_private_history = !is_open;
+    }
     if let Some(bytes) = change.quota_bytes {
         if bytes != 0 {
             overlay.require_level(proto::FEATURE_LEVEL_8, "A size quota")?;

@@ -13,6 +13,13 @@ use aerodb_api_core::catalog_change::collections::CollectionDefinition;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
+/// Whether a release up to 0.4.0 has pulled `file`. Clients could read the history of every
+/// collection then. A later pull writes `client_history` beside these members.
+pub(super) fn is_from_open_release(file: &Value) -> bool {
+    ["history", "full_scans", "references", "indexes"].iter().all(|it| file.get(it).is_some())
+        && file.get("client_history").is_none()
+}
+
 /// Reads a file: the body of `POST /admin/collections` without the name, and `indexes`, each as
 /// in the body that creates it.
 pub(super) fn read(
@@ -76,6 +83,9 @@ pub(super) fn file(definition: &CollectionDefinition) -> Result<Value, Problem> 
     });
     if !settings.id_name.is_empty() {
         file["id_name"] = settings.id_name.as_str().into();
+    }
+    if let Some(is_open) = settings.client_history {
+        file["client_history"] = is_open.into();
     }
     if settings.quota_bytes != 0 {
         file["quota_bytes"] = settings.quota_bytes.into();

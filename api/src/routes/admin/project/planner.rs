@@ -161,8 +161,14 @@ impl<'a> FilePlanner<'a> {
         name: &str,
         wanted: Value,
     ) -> Result<(), Problem> {
-        let new = collections::read(name, wanted, self.state)?;
+        let is_from_open_release = collections::is_from_open_release(&wanted);
+        let mut new = collections::read(name, wanted, self.state)?;
         new.check_feature_level(view.feature_level())?;
+        let unstated = match view.collection(name) {
+            Some(known) => CollectionDefinition::of(&known).settings.client_history,
+            None => is_from_open_release.then_some(true),
+        };
+        new.settings.client_history = new.settings.client_history.or(unstated);
         for target in new.targets() {
             match target == USERS.name {
                 true => self.plan.needs_users = true,

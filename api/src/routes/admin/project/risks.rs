@@ -29,6 +29,11 @@ impl ChangeRisks {
                 risks.check_indexes(from, to);
                 risks.check_references(from, to, cluster);
                 risks.check_history(&from["history"], &to["history"]);
+                if from["client_history"] == false && to["client_history"] == true {
+                    risks
+                        .opens
+                        .push("clients can read overwritten and deleted documents".to_owned());
+                }
             }
             POLICIES => risks.check_policies(from, to),
             "buckets" => risks.check_bucket(from, to),

@@ -17,6 +17,7 @@ pub(super) fn list_issues(
 ) -> Result<Vec<ReadinessIssue>, Problem> {
     let mut issues = aerodb_api_functions::list_readiness_issues(view, state.now_ms())?;
     issues.extend(super::access::list_issues(view, advisor)?);
+    issues.extend(check_history(view));
     issues.extend(advisor.list_dormant_access().into_iter().map(describe_dormant_access));
     // A local node or a fork never becomes a production cluster.
     if state.options().local_mode.is_none() && !state.options().is_fork {
@@ -28,6 +29,24 @@ pub(super) fn list_issues(
     // `ReadinessKind` declares its variants in order of importance.
     issues.sort_by_key(|issue| issue.kind);
     Ok(issues)
+}
+
+/// Without a policy, clients can read nothing of a collection.
+fn check_history(view: &StateView) -> Option<ReadinessIssue> {
+    let collections = view.collections();
+    let open = collections
+        .iter()
+        .filter(|it| !it.is_sql_table() && !it.has_private_history && !it.policies.is_empty());
+    let names: Vec<&str> = open.map(|it| it.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        ReadinessIssue::new(
+            ReadinessKind::OpenHistory,
+            format!("Clients can read old values in {}", names.join(", ")),
+            "Their policies also admit overwritten and deleted documents. Unless clients use \
+             offline sync, the change feed or `as_of`, run \
+             `aerodb collection update NAME --client-history false`.",
+        )
+    })
 }
 
 fn describe_dormant_access(finding: SchemaFinding) -> ReadinessIssue {

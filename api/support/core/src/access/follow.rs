@@ -94,8 +94,11 @@ pub async fn follow(
     } else {
         None
     };
-    let has_closed_history =
-        seen.iter().flat_map(|(sights, _)| sights).any(|it| it.rules.is_some());
+    let has_closed_history = caller.is_bound_by_policies()
+        && seen
+            .iter()
+            .flat_map(|(sights, _)| sights)
+            .any(|it| view.has_private_history(&it.collection));
     let follower = state.feed().follow(&view, seen, since, woken);
     Ok(FollowedChanges {
         follower,

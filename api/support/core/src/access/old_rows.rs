@@ -1,4 +1,4 @@
-//! Restricts which earlier versions of a SQL table's rows users and anonymous callers can read.
+//! Restricts which earlier versions of documents users and anonymous callers can read.
 //!
 //! They get no dropped column, and no version that was replaced before their request arrived. One
 //! request can still read several times at one revision.
@@ -17,13 +17,18 @@ pub(crate) fn check_history(
     caller: &Caller,
     collection: &Collection,
 ) -> Result<(), Problem> {
-    if !caller.is_bound_by_policies() || view.find_client_rules(collection).is_none() {
+    if !caller.is_bound_by_policies() || !view.has_private_history(collection) {
         return Ok(());
     }
+    let name = &collection.name;
+    let remedy = if collection.is_sql_table() {
+        "ALTER TABLE ... SET (aerodb.client_history = on)".to_owned()
+    } else {
+        format!("aerodb collection update {name} --client-history true")
+    };
     let detail = format!(
-        "clients cannot use the history, change feed or offline sync of table {:?}: to allow it, \
-         run ALTER TABLE ... SET (aerodb.client_history = on)",
-        collection.name
+        "clients cannot use the history, change feed or offline sync of {name:?}: to allow it, \
+         run {remedy}"
     );
     Err(Problem::new(Code::Forbidden, detail))
 }
@@ -38,7 +43,7 @@ pub(crate) fn check_revision(
     start: u64,
 ) -> Result<(), Problem> {
     let mut oldest = collection.client_history_start;
-    if revision < start && view.find_client_rules(collection).is_some() {
+    if revision < start && view.has_private_history(collection) {
         oldest = oldest.max(start.min(view.settled_revision(collection)));
     }
     if revision >= oldest
@@ -48,7 +53,7 @@ pub(crate) fn check_revision(
         return Ok(());
     }
     let detail = format!(
-        "clients cannot read table {:?} as it was at revision {revision}: read its current rows",
+        "clients cannot read {:?} as it was at revision {revision}: read its current rows",
         collection.name
     );
     Err(Problem::new(Code::Compacted, detail).with("oldest", oldest))

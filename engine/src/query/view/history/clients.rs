@@ -1,6 +1,6 @@
-//! Restricts the history of SQL tables for clients (anonymous callers and users).
+//! Restricts history for clients (anonymous callers and users).
 //!
-//! Clients cannot read earlier versions of a table's rows unless the table allows it. A pagination
+//! Clients cannot read earlier versions of documents unless the collection allows it. A pagination
 //! cursor names an earlier revision too, so this module can move one to the current revision.
 
 use std::borrow::Cow;
@@ -21,7 +21,7 @@ impl ListQuery {
 
 impl Catalog {
     /// Returns the table's rules for clients if they are restricted to its current rows and its
-    /// published changes. Returns `None` if clients can read the history of `collection`.
+    /// published changes. Returns `None` if it has `client_history` or is not a SQL table.
     pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
         if !collection.is_sql_table() {
             return None;
@@ -37,6 +37,15 @@ impl StateView {
     /// See [`Catalog::find_client_rules`].
     pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
         self.catalog.find_client_rules(collection)
+    }
+
+    /// Whether clients are kept from the overwritten and deleted documents of `collection`.
+    pub fn has_private_history(&self, collection: &Collection) -> bool {
+        if collection.is_sql_table() {
+            self.find_client_rules(collection).is_some()
+        } else {
+            collection.has_private_history
+        }
     }
 
     /// Reissues the cursor of `query` with the same position, at the current revision. `None` if

@@ -24,6 +24,10 @@ pub(super) struct CollectionSettingsArgs {
     /// Maximum size of the retained history in bytes, or none for no limit
     #[arg(long, value_name = "BYTES", value_parser = bound)]
     history_bytes: Option<OptionalBound>,
+    /// Whether users and anonymous callers can read overwritten and deleted documents, as offline
+    /// sync and the change feed need [default: false]
+    #[arg(long, value_name = "BOOL")]
+    client_history: Option<bool>,
     /// Reject writes that would increase the total size of the documents beyond this many bytes, or
     /// none for no quota
     #[arg(long, value_name = "BYTES", value_parser = bound)]
@@ -145,6 +149,8 @@ pub(super) struct CollectionBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     audit: Option<AuditArg>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    client_history: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     quota_bytes: Option<OptionalBound>,
     /// `integer`, for a new collection.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -165,6 +171,7 @@ impl CollectionBody<'_> {
             references,
             full_scans,
             audit,
+            client_history,
             quota_bytes,
             ids,
             id_name,
@@ -177,6 +184,7 @@ impl CollectionBody<'_> {
             references.is_some(),
             full_scans.is_some(),
             audit.is_some(),
+            client_history.is_some(),
             quota_bytes.is_some(),
             ids.is_some(),
             id_name.is_some(),
@@ -201,6 +209,7 @@ impl CollectionSettingsArgs {
             references: Some(&self.references[..]).filter(|references| !references.is_empty()),
             full_scans: self.no_full_scans.then_some(false),
             audit: self.audit,
+            client_history: self.client_history,
             quota_bytes: self.quota_bytes,
             ids: None,
             id_name: None,
@@ -241,6 +250,7 @@ mod tests {
     #[test]
     fn collection_flags_become_a_request_body() {
         check(&[], "{}");
+        check(&["--client-history", "true"], r#"{"client_history":true}"#);
         check(&["--quota-bytes", "1000"], r#"{"quota_bytes":1000}"#);
         check(&["--quota-bytes", "none"], r#"{"quota_bytes":null}"#);
         check(&["--history", "7d"], r#"{"history":{"retention_seconds":604800}}"#);

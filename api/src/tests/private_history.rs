@@ -1,0 +1,73 @@
+//! Clients cannot read the overwritten or deleted documents of a collection until it opts in.
+
+use serde_json::json;
+
+use super::*;
+
+const SETTINGS: &str = "/admin/collections/notes";
+
+async fn lists_open_history(api: &TestApi) -> bool {
+    let report = api.get("/admin/advisors").await.json();
+    report["readiness"].as_array().unwrap().iter().any(|it| it["kind"] == "open_history")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_values_are_private_until_the_collection_opts_in() {
+    let api = TestApi::start().await;
+    api.create("notes").await;
+    let policy = json!({ "name": "all", "operation": "all", "using": {} });
+    api.done("POST", "/admin/collections/notes/policies", Some(KEY), &policy).await;
+    let token = api.sign_up("ann@x.example", "authenticated").await;
+    let get = async |path: &str| api.ask("GET", path, Some(&token), "").await;
+    api.write(Method::PUT, "/api/notes/a", "{}").await;
+    let old = api.write(Method::PUT, "/api/notes/b", r#"{"text":"regretted"}"#).await;
+    let cursor = get("/api/notes?limit=1").await.json()["next_cursor"].as_str().unwrap().to_owned();
+    let new = api.write(Method::PUT, "/api/notes/b", r#"{"text":"edited"}"#).await;
+
+    let reads = [
+        ("/api/notes/b/_history".to_owned(), 403, "forbidden"),
+        ("/api/notes/_changes?since=0".to_owned(), 403, "forbidden"),
+        (format!("/api/notes/b?as_of={old}"), 410, "compacted"),
+        (format!("/api/notes?as_of={old}"), 410, "compacted"),
+    ];
+    for (path, status, code) in &reads {
+        get(path).await.refused(*status, code);
+    }
+    let page = get(&format!("/api/notes?limit=1&cursor={cursor}")).await.json();
+    assert_eq!(page["items"][0]["text"], "edited", "{page}");
+    assert_eq!(page["items"][0]["_revision"], new, "{page}");
+    for (revision, status) in [(old, 412), (new, 200)] {
+        let write =
+            json!({ "op": "delete", "collection": "notes", "id": "b", "if_revision": revision });
+        let body = json!({ "operations": [write] }).to_string();
+        let answer = api.ask("POST", "/transactions", Some(&token), &body).await;
+        assert_eq!(answer.status, status, "{answer:?}");
+    }
+    assert!(!lists_open_history(&api).await);
+
+    let opt_in = json!({ "client_history": true });
+    assert_eq!(api.done("PATCH", SETTINGS, Some(KEY), &opt_in).await["client_history"], true);
+    for (path, ..) in &reads {
+        let answer = get(path).await;
+        assert!(String::from_utf8_lossy(&answer.body).contains("regretted"), "{answer:?}");
+    }
+    assert!(lists_open_history(&api).await);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn project_files_from_before_the_setting_keep_their_history_open() {
+    let api = TestApi::start().await;
+    api.create("notes").await;
+    let mut pulled = api.get("/admin/project").await.json()["files"]["collections/notes"].clone();
+    assert_eq!(pulled.as_object_mut().unwrap().remove("client_history"), Some(json!(false)));
+    let files = json!({
+        "collections/notes": pulled, "collections/pulled": pulled, "collections/written": {},
+    });
+    api.done("PUT", "/admin/project", Some(KEY), &json!({ "files": files })).await;
+    for (name, is_open) in [("notes", false), ("pulled", true), ("written", false)] {
+        let description = api.get(&format!("/admin/collections/{name}")).await.json();
+        assert_eq!(description["client_history"], is_open, "{name}");
+    }
+    api.end().await;
+}

@@ -131,5 +131,6 @@ check_instruction_counts() {
 # --- The binary ----------------------------------------------------------------------------------
 
 check_quickstart() { deploy/checks/smoke; }
+export AERODB_INTENDED_CHANGES=$ROOT/deploy/test-steps/intended-changes.txt
 check_released_data() { "$AERODB_RELEASED_DIR/check" "$AERODB"; }
 check_released_api() { "$AERODB_RELEASED_DIR/check-api" "$AERODB"; }

@@ -30,7 +30,7 @@ use outlines::{SqlPolicyDescription, SqlTableOutline, describe_outline, describe
 /// The SQL definitions of a cluster.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SqlDefinitionList {
-    /// Whether the setting `aerodb.postgres_rules` is on.
+    /// False only until an upgraded cluster has converted the definitions of 0.4.0.
     postgres_rules: bool,
     /// The tables that SQL created. Other collections are schemaless tables, and are not listed.
     tables: Vec<SqlTableDescription>,

@@ -74,7 +74,7 @@ pub fn check_definitions(
             "A trigger on auth.identities or auth.mfa_factors"
         }
         Some(it) if it.api_settings.is_some() => "This API setting",
-        Some(it) if it.postgres_rules => "The setting aerodb.postgres_rules",
+        Some(it) if it.postgres_rules => "Changing SQL definitions",
         Some(it) if !it.roles.is_empty() => "Revoking a role from authenticator",
         _ => return Ok(()),
     };

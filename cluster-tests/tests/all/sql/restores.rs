@@ -327,7 +327,7 @@ async fn a_restore_to_a_point_in_time_removes_later_rows() -> Result<()> {
                  update notes set shop = 3; insert into notes values (2, 3)";
     client.query_rows(later).await?;
     let from_file = [&merge[..2], &[saved], &merge[4..]].concat();
-    check(&cluster, &from_file, 0, &["kept 1 document"]).await;
+    check(&cluster, &from_file, 0, &["kept 1 document", "before-backup-restore-"]).await;
 
     let restore = [&merge[..], &["--at", &revision]].concat();
     check(&cluster, &restore, 1, &["rows of notes reference"]).await;

@@ -145,9 +145,9 @@ impl<'a> LaterRows<'a> {
         Ok(kept)
     }
 
-    /// Takes the snapshot that undoes a restore which removes rows, and returns its name.
+    /// Takes the snapshot that undoes a restore into existing collections, and returns its name.
     pub(super) async fn take_snapshot(&self) -> anyhow::Result<Option<String>> {
-        if self.policy == LaterRowPolicy::Keep || self.existing.is_empty() {
+        if self.existing.is_empty() {
             return Ok(None);
         }
         let now = jiff::Timestamp::now();

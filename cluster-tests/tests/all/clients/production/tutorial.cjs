@@ -7,7 +7,7 @@ const { waitFor } = require("./wait.cjs")
 
 const shell = new QuickstartShell(7_600)
 const page = shell.readPage("getting-started/tutorial")
-const [start, define, install, runApp, readAnonymously, failOver, restrict, stop, ...others] = listBlocks(page, "sh")
+const [start, define, install, runApp, readAnonymously, failOver, stop, ...others] = listBlocks(page, "sh")
 assert.deepEqual(others, [])
 fs.writeFileSync("app.mjs", listBlocks(page, "js")[0])
 
@@ -39,7 +39,6 @@ async function main() {
   assert.match(shell.output, /node 1 is now the leader/)
   shell.output = ""
   await waitFor("live updates after the failover", () => shell.output.match(/new task \d/g)?.length >= 2)
-  await shell.run(restrict)
   await shell.run(stop)
 }
 

@@ -14,6 +14,7 @@ const POSTS: &str = "create table posts (id int primary key);
     insert into posts values (1);
     alter table posts enable row level security;
     create policy everyone on posts for select using (true);";
+const GRANT: &str = "grant select on posts to anon;";
 const REMOTES: &str = "
 [api]
 schemas = ['public', 'debug']
@@ -164,7 +165,7 @@ async fn a_native_project_deploys_with_definitions_or_migrations() -> Result<()>
         let project = ProjectFixture::start(&[]).await?;
         project.run("collection create visits", 0).await?;
         project.run("init", 0).await?;
-        project.write(file, &POSTS.replace("insert into posts values (1);", ""))?;
+        project.write(file, &POSTS.replace("insert into posts values (1);", GRANT))?;
         project.write("aerodb/policies/posts.json", "[]")?;
         project.write("aerodb/buckets/covers.json", "{}")?;
         project.run("deploy --dry-run", 0).await?;
@@ -239,9 +240,9 @@ async fn disabling_row_level_security_needs_a_flag() -> Result<()> {
     let native = ProjectFixture::start(&[]).await?;
     let file = "aerodb/sql/posts.sql";
     native.run("init", 0).await?;
-    native.write(file, &POSTS.replace("insert into posts values (1);", ""))?;
+    native.write(file, &POSTS.replace("insert into posts values (1);", GRANT))?;
     native.run(DEPLOY, 0).await?;
-    native.write(file, "create table posts (id int primary key)")?;
+    native.write(file, &format!("create table posts (id int primary key); {GRANT}"))?;
     assert_contains(&native.run(DEPLOY, 1).await?, "--allow-disable-rls");
     native.run(FORCE, 0).await.map(drop)
 }

@@ -320,7 +320,8 @@ async fn push_refuses_clashing_rpc_names_and_reports_differences() {
     let api = TestApi::start().await;
     api.run_sql("create sequence numbers").await;
     let table =
-        "create table notes (id text primary key, up text references notes on update cascade)";
+        "create table notes (id text primary key, up text references notes on update cascade);
+         grant select on notes to anon";
     let definitions = "create sequence numbers;
                        create function q() returns int language sql as 'select 1'";
     let both = json!({ "sql/notes": table, "sql/_definitions": definitions });

@@ -128,6 +128,7 @@ async fn assert_literals_are_hidden(api: &TestApi) {
 #[tokio::test(flavor = "multi_thread")]
 async fn literals_of_a_migration_are_hidden_on_every_route() {
     let api = TestApi::start().await;
+    api.enable_default_grants().await;
     let applied = start_migration(&api, "1", DEFINITIONS).await;
     assert_eq!(applied.json()["applied"][0]["version"], "1", "{applied:?}");
     assert_literals_are_hidden(&api).await;

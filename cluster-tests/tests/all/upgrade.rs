@@ -173,7 +173,7 @@ async fn an_upgraded_cluster_closes_only_new_tables() -> anyhow::Result<()> {
     let options = Options { postgres: true, ..Options::unproxied() };
     let cluster = Cluster::start_binary(&release.path, 1, options).await?;
     let login = cluster.create_login("app", "service").await?;
-    cluster.define_sql("create table earlier as select 1 as n").await?;
+    cluster.define_sql("create table earlier (n int); insert into earlier values (1)").await?;
     let node = cluster.node(1);
     node.terminate(SOON).await?;
     node.set_binary(&binary()?);

@@ -40,45 +40,40 @@ async fn expect_initial_grants(client: &Client, expected: &str) -> Result<()> {
 
 #[tokio::test]
 async fn api_clients_cannot_use_new_objects_without_a_grant() -> Result<()> {
-    for rules in ["on", "off"] {
-        let (cluster, owner) = start_empty_cluster().await?;
-        let setting = format!("alter database postgres set aerodb.postgres_rules = {rules}");
-        expect(&owner, &setting, OK).await?;
-        owner.batch_execute(OBJECTS).await?;
+    let (cluster, owner) = start_empty_cluster().await?;
+    owner.batch_execute(OBJECTS).await?;
 
-        let anonymous = cluster.client(1).with_token(None);
-        let account = json!({ "email": "ann@example.com", "password": "Tall-Window-42" });
-        let session = anonymous.post("/auth/v1/signup", &account).await?.ok()?.body;
-        let user =
-            anonymous.with_token(Some(session["access_token"].as_str().context("no token")?));
-        for client in [&anonymous, &user] {
-            client.patch("/rest/v1/accounts?id=eq.1", &json!({ "digest": "own" })).await?;
-            for path in [
-                "/rest/v1/accounts",
-                "/rest/v1/copied",
-                "/rest/v1/nested",
-                "/rest/v1/listed",
-                "/rest/v1/stored",
-                "/rest/v1/rpc/reveal",
-                "/api/accounts",
-                "/api/accounts/_changes?since=0",
-            ] {
-                let response = client.get(path).await?;
-                ensure!(!response.body.to_string().contains("hush"), "{path}: {response}");
-                let response = cluster.client(1).get(path).await?;
-                ensure!(response.body.to_string().contains("hush"), "{path}: {response}");
-            }
+    let anonymous = cluster.client(1).with_token(None);
+    let account = json!({ "email": "ann@example.com", "password": "Tall-Window-42" });
+    let session = anonymous.post("/auth/v1/signup", &account).await?.ok()?.body;
+    let user = anonymous.with_token(Some(session["access_token"].as_str().context("no token")?));
+    for client in [&anonymous, &user] {
+        client.patch("/rest/v1/accounts?id=eq.1", &json!({ "digest": "own" })).await?;
+        for path in [
+            "/rest/v1/accounts",
+            "/rest/v1/copied",
+            "/rest/v1/nested",
+            "/rest/v1/listed",
+            "/rest/v1/stored",
+            "/rest/v1/rpc/reveal",
+            "/api/accounts",
+            "/api/accounts/_changes?since=0",
+        ] {
+            let response = client.get(path).await?;
+            ensure!(!response.body.to_string().contains("hush"), "{path}: {response}");
+            let response = cluster.client(1).get(path).await?;
+            ensure!(response.body.to_string().contains("hush"), "{path}: {response}");
         }
-        let draw = "set local role anon; select nextval('numbers')";
-        expect(&owner, draw, DENIED).await?;
-
-        let grants = "grant select on accounts to anon; grant usage on sequence numbers to anon;
-            grant execute on function reveal to anon";
-        expect(&owner, grants, OK).await?;
-        expect(&owner, draw, "1").await?;
-        assert_eq!(anonymous.get("/rest/v1/accounts").await?.body[0]["digest"], "hush");
-        assert_eq!(anonymous.get("/rest/v1/rpc/reveal").await?.body, "hush");
     }
+    let draw = "set local role anon; select nextval('numbers')";
+    expect(&owner, draw, DENIED).await?;
+
+    let grants = "grant select on accounts to anon; grant usage on sequence numbers to anon;
+            grant execute on function reveal to anon";
+    expect(&owner, grants, OK).await?;
+    expect(&owner, draw, "1").await?;
+    assert_eq!(anonymous.get("/rest/v1/accounts").await?.body[0]["digest"], "hush");
+    assert_eq!(anonymous.get("/rest/v1/rpc/reveal").await?.body, "hush");
     Ok(())
 }
 

@@ -47,6 +47,7 @@ async fn every_type_survives_a_round_trip_from_postgresql() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn exports_and_large_requests_lose_nothing() -> Result<()> {
     let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql("select 1").await?;
     assert_checks_pass(&[
         ("every form of export can be imported", check_exports(&cluster).await),
         ("a large insert is one transaction", check_large_inserts(&cluster.client(1)).await),

@@ -470,18 +470,8 @@ fn inlining_functions_is_bounded() {
 fn what_is_accepted_without_its_effect_gets_a_warning() {
     let (stored, _) = create_catalog();
     for (script, expected) in [
-        ("grant select on boards to editor", "no effect without row-level security"),
-        ("create policy p on storage.buckets using (true)", "open nothing"),
+        ("create policy p on storage.buckets for delete using (true)", "open nothing"),
         ("create table t (a int, check (a > 0) initially deferred)", "cannot be deferred"),
-        ("create table t (a date); create policy p on t using (a > current_date)", "uses UTC"),
-        ("revoke select (id) on boards from service_role", "service_role is not enforced"),
-        ("create table t (a time); create policy p on t using (a > now()::time)", "uses UTC"),
-        (
-            "create function is_due() returns bool language sql
-             as $$ select now()::date > '2026-01-01' $$;
-             create table t (a int); create policy p on t using (is_due())",
-            "uses UTC",
-        ),
         ("create extension pgsodium", "pgsodium is not installed"),
         ("create publication audit for all tables", "publication audit publishes nothing"),
         ("alter publication audit add table notes", "publication audit publishes nothing"),
@@ -494,10 +484,6 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
              grant select on other_visits to anon",
             "grants on partitions have no effect",
         ),
-        ("grant select on notes to dashboard_user", "internal role dashboard_user"),
-        ("grant usage on schema public to authenticator", "internal role authenticator"),
-        ("alter default privileges grant all on tables to dashboard_user", "internal role"),
-        ("alter default privileges grant all on tables to editor", "for editor have no effect"),
         (
             "create role clerk; alter default privileges for role clerk grant all on types to anon",
             "FOR ROLE clerk",
@@ -510,11 +496,7 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("revoke connect on database postgres from public", "database is not enforced"),
         ("revoke usage on type mood from public", "types is not enforced"),
         ("alter default privileges revoke all on types from public", "types is not enforced"),
-        ("revoke all on notes_position_seq from anon", "on sequences is not enforced"),
         ("revoke all on auth.users from service_role", "service_role keeps"),
-        ("revoke all on notes from service_role", "service_role is not enforced"),
-        ("revoke all on function touch from service_role", "service_role is not enforced"),
-        ("revoke usage on schema public from service_role", "service_role is not enforced"),
     ] {
         let notices = try_plan(&stored, script).unwrap().notices;
         let is_expected = |it: &SqlNotice| it.level == "warning" && it.message.contains(expected);

@@ -30,6 +30,7 @@ const RESET: &str = "
     drop schema public cascade;
     create schema public;
     grant usage on schema public to public, anon, authenticated, service_role;
+    alter default privileges grant execute on functions to public;
     alter default privileges in schema public grant all on tables
       to anon, authenticated, service_role;";
 

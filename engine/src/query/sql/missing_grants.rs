@@ -2,13 +2,14 @@
 
 use aerodb_proto::SqlClosedAccess;
 use aerodb_sql::FullName;
-use aerodb_sql::catalog::grant_hints::{render_grant, suggest_grants};
+use aerodb_sql::catalog::grant_hints::{name_function, render_grant, suggest_grants};
 use aerodb_sql::catalog::names::{quote_key, quote_name};
 
 use crate::catalog::Catalog;
 use crate::catalog::credential::AccessOperation;
+use crate::catalog::sql::tables::TableKind;
 
-/// The hint for `closed`, or `None` if its cause is in the table's policies.
+/// The hint for `closed`, if a `GRANT` would remove its cause.
 pub(super) fn suggest_table_grants(
     catalog: &Catalog,
     closed: &SqlClosedAccess,
@@ -24,7 +25,7 @@ pub(super) fn suggest_table_grants(
         return Some(suggest_grants(&[render_grant("usage", &schema, role)]));
     }
     if object.strip_prefix("table ") != Some(definition.name.as_str()) {
-        return None;
+        return suggest_policy_grant(catalog, object, role);
     }
     let table = quote_key(&FullName::new(&definition.schema, &definition.name));
     let mut statements = vec![render_grant(operation.name(), &table, role)];
@@ -40,6 +41,27 @@ pub(super) fn suggest_table_grants(
         }
     }
     Some(suggest_grants(&statements))
+}
+
+/// The hint for an `object` that a policy uses, such as `function is_member`. That lacks the schema
+/// and the parameters, so there is a hint only if one object has the name.
+fn suggest_policy_grant(catalog: &Catalog, object: &str, role: &str) -> Option<String> {
+    let (kind, name) = object.split_once(' ')?;
+    let mut statements = Vec::new();
+    if kind == "function" {
+        for function in catalog.sql().catalog().functions().filter(|it| it.name().1 == name) {
+            statements.push(render_grant("execute", &name_function(function), role));
+        }
+    } else if kind == "table" {
+        for table in catalog.sql().tables().filter(|it| it.kind == TableKind::Collection) {
+            let definition = &table.table.definition;
+            if definition.name == name && !definition.is_schemaless {
+                let key = quote_key(&FullName::new(&definition.schema, name));
+                statements.push(render_grant("select", &key, role));
+            }
+        }
+    }
+    (statements.len() == 1).then(|| suggest_grants(&statements))
 }
 
 /// Whether `nextval` needs a grant to `role`. The sequence of an identity column needs none.

@@ -12,9 +12,8 @@ use std::sync::Arc;
 use super::call_stack::CallFrame;
 use super::path_owner::PathOwner;
 use super::{ControlFlow, ProgramRun};
-use crate::base::{FullName, SqlError, SqlResult, sqlstate};
-use crate::catalog::grant_hints::{render_grant, suggest_grants};
-use crate::catalog::names::quote_key;
+use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::catalog::grant_hints::{name_function, render_grant, suggest_grants};
 use crate::catalog::{BACKEND_ROLE, SqlFunction, SqlTrigger};
 use crate::plan::{ProgramCache, ProgramUse};
 use crate::run::SqlSession;
@@ -151,13 +150,10 @@ impl SqlSession<'_> {
         };
         if !self.is_granted_to_request(&function.grantees) && !function.owner().is_some_and(is_held)
         {
-            let (schema, name) = function.name();
-            let types: Vec<_> = function.inputs().map(|(_, input, _)| input.to_string()).collect();
-            let key = quote_key(&FullName::new(schema, name));
+            let name = function.name().1;
             let error =
                 error!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for function {}", name);
-            let object = format!("FUNCTION {key}({})", types.join(", "));
-            return Err(self.add_grant_hint(error, "execute", &object));
+            return Err(self.add_grant_hint(error, "execute", &name_function(function)));
         }
         Ok(())
     }

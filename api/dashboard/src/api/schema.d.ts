@@ -4862,6 +4862,11 @@ export interface components {
             audit: components["schemas"]["AuditSetting"];
             /** @description Indexes and references that are being built. */
             builds?: components["schemas"]["Build"][];
+            /**
+             * @description Whether users and anonymous callers can read overwritten and deleted documents. Absent for a
+             *     SQL table, which has the storage parameter `aerodb.client_history`.
+             */
+            client_history?: boolean | null;
             /** @description The creation time, in RFC 3339 format. */
             created_at: string;
             /** Format: int64 */
@@ -4903,6 +4908,11 @@ export interface components {
         /** @description An update to a collection's settings. Omitted fields are unchanged. */
         CollectionChange: {
             audit?: null | components["schemas"]["AuditSetting"];
+            /**
+             * @description Whether users and anonymous callers can read overwritten and deleted documents, as the
+             *     change feed and offline sync need.
+             */
+            client_history?: boolean | null;
             /**
              * @description Default values for fields that a new document omits, such as `{"owner":"$auth.uid"}`. `null`
              *     removes the defaults.
@@ -6204,6 +6214,11 @@ export interface components {
         /** @description The definition of a new collection. */
         NewCollection: {
             audit?: null | components["schemas"]["AuditSetting"];
+            /**
+             * @description Whether users and anonymous callers can read overwritten and deleted documents, as the
+             *     change feed and offline sync need. Defaults to false.
+             */
+            client_history?: boolean | null;
             /** @description Default values for fields that a new document omits, such as `{"owner":"$auth.uid"}`. */
             defaults?: Record<string, never> | null;
             /** @description Whether to allow queries that require a full collection scan. Defaults to true. */
@@ -7451,7 +7466,7 @@ export interface components {
          * @description The subject of a readiness issue.
          * @enum {string}
          */
-        ReadinessKind: "open_objects" | "login_roles" | "dormant_access" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
+        ReadinessKind: "open_objects" | "open_history" | "login_roles" | "dormant_access" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
         /**
          * @description How an event presents a row of a SQL table.
          * @enum {string}
@@ -8029,7 +8044,7 @@ export interface components {
              * @description The setting `pgrst.db_max_rows`.
              */
             max_rows?: number | null;
-            /** @description Whether the setting `aerodb.postgres_rules` is on. */
+            /** @description False only until an upgraded cluster has converted the definitions of 0.4.0. */
             postgres_rules: boolean;
             /** @description The foreign keys between tables. */
             relationships: components["schemas"]["SqlRelationshipDescription"][];

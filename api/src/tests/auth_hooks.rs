@@ -49,6 +49,9 @@ const ROLES: &str = "
     alter table reports enable row level security;
     create policy chiefs on reports for select using (auth.jwt() ->> 'rank' = 'chief');
     insert into reports values (1);
+    create role editor;
+    grant authenticated to editor;
+    grant editor to authenticator;
     create function own_role() returns text language sql as 'select auth.role()';
 ";
 

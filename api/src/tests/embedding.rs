@@ -141,8 +141,10 @@ async fn embedded_rows_equal_separate_reads() {
         ("comments", vec![refers("author_id", "people"), refers("post_id", "posts")]),
         ("post_tags", vec![refers("post_id", "posts"), refers("tag_id", "tags")]),
     ] {
-        let settings =
-            json!({ "name": name, "references": references, "defaults": { "owner": "$auth.uid" } });
+        let settings = json!({
+            "name": name, "references": references, "defaults": { "owner": "$auth.uid" },
+            "client_history": true,
+        });
         api.done("POST", "/admin/collections", Some(KEY), &settings).await;
         for policy in [
             json!({ "name": "own", "operation": "all", "roles": ["authenticated"], "using": { "owner": "$auth.uid" } }),

@@ -172,7 +172,7 @@ async fn define_collections(api: &TestApi) {
         (
             "POST",
             "/admin/collections",
-            json!({ "name": "c", "references": references, "schema": schema }),
+            json!({ "name": "c", "references": references, "schema": schema, "client_history": true }),
         ),
         ("POST", "/admin/collections/c/indexes", index),
         ("POST", "/admin/collections/lists/policies", open.clone()),
@@ -407,7 +407,7 @@ async fn no_route_reveals_a_hidden_primary_key() {
         (r#"POST /api/m?upsert=true {"title":"new"}"#, 403),
         (r#"POST /api/m/query {"filter":{"title":{"$text":"tea"}}}"#, 403),
         (r#"PATCH /api/m?filter={} {"title":"all"}"#, 403),
-        (r#"POST /offline/v1/m/pull {"user":USER}"#, 200),
+        (r#"POST /offline/v1/m/pull {"user":USER}"#, 403),
         (
             r#"POST /transactions {"operations":[{"op":"insert","collection":"m","document":{"title":"new"}}]}"#,
             403,

@@ -265,8 +265,10 @@ impl TestApi {
         answer.header("aerodb-revision").parse().unwrap()
     }
 
+    /// Creates a collection whose history is open, so that tests can reach every route as a client.
     async fn create(&self, name: &str) {
-        self.write(Method::POST, "/admin/collections", format!(r#"{{"name":"{name}"}}"#)).await;
+        let settings = format!(r#"{{"name":"{name}","client_history":true}}"#);
+        self.write(Method::POST, "/admin/collections", settings).await;
     }
 
     /// Ends the node before its folder goes.

@@ -295,7 +295,7 @@ async fn changes_are_read_by_the_rights_of_their_digest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_follow_documents_that_get_integer_ids() {
     let api = TestApi::start().await;
-    let numbered = json!({ "name": "c", "ids": "integer" });
+    let numbered = json!({ "name": "c", "ids": "integer", "client_history": true });
     api.done("POST", "/admin/collections", Some(KEY), &numbered).await;
     api.write(Method::POST, "/api/c", "{}").await;
     let id = "0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a00";

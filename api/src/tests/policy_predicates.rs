@@ -15,7 +15,8 @@ async fn subscribers_receive_the_changes_that_their_predicates_admit() {
          alter table cards enable row level security;
          create function sits_in(wanted text) returns boolean language plpgsql as $$
          begin perform 1 from seats where team = wanted and holder = auth.uid(); return found; end $$;
-         create policy seated on cards using (sits_in(team))",
+         create policy seated on cards using (sits_in(team));
+         alter publication supabase_realtime add table cards",
     )
     .await;
     let mut clients = Vec::new();

@@ -14,7 +14,7 @@ async fn lists_open_history(api: &TestApi) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_values_are_private_until_the_collection_opts_in() {
     let api = TestApi::start().await;
-    api.create("notes").await;
+    api.done("POST", "/admin/collections", Some(KEY), &json!({ "name": "notes" })).await;
     let policy = json!({ "name": "all", "operation": "all", "using": {} });
     api.done("POST", "/admin/collections/notes/policies", Some(KEY), &policy).await;
     let token = api.sign_up("ann@x.example", "authenticated").await;
@@ -36,7 +36,7 @@ async fn old_values_are_private_until_the_collection_opts_in() {
     let page = get(&format!("/api/notes?limit=1&cursor={cursor}")).await.json();
     assert_eq!(page["items"][0]["text"], "edited", "{page}");
     assert_eq!(page["items"][0]["_revision"], new, "{page}");
-    for (revision, status) in [(old, 412), (new, 200)] {
+    for (revision, status) in [(old, 409), (new, 200)] {
         let write =
             json!({ "op": "delete", "collection": "notes", "id": "b", "if_revision": revision });
         let body = json!({ "operations": [write] }).to_string();
@@ -58,7 +58,7 @@ async fn old_values_are_private_until_the_collection_opts_in() {
 #[tokio::test(flavor = "multi_thread")]
 async fn project_files_from_before_the_setting_keep_their_history_open() {
     let api = TestApi::start().await;
-    api.create("notes").await;
+    api.done("POST", "/admin/collections", Some(KEY), &json!({ "name": "notes" })).await;
     let mut pulled = api.get("/admin/project").await.json()["files"]["collections/notes"].clone();
     assert_eq!(pulled.as_object_mut().unwrap().remove("client_history"), Some(json!(false)));
     let files = json!({

@@ -38,7 +38,8 @@ async fn sql_calls_obey_grants_and_rate_limits_and_hide_credentials() {
 
     api.set_rate_limit("calls", &rule("rpc", "request", &[], 1)).await;
     let seen = api.done("POST", "/rest/v1/rpc/request", Some(&user), &json!({})).await;
-    let headers = json!({ "x-supabase-api-version": "2024-01-01" });
+    // Only an end user's verified token is passed on.
+    let headers = json!({ "authorization": format!("Bearer {user}"), "x-supabase-api-version": "2024-01-01" });
     assert_eq!(seen, json!({ "headers": headers, "method": "POST", "role": "authenticated" }));
     assert_limited(&api.ask("POST", "/rest/v1/rpc/request", Some(&user), "{}").await);
     api.end().await;

@@ -405,11 +405,11 @@ async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
     api.write(Method::PATCH, "/admin/collections/posts", r#"{"full_scans":false}"#).await;
     // Restore the indexes of feature level 9, and add one that SQL does not own.
     let mut changes = Vec::new();
-    for name in ["body_lexemes", "words"] {
+    for name in ["body", "words"] {
         let drop = DropIndex { collection: "posts".to_owned(), name: name.to_owned() };
         changes.push(Change::DropIndex(drop));
     }
-    for name in ["words", "title"] {
+    for name in ["body", "words", "title"] {
         let body = json!({ "name": name, "text": [name] }).to_string();
         let index = aerodb_engine::prepare::index(body.as_bytes(), api.state.limits()).unwrap();
         let create = CreateIndex { collection: "posts".to_owned(), index: Some(index) };
@@ -440,7 +440,6 @@ async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
     }
     indexed.sort();
     let expected = [
-        "body english",
         "body postgresql:english",
         "title english",
         "title postgresql:english",

@@ -26,6 +26,10 @@ const SCHEMA: &str = "
     alter table notes enable row level security;
     create policy own on notes to authenticated using (owner = auth.jwt() ->> 'sub');
     insert into notes values ('theirs', 'someone else');
+    alter table notes set (aerodb.client_history = on);
+    create role editor;
+    grant authenticated to editor;
+    grant editor to authenticator;
     create function claims() returns jsonb language sql stable as 'select auth.jwt()';
     create function uid() returns uuid language sql stable as 'select auth.uid()';
 ";
@@ -73,7 +77,9 @@ impl MockIssuer {
     /// Valid claims, except for `changes`. Null removes a claim.
     fn build_claims(&self, changes: Value) -> Value {
         let exp = now_seconds() + 86_400;
-        let mut claims = json!({ "iss": self.url, "aud": "shop", "sub": SUBJECT, "exp": exp });
+        let mut claims = json!({
+            "iss": self.url, "aud": "shop", "sub": SUBJECT, "role": "authenticated", "exp": exp,
+        });
         let members = claims.as_object_mut().unwrap();
         members.extend(changes.as_object().unwrap().clone());
         members.retain(|_, value| !value.is_null());
@@ -179,7 +185,7 @@ async fn third_party_tokens_are_verified_on_every_service() {
     let join = |token: &str| json!({ "config": { "private": true }, "access_token": token });
     let mut client = served.client("").await;
 
-    let valid = issuer.sign(json!({ "role": "admin" }));
+    let valid = issuer.sign(json!({}));
     for (request, body) in requests {
         let response = send_as(api, &valid, request, body).await;
         assert!(response.status.is_success(), "{request}: {response:?}");
@@ -221,6 +227,8 @@ async fn third_party_tokens_are_verified_on_every_service() {
         ("expired", issuer.sign(json!({ "exp": now_seconds() - 60 }))),
         ("no expiry", issuer.sign(json!({ "exp": null }))),
         ("too early", issuer.sign(json!({ "nbf": now_seconds() + 600 }))),
+        ("admin", issuer.sign(json!({ "role": "admin" }))),
+        ("service", issuer.sign(json!({ "role": "service_role" }))),
         ("local user", issuer.sign(json!({ "sub": local_id }))),
         ("key", stranger.sign(&issuer.build_claims(json!({})), 0).unwrap()),
         ("signature", format!("{message}.{}", signature.unwrap())),
@@ -276,9 +284,11 @@ async fn third_party_claims_reach_sql() {
         json!([claims["sub"], claims["role"], claims["o"]["id"], claims["iss"], claims["email"]]),
         json!([SUBJECT, "editor", "org_1", issuer.url, null])
     );
-    let given = json!({ "role": "service_role", "email": "a@x.example", "email_verified": true });
+    let given = json!({ "email": "a@x.example", "email_verified": true });
     let claims = call("claims", given).await;
     assert_eq!(json!([claims["role"], claims["email"]]), json!(["authenticated", "a@x.example"]));
+    let given = json!({ "firebase": { "sign_in_provider": "anonymous" } });
+    assert_eq!(call("claims", given).await["is_anonymous"], true);
     let uuid = "0190aaaa-bbbb-7ccc-8ddd-eeeeffff0000";
     assert_eq!(call("uid", json!({ "sub": uuid })).await, uuid);
     let error = call("uid", json!({})).await;
@@ -309,8 +319,9 @@ async fn third_party_claims_reach_sql() {
     });
     api.done("PATCH", SETTINGS, Some(KEY), &json!({ "third_party": { "idp": firebase } })).await;
     let token = fixture["token"].as_str().unwrap();
+    // The token is valid, but has no role.
     let claims = send_as(&api, token, "POST /rest/v1/rpc/claims", "{}").await.json();
-    assert_eq!(json!([claims["sub"], claims["is_anonymous"]]), json!(["Xk3fFirebaseUid", true]));
+    assert_eq!(json!([claims["role"], claims["sub"]]), json!(["anon", null]));
     api.end().await;
 }
 
@@ -429,7 +440,6 @@ async fn third_party_tokens_need_a_listed_role() {
     };
     let strict = json!(["anon", 401, "authenticated", "editor"]);
     configure(json!({ "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"] })).await;
-    api.run_sql("create role editor; grant editor to authenticator").await;
     assert_eq!(list_roles().await, strict);
     let note = r#"{"id":"a","owner":"user_2abc"}"#;
     let write = send_as(&api, &issuer.sign(json!({})), "POST /rest/v1/notes", note).await;

@@ -307,7 +307,10 @@ async fn every_way_to_read_shows_the_same_documents() {
     for (settings, using) in [
         (json!({ "name": "lists" }), json!({})),
         // So that the collection is open to every caller.
-        (json!({ "name": "c", "references": references }), json!({ "end": true })),
+        (
+            json!({ "name": "c", "references": references, "client_history": true }),
+            json!({ "end": true }),
+        ),
     ] {
         api.done("POST", "/admin/collections", Some(KEY), &settings).await;
         let policy =

@@ -20,6 +20,7 @@ pub const USER_APP_SCHEMA: &str = "
     create table counters (id uuid primary key, value bigint not null);
     alter table counters enable row level security;
     create policy own on counters to authenticated using (id = auth.uid());
+    alter table counters set (aerodb.client_history = on);
     grant all on counters to authenticated";
 
 /// A function that requests the path after `/fetch` from its node, as its caller.

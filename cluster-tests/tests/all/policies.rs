@@ -268,7 +268,8 @@ impl PolicyTestCluster {
             (SeededDice(seed as u64), PolicyTestCollection::default(), [0; 3]);
         let (name, members) = (format!("c{seed}"), format!("m{seed}"));
         for (name, fields) in [(&name, ["owner", "n"]), (&members, ["user", "team"])] {
-            self.operate(Method::POST, "/admin/collections", &json!({ "name": name })).await;
+            let settings = json!({ "name": name, "client_history": true });
+            self.operate(Method::POST, "/admin/collections", &settings).await;
             for field in fields {
                 if dice.below(2) == 0 {
                     let index = json!({ "name": field, "fields": [field] });

@@ -19,7 +19,7 @@ pub(crate) fn packages() -> Option<PathBuf> {
 
 /// The scripts that define SQL objects, and expect Supabase's default grants on them.
 const SQL_SCRIPTS: [&str; 4] =
-    ["auth_hooks.cjs", "postgres_rules.cjs", "sql.cjs", "write_policies.cjs"];
+    ["auth_hooks.cjs", "old_rows_and_roles.cjs", "sql.cjs", "write_policies.cjs"];
 
 /// The interpreter that has the library for Python; `deploy/test all` makes it.
 fn python() -> Option<PathBuf> {

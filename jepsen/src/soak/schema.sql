@@ -71,6 +71,7 @@ create policy assigned on tasks for select to authenticated using (assignee_id =
 create policy team on comments to authenticated
   using (exists (select 1 from tasks t where t.id = comments.task_id and belongs_to(t.org_id)));
 create policy own on notifications to authenticated using (user_id = (select auth.uid()));
+alter table tasks set (aerodb.client_history = on);
 grant all on profiles, orgs, members, projects, tasks, comments, notifications, workers
 to authenticated;
 

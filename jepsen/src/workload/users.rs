@@ -68,6 +68,9 @@ impl Workload for UserWorkload {
             "using": { "n": { "$gte": 0 } },
         });
         for collection in self.collections() {
+            // The checkers expect all pages of a list to be from one revision.
+            let settings = json!({ "client_history": true });
+            admin.patch(&format!("/admin/collections/{collection}"), &settings).await?.ok()?;
             admin
                 .post(&format!("/admin/collections/{collection}/policies"), &policy)
                 .await?

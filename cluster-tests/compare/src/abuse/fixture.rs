@@ -160,7 +160,8 @@ async fn open_to_all(client: &TestClient, collection: &str) -> Result<()> {
 
 async fn create_collections(client: &TestClient) -> Result<()> {
     for name in ["writes", "notes", "texts", "counters"] {
-        client.post("/admin/collections", &json!({ "name": name })).await?.ok()?;
+        let settings = json!({ "name": name, "client_history": true });
+        client.post("/admin/collections", &settings).await?.ok()?;
         open_to_all(client, name).await?;
     }
     let pages = json!({ "name": "pages", "schema": rich_text_schema() });

@@ -214,6 +214,10 @@ async fn load_app(
 ) -> Result<()> {
     let (schema, triggers) = (args.read_file("schema.sql")?, args.read_file("triggers.sql")?);
     aerodb.cluster.define_sql(&schema).await?;
+    aerodb
+        .cluster
+        .define_sql("alter role authenticator set pgrst.db_aggregates_enabled = true")
+        .await?;
     let owner = aerodb.cluster.client(1);
     let claims = json!({ "role": "authenticated", "sub": users[0].id });
     let settings = format!("set request.jwt.claims = '{claims}'; set app.size = {}", args.rows);

@@ -158,7 +158,7 @@ async function main() {
   const schema = { type: "object", properties: { n: { type: "integer", maximum: N_MAX } } }
   // Copies that were away for long find their history deleted.
   const history = { revisions_max: 40 }
-  const collection = { name: "todos", schema, history, defaults: { owner: "$auth.uid" } }
+  const collection = { name: "todos", schema, history, client_history: true, defaults: { owner: "$auth.uid" } }
   assert.equal((await admin("POST", "/admin/collections", collection)).status, 201)
   const own = { name: "own", operation: "all", using: { owner: "$auth.uid" } }
   assert.equal((await admin("POST", "/admin/collections/todos/policies", own)).status, 201)

@@ -36,6 +36,8 @@ const SCHEMA: &str = "
     alter table memos enable row level security;
     create policy teammates on memos using (sits_in(team));
     create index on memos using gin (to_tsvector('english', body));
+    alter table cards set (aerodb.client_history = on);
+    alter role authenticator set pgrst.db_aggregates_enabled = true;
     insert into cards values ('r', 'red', null), ('b', 'blue', null);
     insert into pins values ('1', 'r'), ('2', 'b');
     insert into memos values ('r', 'red', 'green tea'), ('b', 'blue', 'black tea');";

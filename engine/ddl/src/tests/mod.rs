@@ -351,8 +351,8 @@ fn column_grants_become_field_policies_and_follow_their_columns() {
         grant select (code, bio) on cards to anon;
         grant select, update (bio, rank) on cards to authenticated;";
     let select = |field: &str| json!(["select", ["anon"], ["id", field]]);
-    let all = json!(["select", ["authenticated"], ["*"]]);
-    let update = |fields: &[&str]| json!(["update", ["authenticated"], fields]);
+    let all = json!(["select", ["authenticated-only"], ["*"]]);
+    let update = |fields: &[&str]| json!(["update", ["authenticated-only"], fields]);
     assert_eq!(list_fields(create), [select("bio"), all.clone(), update(&["bio", "rank"])]);
     let change = "alter table cards rename bio to motto; alter table cards drop rank";
     assert_eq!(list_fields(change), [select("motto"), all.clone(), update(&["motto"])]);

@@ -102,7 +102,8 @@ fn a_function_that_uses_pgsodium_fails_only_when_it_reaches_it() {
     assert_eq!(db.catalog.list_missing_calls(function), ["pgsodium.create_key", "pgsodium.key"]);
     check(db, "select stash(0)", "(0)");
     check(db, "select stash(1)", "0A000");
-    check(db, "select stash(2)", "0A000");
+    // Without the extension, its table is an ordinary missing one.
+    check(db, "select stash(2)", "(-1)");
     // A script is still refused before any of it runs.
     let block = "do $$ begin perform pgsodium.create_key('a'); end $$";
     assert_eq!(aerodb_sql::SqlStatement::parse(block).unwrap_err().code, "0A000");

@@ -328,7 +328,7 @@ fn tables_are_closed_where_a_dump_has_grants_for_others() {
     for (script, policies, notes) in [
         (table, 1, 0),
         // `pg_dump --no-privileges`
-        (&dump[..], 1, 1),
+        (&dump[..], 0, 1),
         (&granted[..], 1, 0),
         (&others[..], 0, 0),
         (&defaults[..], 0, 0),
@@ -343,7 +343,7 @@ fn tables_are_closed_where_a_dump_has_grants_for_others() {
         let found: Vec<_> =
             plan.notes.iter().filter(|note| note.subject.to_string() == "grants").collect();
         assert_eq!(found.len(), notes, "{script}");
-        assert!(found.iter().all(|note| note.text.ends_with("another schema: u")), "{found:?}");
+        assert!(found.iter().all(|note| note.text.ends_with("get no privileges")), "{found:?}");
         let about_tables = plan.collections.iter().map(|collection| collection.notes.len());
         assert_eq!(about_tables.sum::<usize>() == 0, notes == 1, "{script}");
     }
@@ -358,7 +358,7 @@ fn roles_of_users_are_known_to_policies() {
                   ('c', 'authenticated');\n";
     let (_folder, path) = file("dump.sql", script.as_bytes());
     let plan = open_dump(&[path]).unwrap().plan().unwrap();
-    let wanted = serde_json::json!({ "$auth.role": { "$nin": ["suspended"] } });
+    let wanted = serde_json::json!({ "$auth.role": { "$nin": ["suspended", "unmigrated"] } });
     assert_eq!(plan.collections[0].policies[0]["using"], wanted);
     for role in ["suspended", "admin"] {
         let subject = format!("users with the role {role:?}");

@@ -65,7 +65,9 @@ impl QueryNode {
     /// The indexes are built from existing rows, and then maintained through further writes.
     async fn start(indexes: &str) -> Result<Self> {
         let cluster = Cluster::start(1, Options::unproxied()).await?;
-        cluster.define_sql("select 1").await?;
+        cluster
+            .define_sql("alter role authenticator set pgrst.db_aggregates_enabled = true")
+            .await?;
         let owner = cluster.client(1);
         let script = [read_file("schema.sql")?, indexes.to_owned(), read_file("changes.sql")?];
         for sql in script.iter().flat_map(|it| it.split("\n\n")).filter(|it| it.contains(';')) {

@@ -12,6 +12,7 @@ const SHARED_ORDERS: &str = "
     alter table orders enable row level security;
     create policy samples on orders using (card <> 'secret');
     grant usage on schema shop to wiki;
+    grant usage on sequence orders_id_seq to wiki;
     grant select, insert, update on orders to wiki";
 
 #[tokio::test]
@@ -22,8 +23,8 @@ async fn code_of_a_login_role_reads_under_its_own_policies() -> Result<()> {
         "create function count_orders() returns text language sql
            as $$ select count(*) || ' ' || max(card) from shop.orders $$;
          create function steal(wanted int) returns text language sql as $$
-           insert into shop.orders (id) values (wanted)
-           on conflict (id) do update set id = excluded.id returning card $$;
+           insert into shop.orders (id, card) values (wanted, 'new')
+           on conflict (id) do update set card = orders.card returning card $$;
          create function annotate() returns trigger language plpgsql as $$
            begin new.title := (select card from shop.orders where id = new.id); return new; end $$;
          create table inbox (id int, title text, total text default count_orders());

@@ -126,7 +126,7 @@ fn table_that_returns_without_its_trigger_function_takes_no_writes_until_repaire
 }
 
 #[test]
-fn restored_copy_has_no_triggers_and_no_write_policies() {
+fn restored_copy_has_no_triggers_and_is_closed_to_clients() {
     let mut leader = TestLeader::new();
     accept(&mut leader, &insert("c", r#"{"id":"a"}"#));
     let body = r#"{"name":"p","operation":"all","roles":["anon"],"using":{}}"#;
@@ -138,7 +138,7 @@ fn restored_copy_has_no_triggers_and_no_write_policies() {
     let view = leader.node.view();
     let copy = view.collection("copied").unwrap();
     assert!(copy.sql_table.is_none() && view.sql_schema().problems().is_empty());
-    assert_eq!(copy.policies[0].operation(), proto::PolicyOperation::Select);
+    assert!(copy.policies[0].disabled);
     assert_eq!(query(&leader, "select id from copied"), r#"[["a"]]"#);
 }
 

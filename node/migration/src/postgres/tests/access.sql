@@ -450,7 +450,7 @@ create rule keep as on delete to docs do instead nothing;
 -- case: check on the caller
 -- anon: select delete
 -- users: select delete
--- note: depends on the caller
+-- note: the constraint is not migrated
 alter table docs add constraint own check (owner = auth.uid()) not valid;
 
 -- case: policy dropped by a block that depends on rows

@@ -138,14 +138,14 @@ fn later_statements_change_a_dump() {
 }
 
 #[test]
-fn statements_without_their_effect_are_reported() {
+fn deferred_constraints_and_channel_policies_are_adopted_without_a_note() {
     let adoption = adopt(&["
         ALTER TABLE ONLY public.boats
             ADD CONSTRAINT one_each EXCLUDE (skipper WITH =) DEFERRABLE INITIALLY DEFERRED;
         CREATE POLICY hear ON realtime.messages FOR SELECT TO authenticated USING (true);
         CREATE POLICY speak ON realtime.messages FOR INSERT TO authenticated WITH CHECK (true);"]);
     for (subject, expected) in
-        [("deferred constraints of public.boats", 0), ("policies of realtime.messages", 1)]
+        [("deferred constraints of public.boats", 0), ("policies of realtime.messages", 0)]
     {
         let count = list_subjects(&adoption).into_iter().filter(|it| *it == subject).count();
         assert_eq!(count, expected, "{:?}", adoption.plan.notes);

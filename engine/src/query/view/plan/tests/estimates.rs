@@ -57,8 +57,9 @@ fn count_estimate_includes_unflushed_data() {
             let query =
                 ListQuery { filter: filter(text), count: CountMode::Estimated, ..query(10) };
             let estimated = list(leader, "c", &query).unwrap().count.unwrap();
+            // RocksDB extrapolates from the random levels of a skip list.
             assert!(
-                (exact / 2..=exact * 2).contains(&estimated),
+                (exact / 2..=exact * 4).contains(&estimated),
                 "{estimated} of {exact} match {text}"
             );
             // The planner uses the same number when the order requires reading all matches.

@@ -442,7 +442,8 @@ async fn third_party_tokens_need_a_listed_role() {
     configure(json!({ "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"] })).await;
     assert_eq!(list_roles().await, strict);
     let note = r#"{"id":"a","owner":"user_2abc"}"#;
-    let write = send_as(&api, &issuer.sign(json!({})), "POST /rest/v1/notes", note).await;
+    let without_role = issuer.sign(json!({ "role": null }));
+    let write = send_as(&api, &without_role, "POST /rest/v1/notes", note).await;
     assert!(write.status.is_client_error(), "{write:?}");
     api.end().await;
 }

@@ -14,7 +14,8 @@ fn build_login(name: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sign_up_without_email_delivery_stays_unconfirmed() -> Result<()> {
     let project = ProjectFixture::start(&[]).await?;
-    let (service, anonymous) = (&project.service, &project.anonymous);
+    let service = &project.service;
+    let anonymous = &project.anonymous;
     let session = anonymous.post("/auth/v1/signup", &build_login("ann")).await?.ok()?.body;
     assert!(session["access_token"].is_string(), "{session}");
     assert_eq!(session["user"]["email_confirmed_at"], Value::Null);

@@ -124,8 +124,10 @@ impl DefinitionReader {
     /// Leaves the password of the role `name` as it is. Fails if `statement` should replace one.
     fn ignore_password(&mut self, name: &str, statement: &str, remedy: &str) -> SqlResult<()> {
         // Project files are read into an empty model, and their `CREATE ROLE` replaces nothing.
-        let stored = self.earlier.as_ref().filter(|_| self.is_reading_files);
-        let roles = stored.map_or(&self.model.roles, |earlier| &earlier.model.roles);
+        let roles = match &self.earlier {
+            Some(earlier) if self.is_reading_files => &earlier.model.roles,
+            _ => &self.model.roles,
+        };
         let is_change = roles.get(name).password.is_some()
             && tokenize(statement).first().is_some_and(|token| token.is("alter"));
         if is_change && self.refuses_change(statement) {

@@ -1,4 +1,4 @@
-//! Keeps the load of a dump from running a login role's code with the rights of whoever loads it.
+//! Prevents a login role's code from running with the rights of the user who loads a dump.
 //!
 //! PostgreSQL evaluates checks, generated columns and indexes while it loads rows, and usually as a
 //! superuser. Only a `SECURITY DEFINER` function cannot get those rights back with `RESET ROLE`.

@@ -4,12 +4,12 @@
 use super::SupabaseConfig;
 use super::values::ConfigValues;
 use crate::shared::exit::UserError;
-use Restrictive::{Above, Below, OffInSection, On};
+use RestrictiveValues::{Above, Below, OffInSection, On};
 
 /// The values with which a key restricts access. The value in the Supabase CLI's template is never
 /// among them.
 #[derive(Clone, Copy)]
-enum Restrictive {
+enum RestrictiveValues {
     On,
     /// False in the cluster's section. At the top level, the key only omits a local container.
     OffInSection,
@@ -20,7 +20,7 @@ enum Restrictive {
 const AUTH_LIMITS: &str = "this rate limit; set `limits` in the auth settings instead";
 
 /// A key, its restrictive values, and the end of the sentence "AeroDB does not support".
-const UNENFORCED_KEYS: &[(&str, Restrictive, &str)] = &[
+const UNENFORCED_KEYS: &[(&str, RestrictiveValues, &str)] = &[
     ("auth.captcha.enabled", On, "CAPTCHA"),
     ("auth.email.otp_expiry", Below(3_600), "another lifetime for codes"),
     ("auth.email.otp_length", Above(6), "longer codes"),
@@ -41,7 +41,7 @@ const UNENFORCED_KEYS: &[(&str, Restrictive, &str)] = &[
     ("storage.s3_protocol.enabled", OffInSection, "disabling the S3 protocol"),
 ];
 
-impl Restrictive {
+impl RestrictiveValues {
     fn matches(self, key: &str, values: &ConfigValues) -> Result<bool, String> {
         Ok(match self {
             On => values.read_bool(key)? == Some(true),

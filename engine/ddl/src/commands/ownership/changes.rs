@@ -243,8 +243,8 @@ impl LoginChange<'_> {
         let former = self.before.tables.get(key).cloned().unwrap_or_default();
         // The HTTP API serves each table under the name of its collection, and the names without
         // the prefix of a schema are those of `public`.
-        if let Some(collection) =
-            table.collection.as_ref().filter(|_| table.collection != former.collection)
+        if table.collection != former.collection
+            && let Some(collection) = &table.collection
             && !collection.starts_with(&imply_collection(&FullName::new(&key.schema, "")))
         {
             self.require_schema("public", "create")?;

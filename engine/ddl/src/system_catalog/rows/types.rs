@@ -113,7 +113,7 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         set_subscripting(entry, rows);
         if let Some(object) = catalog.model.find_type_object(&entry.key) {
             let owner = catalog.find_named_owner(&entry.key);
-            // The record names `postgres` in the owner's entry, whoever owns the type.
+            // The record names `postgres` in the owner's entry, even if another role owns the type.
             let recorded = catalog.list_annotated_grants(&object, AnnotationKind::TypePrivileges);
             let grants = recorded.into_iter().map(|(role, privilege)| {
                 (if role == OWNER { owner.to_owned() } else { role }, privilege)

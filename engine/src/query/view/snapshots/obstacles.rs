@@ -157,7 +157,8 @@ impl ObstacleSearch<'_> {
     /// Checks the foreign keys that are no native references, if only one of their two tables is
     /// restored.
     fn check_column_keys(&mut self) -> Result<(), QueryError> {
-        let (view, job) = (self.view, self.job);
+        let view = self.view;
+        let job = self.job;
         // A table that returns has a hidden name until the restore ends.
         let name_table = |table: &Collection| {
             let target = job.collections.iter().find(|target| target.id == table.id);

@@ -203,6 +203,18 @@ impl Collection {
     }
 }
 
+impl ClientHistory {
+    /// The value for a user's choice.
+    pub fn chosen(is_on: bool) -> Self {
+        if is_on { Self::On } else { Self::Off }
+    }
+
+    /// The value that a cluster at the feature level `level` stores instead.
+    pub fn stored_at(self, level: u32) -> Self {
+        if level < FEATURE_LEVEL_12 { Self::Inherited } else { self }
+    }
+}
+
 impl Schema {
     /// Whether it is in `warn` mode and the existing documents have not been checked yet.
     pub fn awaits_check(&self) -> bool {

@@ -155,6 +155,13 @@ pub(super) fn list_changes(
         first.extend(releases);
         changes.extend(updates);
     }
+    changes.extend(plan.native_histories.iter().map(|(name, is_on)| {
+        Change::ChangeSettings(proto::ChangeSettings {
+            collection: name.clone(),
+            client_history: Some(proto::ClientHistory::chosen(*is_on).into()),
+            ..Default::default()
+        })
+    }));
     first.extend(names.dropped.into_iter().map(drop));
     if !names.renamed.is_empty() {
         first

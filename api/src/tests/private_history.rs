@@ -51,23 +51,42 @@ async fn old_values_are_private_until_the_collection_opts_in() {
         let answer = get(path).await;
         assert!(String::from_utf8_lossy(&answer.body).contains("regretted"), "{answer:?}");
     }
-    assert!(lists_open_history(&api).await);
+    assert!(!lists_open_history(&api).await);
+
+    api.run_sql("alter table notes reset (aerodb.client_history)").await;
+    get(&reads[0].0).await.refused(403, "forbidden");
+    api.run_sql("alter table notes set (aerodb.client_history = on)").await;
+    assert_eq!(get(&reads[0].0).await.status, 200);
     api.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn project_files_from_before_the_setting_keep_their_history_open() {
+async fn only_project_files_from_before_the_setting_keep_their_history_open() {
     let api = TestApi::start().await;
-    api.done("POST", "/admin/collections", Some(KEY), &json!({ "name": "notes" })).await;
-    let mut pulled = api.get("/admin/project").await.json()["files"]["collections/notes"].clone();
-    assert_eq!(pulled.as_object_mut().unwrap().remove("client_history"), Some(json!(false)));
+    let notes = json!({ "name": "notes", "client_history": true });
+    api.done("POST", "/admin/collections", Some(KEY), &notes).await;
+    let mut edited = api.get("/admin/project").await.json()["files"]["collections/notes"].clone();
+    assert_eq!(edited.as_object_mut().unwrap().remove("client_history"), Some(json!(true)));
+    let mut older = edited.clone();
+    older.as_object_mut().unwrap().remove("format");
     let files = json!({
-        "collections/notes": pulled, "collections/pulled": pulled, "collections/written": {},
+        "collections/notes": edited, "collections/edited": edited, "collections/written": {},
+        "collections/older": older,
+        "policies/older": [{ "name": "all", "operation": "all", "using": {} }],
     });
-    api.done("PUT", "/admin/project", Some(KEY), &json!({ "files": files })).await;
-    for (name, is_open) in [("notes", false), ("pulled", true), ("written", false)] {
+    let project = json!({ "files": files });
+    api.done("PUT", "/admin/project", Some(KEY), &project).await;
+    let again = api.done("PUT", "/admin/project", Some(KEY), &project).await;
+    assert_eq!(again["changes"], json!([]));
+    let expected = [("notes", false), ("edited", false), ("written", false), ("older", true)];
+    for (name, is_open) in expected {
         let description = api.get(&format!("/admin/collections/{name}")).await.json();
         assert_eq!(description["client_history"], is_open, "{name}");
     }
+    assert!(lists_open_history(&api).await);
+    api.run_sql("alter table older set (aerodb.client_history = on)").await;
+    api.done("PUT", "/admin/project", Some(KEY), &project).await;
+    assert_eq!(api.get("/admin/collections/older").await.json()["client_history"], true);
+    assert!(!lists_open_history(&api).await);
     api.end().await;
 }

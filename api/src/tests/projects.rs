@@ -232,7 +232,7 @@ async fn collections_without_policies_have_empty_files() {
         assert_eq!(files[file], json!([]), "{files}");
     }
     // Earlier versions wrote no such files, so their absence is not a difference.
-    let earlier = json!({ "collections/notes": {} });
+    let earlier = json!({ "collections/notes": { "client_history": true } });
     let compared = api.push("dry_run=true&delete=true", &earlier).await.json();
     assert_eq!((&compared["changes"], &compared["kept"]), (&json!([]), &json!(["settings/auth"])));
 

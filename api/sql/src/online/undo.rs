@@ -51,6 +51,14 @@ impl DefinitionUndo {
                 constrained = Some(&change.name);
             }
         }
+        // An undo restores only the SQL files, which do not have this setting.
+        if let Some((name, constrained)) = plan.native_histories.keys().next().zip(constrained) {
+            let message = format!(
+                "one transaction cannot change the history of \"{name}\" and add a constraint to \
+                 the rows of \"{constrained}\"; run the statements separately"
+            );
+            return Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
         let mut sequences = catalog.definitions.sequences.iter();
         let sequence = sequences.find(|old| plan.drops_sequence(&old.schema, &old.name));
         let (Some(dropped), Some(constrained)) =

@@ -55,8 +55,22 @@ pub(crate) struct NewCollection {
     pub(super) quota_bytes: Option<u64>,
     /// Whether users and anonymous callers can read overwritten and deleted documents, as the
     /// change feed and offline sync need. Defaults to false.
-    #[serde(default)]
-    pub(super) client_history: Option<bool>,
+    #[serde(default, deserialize_with = "read_client_history")]
+    #[schema(value_type = Option<bool>)]
+    pub(super) client_history: Option<proto::ClientHistory>,
+}
+
+/// Besides a Boolean, accepts `inherited`, which a restore sends for a collection that is older
+/// than the setting.
+fn read_client_history<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<proto::ClientHistory>, D::Error> {
+    match serde_json::Value::deserialize(deserializer)? {
+        serde_json::Value::Null => Ok(None),
+        serde_json::Value::Bool(is_on) => Ok(Some(proto::ClientHistory::chosen(is_on))),
+        value if value == "inherited" => Ok(Some(proto::ClientHistory::Inherited)),
+        _ => Err(serde::de::Error::custom("`client_history` must be true or false")),
+    }
 }
 
 impl NewCollection {
@@ -82,7 +96,7 @@ impl NewCollection {
             defaults: defaults.transpose()?.unwrap_or_default(),
             id_name: self.id_name.unwrap_or_default(),
             quota_bytes: stored_quota(self.quota_bytes)?,
-            client_history: self.client_history,
+            client_history: self.client_history.map(Into::into),
         })
     }
 }

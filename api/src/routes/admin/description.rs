@@ -161,7 +161,8 @@ impl CollectionDescription {
                 revisions_max: Some(collection.history_revisions_max).filter(|max| *max != 0),
                 bytes_max: Some(collection.history_bytes_max).filter(|max| *max != 0),
             },
-            client_history: (!collection.is_sql_table()).then_some(!collection.has_private_history),
+            client_history: (!collection.is_sql_table())
+                .then_some(collection.client_history() != aerodb_proto::ClientHistory::Off),
             ids: if collection.integer_ids { IdType::Integer } else { IdType::Text },
             id_name: Some(collection.id_name.clone()).filter(|name| !name.is_empty()),
             full_scans: !collection.full_scans_forbidden,

@@ -132,7 +132,7 @@ async fn create(
     if new.quota_bytes.is_some() {
         check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
     }
-    if new.client_history == Some(false) {
+    if new.client_history == Some(proto::ClientHistory::Off) {
         check_known(&state, proto::FEATURE_LEVEL_12, "A private history").await?;
     }
     let definition = new.definition(&state)?;

@@ -284,7 +284,7 @@ pub(super) async fn change(
     if settings.quota_bytes.is_some_and(|bytes| bytes != 0) {
         super::check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
     }
-    if settings.client_history == Some(false) {
+    if settings.client_history() == proto::ClientHistory::Off {
         super::check_known(&state, proto::FEATURE_LEVEL_12, "A private history").await?;
     }
     aerodb_api_sql::guard::check_settings(&state, &caller, &settings).await?;
@@ -427,7 +427,7 @@ fn settings(
         columns: None,
         trained_index: None,
         quota_bytes: change.quota_bytes.map(stored_quota).transpose()?,
-        client_history: change.client_history,
+        client_history: change.client_history.map(|it| proto::ClientHistory::chosen(it).into()),
         audit: change.audit.map(|audit| proto::AuditScope::from(audit).into()),
     };
     Ok((settings, change.next_id))

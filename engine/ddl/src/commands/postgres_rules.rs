@@ -56,6 +56,26 @@ pub(super) fn read_postgres_rules(cursor: &mut StatementCursor<'_>) -> SqlResult
     Err(refuse(&format!("turning {POSTGRES_RULES} off"), alternative))
 }
 
+/// Reads an action of `ALTER TABLE` that sets or resets only `aerodb.client_history`, and returns
+/// the new value. For any other action, the cursor does not move.
+pub(super) fn read_client_history(cursor: &mut StatementCursor<'_>) -> SqlResult<Option<bool>> {
+    let mut ahead = *cursor;
+    let Some(change) = OptionChange::read(&mut ahead) else { return Ok(None) };
+    let mut table = ModelTable::default();
+    let mut names = ahead;
+    let names = names.read_group(|cursor| {
+        let name = read_setting_name(cursor)?;
+        cursor.take_until(&[","]);
+        Ok(name)
+    })?;
+    if names != [CLIENT_HISTORY] {
+        return Ok(None);
+    }
+    read_storage_parameters(&mut ahead, &mut table, change)?;
+    *cursor = ahead;
+    Ok(Some(table.has_client_history))
+}
+
 /// The storage parameters that the caller must handle.
 #[derive(Default)]
 pub(super) struct StorageParameters {

@@ -87,6 +87,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) sequence_origins: BTreeMap<FullName, Option<FullName>>,
     /// The former collections of renamed tables.
     pub(crate) renamed_collections: Vec<String>,
+    /// The values that statements have given to `aerodb.client_history` of native collections.
+    pub(crate) native_histories: BTreeMap<String, bool>,
     /// `DROP SCHEMA public` has emptied it, and it has not been created again.
     pub(crate) is_public_dropped: bool,
     /// The statements come from project files, which list every constraint inside its table.
@@ -135,6 +137,7 @@ impl DefinitionReader {
             revalidates_all: false,
             sequence_origins: BTreeMap::new(),
             renamed_collections: Vec::new(),
+            native_histories: BTreeMap::new(),
             is_public_dropped: false,
             is_reading_files: false,
             is_replica: false,

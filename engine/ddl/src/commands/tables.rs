@@ -7,7 +7,7 @@ use aerodb_sql::{CodeFacts, CodeFeature, FullName, SqlError, SqlResult};
 
 use super::annotations::OptionChange;
 use super::dependencies::DefinitionKind;
-use super::postgres_rules::read_storage_parameters;
+use super::postgres_rules::{read_client_history, read_storage_parameters};
 use super::reader::DefinitionReader;
 use super::type_changes::read_new_key;
 use crate::derivation::records::describe_column;
@@ -448,6 +448,15 @@ impl DefinitionReader {
         if self.apply_inert_action(cursor, key)?
             || (is_always_secured && cursor.eat("enable row level security"))
         {
+            return Ok(());
+        }
+        // A project file of the collection has this setting, so its SQL file cannot.
+        if self.model.is_native(key)
+            && self.is_strict()
+            && let Some(is_on) = read_client_history(cursor)?
+        {
+            self.author.require_owner(&self.model, key)?;
+            self.native_histories.insert(key.name.clone(), is_on);
             return Ok(());
         }
         if cursor.eat("replica identity") {

@@ -191,6 +191,7 @@ pub(crate) fn plan_changes(
         definitions,
         recreated_sequences,
         sequence_moves,
+        native_histories: reader.native_histories,
         file_policies_before: owned.file_policies_before,
         file_policies_after: owned.file_policies_after,
         notices: reader.notices,

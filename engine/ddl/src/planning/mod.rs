@@ -25,7 +25,7 @@ pub(crate) mod table_changes;
 mod unstated_grants;
 pub(crate) mod upgrade;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::view::InitialGrants;
 use aerodb_proto::{
@@ -128,6 +128,8 @@ pub struct DefinitionPlan {
     pub recreated_sequences: Vec<String>,
     /// The sequences whose state moves to or from a collection's ID counter.
     pub sequence_moves: Vec<SqlSequenceMove>,
+    /// The new `client_history` of collections that SQL did not create.
+    pub native_histories: BTreeMap<String, bool>,
     /// The policies of `_objects` that SQL defines now.
     pub file_policies_before: Vec<Policy>,
     /// The policies of `_objects` that SQL defines afterwards.

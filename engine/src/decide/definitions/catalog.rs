@@ -54,10 +54,13 @@ pub(in crate::decide) fn create(
     if create.quota_bytes != 0 {
         overlay.require_level(proto::FEATURE_LEVEL_8, "A size quota")?;
     }
-    let is_private_by_default = overlay.feature_level() >= proto::FEATURE_LEVEL_12;
-    if create.client_history == Some(false) {
+    if create.client_history() == proto::ClientHistory::Off {
         overlay.require_level(proto::FEATURE_LEVEL_12, "A private history")?;
     }
+    let client_history = match create.client_history {
+        Some(_) => create.client_history(),
+        None => proto::ClientHistory::Off,
+    };
     let id = overlay.next_collection_id();
     let mut collection = Collection {
         id,
@@ -81,7 +84,7 @@ pub(in crate::decide) fn create(
         audit: create.audit,
         id_name: create.id_name.clone(),
         quota_bytes: create.quota_bytes,
-        has_private_history: create.client_history.map_or(is_private_by_default, |it| !it),
+        client_history: client_history.stored_at(overlay.feature_level()).into(),
         ..Collection::default()
     };
     references::create_references(overlay, &mut collection, &create.references, stamp, limits)?;

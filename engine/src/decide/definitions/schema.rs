@@ -108,11 +108,11 @@ pub(in crate::decide) fn change_settings(
     if let Some(forbidden) = change.full_scans_forbidden {
         after.full_scans_forbidden = forbidden;
     }
-    if let Some(is_open) = change.client_history {
-        if !is_open {
+    if change.client_history.is_some() {
+        if change.client_history() == proto::ClientHistory::Off {
             overlay.require_level(proto::FEATURE_LEVEL_12, "A private history")?;
         }
-        after.has_private_history = !is_open;
+        after.set_client_history(change.client_history().stored_at(overlay.feature_level()));
     }
     if let Some(bytes) = change.quota_bytes {
         if bytes != 0 {

@@ -1,7 +1,7 @@
 //! Collections and their indexes as files of a project.
 
 use aerodb_engine::prepare;
-use aerodb_proto as proto;
+use aerodb_proto::{self as proto, ClientHistory};
 use serde_json::{Value, json};
 
 use super::super::definition::new_collection;
@@ -13,11 +13,19 @@ use aerodb_api_core::catalog_change::collections::CollectionDefinition;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// Whether a release up to 0.4.0 has pulled `file`. Clients could read the history of every
-/// collection then. A later pull writes `client_history` beside these members.
-pub(super) fn is_from_open_release(file: &Value) -> bool {
-    ["history", "full_scans", "references", "indexes"].iter().all(|it| file.get(it).is_some())
-        && file.get("client_history").is_none()
+/// The member `format` of a file that was pulled with `client_history`. Without it, removing that
+/// setting would leave a file that looks older than the setting.
+const FORMAT: u64 = 2;
+
+/// The value of `client_history` if `file` omits it. `current` is that of the existing collection.
+pub(super) fn imply_client_history(file: &Value, current: Option<ClientHistory>) -> ClientHistory {
+    if is_older_pull(file) {
+        current.unwrap_or(ClientHistory::Inherited)
+    } else if current == Some(ClientHistory::Inherited) && file.get("format").is_none() {
+        ClientHistory::Inherited
+    } else {
+        ClientHistory::Off
+    }
 }
 
 /// Reads a file: the body of `POST /admin/collections` without the name, and `indexes`, each as
@@ -31,6 +39,9 @@ pub(super) fn read(
         return Err(Problem::parameter("", "the collection definition must be a JSON object"));
     };
     let indexes = members.remove("indexes").unwrap_or_else(|| json!([]));
+    if members.remove("format").is_some_and(|format| format != FORMAT) {
+        return Err(Problem::parameter("/format", format!("expected {FORMAT}")));
+    }
     if members.insert("name".to_owned(), name.into()).is_some_and(|given| given != name) {
         return Err(Problem::parameter("/name", "the collection name must match the file name"));
     }
@@ -84,8 +95,9 @@ pub(super) fn file(definition: &CollectionDefinition) -> Result<Value, Problem> 
     if !settings.id_name.is_empty() {
         file["id_name"] = settings.id_name.as_str().into();
     }
-    if let Some(is_open) = settings.client_history {
-        file["client_history"] = is_open.into();
+    if settings.client_history() != ClientHistory::Inherited {
+        file["format"] = FORMAT.into();
+        file["client_history"] = (settings.client_history() == ClientHistory::On).into();
     }
     if settings.quota_bytes != 0 {
         file["quota_bytes"] = settings.quota_bytes.into();

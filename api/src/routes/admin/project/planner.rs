@@ -8,6 +8,7 @@ use aerodb_engine::credential::USERS;
 use aerodb_engine::policy::SYSTEM_COLLECTIONS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto as proto;
+use proto::ClientHistory;
 use proto::catalog_change::Change;
 use serde_json::Value;
 
@@ -161,14 +162,20 @@ impl<'a> FilePlanner<'a> {
         name: &str,
         wanted: Value,
     ) -> Result<(), Problem> {
-        let is_from_open_release = collections::is_from_open_release(&wanted);
+        let current = view.collection(name);
+        // A SQL table has the setting in its SQL file.
+        let is_table = current.as_ref().is_some_and(|it| it.is_sql_table());
+        let is_new = current.is_none();
+        let implied =
+            collections::imply_client_history(&wanted, current.map(|it| it.client_history()));
         let mut new = collections::read(name, wanted, self.state)?;
         new.check_feature_level(view.feature_level())?;
-        let unstated = match view.collection(name) {
-            Some(known) => CollectionDefinition::of(&known).settings.client_history,
-            None => is_from_open_release.then_some(true),
-        };
-        new.settings.client_history = new.settings.client_history.or(unstated);
+        let stated = new.settings.client_history.map(|_| new.settings.client_history());
+        let has_default = is_new && stated.is_none() && implied == ClientHistory::Off;
+        if !is_table && !has_default {
+            let client_history = stated.unwrap_or(implied).stored_at(view.feature_level());
+            new.settings.set_client_history(client_history);
+        }
         for target in new.targets() {
             match target == USERS.name {
                 true => self.plan.needs_users = true,

@@ -29,7 +29,7 @@ impl ChangeRisks {
                 risks.check_indexes(from, to);
                 risks.check_references(from, to, cluster);
                 risks.check_history(&from["history"], &to["history"]);
-                if from["client_history"] == false && to["client_history"] == true {
+                if from["client_history"] == false && to["client_history"] != false {
                     risks
                         .opens
                         .push("clients can read overwritten and deleted documents".to_owned());

@@ -18,6 +18,8 @@ struct CollectionFileFields {
     indexes: Vec<NewIndex>,
     /// Whether SQL defines the table. The file then holds only what the native API has added.
     defined_in_sql: bool,
+    /// Tells the file from one that is older than `client_history`. Keep it as it was pulled.
+    format: u64,
 }
 
 /// Returns each JSON Schema with the directory or file that it describes, such as `buckets` or

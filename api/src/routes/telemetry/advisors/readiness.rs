@@ -31,20 +31,23 @@ pub(super) fn list_issues(
     Ok(issues)
 }
 
-/// Without a policy, clients can read nothing of a collection.
+/// Lists the collections whose history is open although nobody has chosen that. Without a policy,
+/// clients can read nothing of a collection.
 fn check_history(view: &StateView) -> Option<ReadinessIssue> {
     let collections = view.collections();
-    let open = collections
-        .iter()
-        .filter(|it| !it.is_sql_table() && !it.has_private_history && !it.policies.is_empty());
+    let open = collections.iter().filter(|it| {
+        !it.is_sql_table()
+            && it.client_history() == aerodb_proto::ClientHistory::Inherited
+            && !it.policies.is_empty()
+    });
     let names: Vec<&str> = open.map(|it| it.name.as_str()).collect();
     (!names.is_empty()).then(|| {
         ReadinessIssue::new(
             ReadinessKind::OpenHistory,
             format!("Clients can read old values in {}", names.join(", ")),
-            "Their policies also admit overwritten and deleted documents. Unless clients use \
-             offline sync, the change feed or `as_of`, run \
-             `aerodb collection update NAME --client-history false`.",
+            "Their policies also admit overwritten and deleted documents. Run \
+             `aerodb collection update NAME --client-history false`, or `true` if clients use \
+             offline sync, the change feed or `as_of`.",
         )
     })
 }

@@ -62,8 +62,7 @@ impl CollectionDefinition {
                     .unwrap_or_default(),
                 id_name: collection.id_name.clone(),
                 quota_bytes: collection.quota_bytes,
-                client_history: (!collection.is_sql_table())
-                    .then_some(!collection.has_private_history),
+                client_history: (!collection.is_sql_table()).then_some(collection.client_history),
             },
             indexes: whole.iter().filter(is_own).copied().cloned().collect(),
             failed_indexes: failed.iter().filter(is_own).map(|index| index.name.clone()).collect(),
@@ -129,7 +128,7 @@ impl CollectionDefinition {
 
     /// Refuses settings that a leader at the cluster's feature level would silently drop.
     pub fn check_feature_level(&self, level: u32) -> Result<(), Problem> {
-        let (needed, what) = if self.settings.client_history == Some(false) {
+        let (needed, what) = if self.settings.client_history() == proto::ClientHistory::Off {
             (proto::FEATURE_LEVEL_12, "A private history")
         } else if self.settings.quota_bytes != 0 {
             (proto::FEATURE_LEVEL_8, "A size quota")
@@ -235,7 +234,9 @@ impl CollectionDefinition {
             trained_index: None,
             columns: None,
             quota_bytes: changed(old.quota_bytes, new.quota_bytes),
-            client_history: new.client_history.filter(|it| old.client_history == Some(!it)),
+            client_history: new
+                .client_history
+                .filter(|new| old.client_history.is_some_and(|old| old != *new)),
             audit: (old.audit() != new.audit()).then_some(new.audit),
         };
         let has_new_settings = settings

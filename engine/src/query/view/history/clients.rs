@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use aerodb_proto::{Collection, SqlClientRules};
+use aerodb_proto::{ClientHistory, Collection, SqlClientRules};
 
 use crate::catalog::Catalog;
 use crate::query::view::cursor::{self, CursorPosition, PagePosition};
@@ -44,7 +44,7 @@ impl StateView {
         if collection.is_sql_table() {
             self.find_client_rules(collection).is_some()
         } else {
-            collection.has_private_history
+            collection.client_history() == ClientHistory::Off
         }
     }
 

@@ -342,6 +342,10 @@ impl CollectionBodies {
         };
         let (indexes, references) = (take("indexes"), take("references"));
         let quota_bytes = take("quota_bytes");
+        take("format");
+        if !collection.is_sql_table() && settings.get("client_history").is_none() {
+            settings["client_history"] = "inherited".into();
+        }
         Ok(Self { settings, indexes, references, quota_bytes, policies, is_sql_table: false })
     }
 

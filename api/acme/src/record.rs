@@ -181,7 +181,7 @@ fn record_id(directory: &str, domains: &[String]) -> String {
     let mut domains = domains.to_vec();
     domains.sort_unstable();
     let digest = Sha256::digest(format!("{directory} {}", domains.join(",")));
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest)
 }
 
 /// The time in which a certificate is valid.

@@ -167,7 +167,7 @@ impl AlertRecord {
             hash.update(part);
         }
         let hash = hash.finalize();
-        hash.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&hash[..16])
     }
 }
 

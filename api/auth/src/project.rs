@@ -2,6 +2,7 @@
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use url::Url;
 use utoipa::ToSchema;
@@ -204,7 +205,10 @@ fn mail_server(
     let former = former.filter(|former| {
         (former.host_str(), former.username()) == (parsed.host_str(), parsed.username())
     });
-    let known = former.as_ref().and_then(Url::password).map(percent_decoded);
+    let known = former
+        .as_ref()
+        .and_then(Url::password)
+        .map(|password| percent_decode_str(password).decode_utf8_lossy().into_owned());
     let expected = mail_password_name();
     let value = secrets.named_value("/smtp_url", &password, &expected, known.as_deref())?;
     // Other characters are encoded when it is set.
@@ -219,13 +223,6 @@ fn mail_server(
             "expected a URL such as smtps://user:password@host",
         )),
     }
-}
-
-/// A password as it was before it was put into a URL, which encodes it again.
-fn percent_decoded(text: &str) -> String {
-    let query = format!("p={}", text.replace('+', "%2B").replace('&', "%26"));
-    let mut pairs = url::form_urlencoded::parse(query.as_bytes());
-    pairs.next().map(|(_, value)| value.into_owned()).unwrap_or_default()
 }
 
 #[cfg(test)]

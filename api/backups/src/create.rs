@@ -145,7 +145,7 @@ impl BackupMaker<'_> {
     async fn checkpoint(&self) -> Result<Checkpoint, Error> {
         let (handle, mut id) = (self.state.handle(), [0; 16]);
         handle.random(&mut id);
-        let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = hex::encode(id);
         let time = self.state.options().read_timeout;
         let copied = handle.checkpoint(&id, ReadConsistency::Linearizable, time).await;
         copied.map_err(|error| Error::Node(format!("failed to create a checkpoint: {error}")))

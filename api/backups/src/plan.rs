@@ -192,10 +192,13 @@ impl BackupPlan {
         // A folder may be on another machine, which does not answer.
         let place = BackupTarget::open_in_time(self.target.clone()).await?.place(cluster_id);
         let mut hash_key = [0; 32];
-        for (byte, digits) in hash_key.iter_mut().zip(self.hash_key.as_bytes().chunks(2)) {
-            let digits = std::str::from_utf8(digits).unwrap_or_default();
-            *byte = u8::from_str_radix(digits, 16).unwrap_or_default();
-        }
+        hex::decode_to_slice(&self.hash_key, &mut hash_key).map_err(|_| {
+            Error::Settings(
+                "the stored backup schedule has an invalid hash key: delete the schedule and \
+                 create it again"
+                    .to_owned(),
+            )
+        })?;
         let sealer = ObjectSealer::new(cluster_id, &self.recipients, hash_key)?;
         Ok(OpenedTarget { place, sealer })
     }
@@ -231,7 +234,7 @@ mod tests {
             recipients: Vec::new(),
             cluster_id: "c".to_owned(),
             mark: "word".to_owned(),
-            hash_key: String::new(),
+            hash_key: "0".repeat(64),
         };
         assert!(!plan.finds_mark("c").await);
         plan.open("c").await.unwrap().place.mark("word").await.unwrap();

@@ -102,7 +102,7 @@ pub fn plan_backups(
     let random = || {
         let mut bytes = [0; 32];
         state.handle().random(&mut bytes);
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
+        hex::encode(bytes)
     };
     let plan = BackupPlan {
         revision: former.as_ref().map_or(0, |former| former.revision),

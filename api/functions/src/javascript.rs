@@ -34,8 +34,7 @@ pub(super) fn engine_id() -> Result<String, Problem> {
             rebuild, or deploy a WebAssembly component";
         Problem::new(Code::InvalidFunction, detail)
     })?;
-    let digest: String =
-        built.metadata.sha256_hash().iter().map(|byte| format!("{byte:02x}")).collect();
+    let digest = hex::encode(built.metadata.sha256_hash());
     Ok(ID.get_or_init(|| format!("javascript-{}", &digest[..32])).clone())
 }
 

@@ -12,12 +12,14 @@ use aerodb_api_core::caller::{self, Caller, InvocationToken, NODE_CLAIM, opaque_
 use aerodb_api_core::request::{authenticate, params};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::percent::COMPONENT_ESCAPES;
 use aerodb_engine::StateView;
 use aerodb_engine::credential::{ADMIN, Principal};
 use aerodb_engine::view::api_key_id;
 use aerodb_proto as proto;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri};
+use percent_encoding::utf8_percent_encode;
 
 use super::credentials::{Delegation, issue_token, unverified_claims};
 use super::redaction::{REDACTED, SERVICE_KEY_PREFIX, is_token_char};
@@ -169,7 +171,12 @@ impl ReplacedCredentials {
     fn replace_in_pair(&self, pair: &str) -> String {
         match (pair.split_once('='), decode_value(pair)) {
             (Some((name, _)), Some(value)) if self.occurs_in(&value) => {
-                format!("{}={}", self.replace_in(name), percent_encode(&self.replace_in(&value)))
+                let value = self.replace_in(&value);
+                format!(
+                    "{}={}",
+                    self.replace_in(name),
+                    utf8_percent_encode(&value, COMPONENT_ESCAPES)
+                )
             }
             _ => self.replace_in(pair),
         }
@@ -191,14 +198,6 @@ fn request_texts(request: &Parts) -> Vec<String> {
 
 fn decode_value(pair: &str) -> Option<String> {
     Some(params::pairs(Some(pair)).ok()?.pop()?.1)
-}
-
-fn percent_encode(text: &str) -> String {
-    let encode = |byte: u8| match char::from(byte) {
-        plain if is_token_char(plain) => plain.to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
 }
 
 /// `text` as a credential, with or without a scheme such as `Bearer`.

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use aerodb_api_http::percent::COMPONENT_ESCAPES;
 use aerodb_engine::decide::SQL_HTTP_JOB;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, TryStreamExt};
 use http::{HeaderName, HeaderValue, StatusCode, header};
+use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, timeout_at};
@@ -65,7 +67,9 @@ impl QueuedRequest {
         let mut url = self.url.split('#').next().unwrap_or_default().to_owned();
         for (name, value) in list_members(self.parameters.as_ref()) {
             url.push(if url.contains('?') { '&' } else { '?' });
-            url.push_str(&format!("{}={}", percent_encode(name), percent_encode(&value)));
+            let name = utf8_percent_encode(name, COMPONENT_ESCAPES);
+            let value = utf8_percent_encode(&value, COMPONENT_ESCAPES);
+            url.push_str(&format!("{name}={value}"));
         }
         let rounded = (!self.body.is_null()).then(|| self.body.to_string());
         let json = self.exact_body.clone().or(rounded);
@@ -96,18 +100,6 @@ fn list_members(object: Option<&Map<String, Value>>) -> impl Iterator<Item = (&s
         Value::String(text) => Some((name.as_str(), text.clone())),
         other => Some((name.as_str(), other.to_string())),
     })
-}
-
-fn percent_encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            encoded.push(byte.into());
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
 }
 
 /// Sends the request of a job.

@@ -368,7 +368,7 @@ async fn nonce_is_in_the_id_token_and_in_the_request() {
     let digest = {
         use sha2::Digest;
         let bytes = sha2::Sha256::digest("n1");
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
+        hex::encode(bytes)
     };
     let now_ms = aerodb_api_http::clock::now_ms();
     for (in_token, in_request, expected) in [

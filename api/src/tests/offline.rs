@@ -84,7 +84,7 @@ impl CopyClient {
             let lines: String =
                 own.map(|(id, document)| format!("{id} {}\n", document["_revision"])).collect();
             let hash = Sha256::digest(lines);
-            hash.iter().take(8).map(|byte| format!("{byte:02x}")).collect::<String>()
+            hex::encode(&hash[..8])
         };
         let ranges = json!([
             { "to": middle, "checksum": checksum(true) },

@@ -263,7 +263,7 @@ fn check_requests(mock: &MockProvider, case: &OAuthCase, sent: &Parameters) {
     if name == "facebook" {
         let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, b"hush");
         let tag = ring::hmac::sign(&key, b"theirs");
-        let proof: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let proof = hex::encode(tag);
         assert_eq!(query["appsecret_proof"], proof);
         assert!(query["fields"].contains("email"));
     }

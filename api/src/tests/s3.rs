@@ -5,10 +5,6 @@ use sha2::{Digest, Sha256};
 
 use super::*;
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn mac(key: &[u8], text: &str) -> Vec<u8> {
     let mut mac = Hmac::<Sha256>::new_from_slice(key).unwrap();
     mac.update(text.as_bytes());
@@ -49,11 +45,11 @@ impl<'a> SignedClient<'a> {
     /// The signature of a request at `time`, as version 4 has it.
     fn signature(&self, time: &str, request: &str) -> String {
         let day = &time[..8];
-        let request = hex(&Sha256::digest(request));
+        let request = hex::encode(Sha256::digest(request));
         let text = format!("AWS4-HMAC-SHA256\n{time}\n{}\n{request}", scope(day));
         let key = mac(format!("AWS4{}", self.secret).as_bytes(), day);
         let key = ["us-east-1", "s3", "aws4_request"].iter().fold(key, |key, part| mac(&key, part));
-        hex(&mac(&key, &text))
+        hex::encode(mac(&key, &text))
     }
 
     /// Reads by a URL that is signed for `seconds`.
@@ -87,7 +83,7 @@ impl<'a> SignedClient<'a> {
         body: &'static str,
     ) -> TestResponse {
         let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let (day, hash) = (&time[..8], hex(&Sha256::digest(body)));
+        let (day, hash) = (&time[..8], hex::encode(Sha256::digest(body)));
         let path = format!("/storage/v1/s3{path}");
         let (plain, query) = path.split_once('?').unwrap_or((&path, ""));
         let query = if query.is_empty() || query.contains('=') {

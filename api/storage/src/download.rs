@@ -7,19 +7,19 @@ use axum::response::Response;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, percent_decode_str, utf8_percent_encode};
 
 use super::error::{StorageFailure, StorageResult};
 use super::files::FileAccess;
 use super::object::{OCTETS, StoredObject};
 use aerodb_api_http::error::Problem;
+use aerodb_api_http::percent::COMPONENT_ESCAPES;
 use aerodb_api_http::response::untrusted;
 use aerodb_api_http::streams::UnbufferedResponse;
 
 /// Characters that are percent-encoded in a file name. The others are valid both in an HTTP token
 /// and in an RFC 8187 parameter value.
-const FILE_NAME_ESCAPES: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'!');
+const FILE_NAME_ESCAPES: &AsciiSet = &COMPONENT_ESCAPES.remove(b'!');
 
 /// How an object is shown.
 #[derive(Clone, Copy, Debug, Default)]

@@ -139,7 +139,7 @@ fn checksum(range: &[(String, u64)]) -> String {
         // Writing to memory cannot fail.
         let _ = writeln!(lines, "{id} {revision}");
     }
-    Sha256::digest(lines).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&Sha256::digest(lines)[..8])
 }
 
 async fn ask(client: &TestClient, action: &str, body: &Value) -> Result<TestAnswer> {

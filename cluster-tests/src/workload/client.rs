@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use reqwest::Method;
@@ -389,11 +390,8 @@ impl LoadClient {
 
     /// Finds all documents of its own by a filter: those that are there, and no others.
     async fn list_own(&mut self) {
-        let filter = json!({"owner": self.name})
-            .to_string()
-            .replace('"', "%22")
-            .replace('{', "%7B")
-            .replace('}', "%7D");
+        let filter = json!({"owner": self.name}).to_string();
+        let filter = utf8_percent_encode(&filter, NON_ALPHANUMERIC).to_string();
         let path = format!("/api/{}?limit=1000&filter={filter}", self.shared.options.collection);
         let least = self.shared.known.mark().revision;
         let Some((answer, _)) = self.read(&path, 0, least).await else { return };

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use cluster_tests::{Cluster, Options, TestAnswer, TestClient};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -77,8 +78,7 @@ fn ids(page: &Value) -> Vec<&str> {
 
 /// A filter as it stands in a URL.
 fn filter(filter: Value) -> String {
-    let encoded: String = filter.to_string().bytes().map(|byte| format!("%{byte:02X}")).collect();
-    format!("filter={encoded}")
+    format!("filter={}", utf8_percent_encode(&filter.to_string(), NON_ALPHANUMERIC))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

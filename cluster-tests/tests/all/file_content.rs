@@ -345,10 +345,8 @@ fn whole(chunks: Vec<(String, Vec<u8>)>) -> Result<PatternFile> {
         file = Some(*part);
     }
     // A hash and a length for each chunk.
-    let listed = lists
-        .iter()
-        .flat_map(|list| list.chunks(36))
-        .map(|entry| entry.iter().take(32).map(|byte| format!("{byte:02x}")).collect::<String>());
+    let listed =
+        lists.iter().flat_map(|list| list.chunks(36)).map(|entry| hex::encode(&entry[..32]));
     let listed: Vec<String> = listed.collect();
     let hashes: Vec<_> = parts.into_values().map(|(_, hash)| hash).collect();
     let is_long = hashes.len() as u64 >= MANY_CHUNKS;

@@ -11,5 +11,5 @@ pub const AUDIT_CHAIN_END: &str = "end";
 
 /// The hash of an entry as it is stored, in hexadecimal digits.
 pub fn audit_entry_hash(body: &[u8]) -> String {
-    Sha256::digest(body).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(body))
 }

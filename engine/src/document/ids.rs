@@ -4,8 +4,7 @@
 //! Integers are zero-padded, so that their IDs sort numerically. Most have 16 digits. Larger ones
 //! have a prefix and 19 digits. Negative ones have another prefix and their offset from `i64::MIN`.
 
-use std::fmt::Write;
-
+use percent_encoding::percent_encode_byte;
 use sha2::{Digest, Sha256};
 
 use crate::document::input::ID_BYTES_MAX;
@@ -66,10 +65,7 @@ pub fn join_key(parts: &[impl AsRef<str>]) -> String {
                 || character.is_control()
                 || at == 0 && character == '_'
             {
-                for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-                    // Writing to a string cannot fail.
-                    let _ = write!(id, "%{byte:02X}");
-                }
+                id.extend(character.encode_utf8(&mut [0; 4]).bytes().map(percent_encode_byte));
             } else {
                 id.push(character);
             }
@@ -94,21 +90,37 @@ pub(crate) fn span_decimal_id(id: &str) -> std::ops::Range<String> {
 
 /// An ID that is a digest of `values`.
 pub fn digest_key<'v>(values: impl Iterator<Item = Option<&'v str>>) -> String {
-    let (mut hash, mut id) = (Sha256::new(), String::new());
+    let mut hash = Sha256::new();
     for value in values {
         // The length distinguishes `ab, c` from `a, bc`, and null from an empty string.
         hash.update(value.map_or(u64::MAX, |value| value.len() as u64).to_be_bytes());
         hash.update(value.unwrap_or_default());
     }
-    for byte in &hash.finalize()[..DIGEST_BYTES] {
-        let _ = write!(id, "{byte:02x}");
-    }
-    id
+    hex::encode(&hash.finalize()[..DIGEST_BYTES])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn composite_ids_never_change() {
+        for (parts, id) in [
+            (["a", "b"], "a:b"),
+            (["", ""], ":"),
+            (["a:b", "50%"], "a%3Ab:50%25"),
+            (["_a_", "__"], "%5Fa_:%5F_"),
+            (["\0\n\u{1f}", "\u{7f}\u{80}\u{9f}"], "%00%0A%1F:%7F%C2%80%C2%9F"),
+            (["ä\u{a0}😀", " /+?#&=~\""], "ä\u{a0}😀: /+?#&=~\""),
+        ] {
+            assert_eq!(join_key(&parts), id);
+        }
+        assert_eq!(
+            join_key(&["a".repeat(128), "b".to_owned()]),
+            "4e1a967bccc8a191c0a3d4741817e392"
+        );
+        assert_eq!(digest_key([Some(""), None].into_iter()), "787979ee6a78d79a5c6cf1f3ede7cb1d");
+    }
 
     #[test]
     fn integer_ids_are_fixed_and_sort_as_strings() {

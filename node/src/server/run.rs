@@ -588,8 +588,7 @@ fn dev_banner(
 fn generate_key() -> String {
     let mut bytes = [0_u8; KEY_BYTES];
     rand::rng().fill_bytes(&mut bytes);
-    let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("aero_sk_{text}")
+    format!("aero_sk_{}", hex::encode(bytes))
 }
 
 /// Returns once the process has received a stop signal, also one from between two calls. A second

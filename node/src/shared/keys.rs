@@ -6,8 +6,7 @@ pub(crate) const REQUEST_FILE: &str = "new-service-key";
 /// A new service key. Its prefix names its kind, so that found keys can be recognised.
 pub(crate) fn random_service_key() -> String {
     let random: [u8; 32] = rand::random();
-    let text: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("aero_sk_{text}")
+    format!("aero_sk_{}", hex::encode(random))
 }
 
 /// A key that no other request has.

@@ -38,5 +38,5 @@ pub use remove::MembershipError;
 pub(crate) fn generate_cluster_id(random: &Random) -> String {
     let mut id = [0; 16];
     random(&mut id);
-    id.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(id)
 }

@@ -412,9 +412,7 @@ impl AuthService {
         let link_to = link_to.as_ref().map(|account| (&*account.id, Some(account.session_epoch)));
         let (settings, hidden) = (AuthSettings::of(&view)?, AuthSecrets::of(&view)?);
         // The provider was given its digest.
-        let nonce = nonce.map(|nonce| {
-            Sha256::digest(nonce).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
-        });
+        let nonce = nonce.map(|nonce| hex::encode(Sha256::digest(nonce)));
         let profile = EnabledProvider::of(provider, &settings, &hidden)?
             .read(token, nonce.as_deref())
             .await?;

@@ -68,7 +68,7 @@ impl EnabledProvider<'_> {
             ClientProof::SecretHmac => {
                 let key = hmac::Key::new(hmac::HMAC_SHA256, self.secret.as_bytes());
                 let tag = hmac::sign(&key, token.as_bytes());
-                let proof: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+                let proof = hex::encode(tag);
                 request.query(&[("appsecret_proof", proof)])
             }
         };

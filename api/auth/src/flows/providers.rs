@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+use aerodb_api_http::percent::COMPONENT_ESCAPES;
 
 use super::discovery::{KEPT, KEPT_FOR_NEW_KEYS, ProviderMetadata, discover};
 use super::id_tokens::{IdTokenError, profile_of, verify_id_token};
@@ -13,7 +16,7 @@ use crate::model::error::{AuthError, AuthFailure};
 use crate::model::provider_presets::{DOMAIN_VERIFIED_CLAIM, ProviderPreset, ProviderProtocol};
 use crate::model::providers::OidcProvider;
 use crate::model::settings::{AuthSecrets, AuthSettings};
-use crate::model::url_query::{percent_encoded, query_of};
+use crate::model::url_query::query_of;
 
 /// What a provider says when it finds no secret, or a wrong one.
 const INVALID_CLIENT: &str = "invalid_client";
@@ -250,8 +253,9 @@ impl<'a> EnabledProvider<'a> {
         let mut request = HTTP.post(endpoint).header("accept", "application/json");
         if is_basic {
             // Both are encoded before they are joined (RFC 6749, 2.3.1).
-            let secret = percent_encoded(&secret);
-            request = request.basic_auth(percent_encoded(client_id), Some(secret));
+            let secret = utf8_percent_encode(&secret, COMPONENT_ESCAPES);
+            request =
+                request.basic_auth(utf8_percent_encode(client_id, COMPONENT_ESCAPES), Some(secret));
         } else {
             form.extend([("client_id", client_id), ("client_secret", secret.as_str())]);
         }

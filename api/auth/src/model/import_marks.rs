@@ -79,5 +79,5 @@ pub(crate) fn account_digest(account: &UserAccount) -> Result<String, Problem> {
 pub(crate) fn digest(value: &impl Serialize) -> Result<String, Problem> {
     let text = serde_json::to_vec(value).map_err(Problem::internal)?;
     let digest = Sha256::digest(&text);
-    Ok(digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(&digest[..16]))
 }

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 use url::Url;
 
 /// Schemes whose addresses run or show what they hold, in place of opening an app.
@@ -95,7 +96,8 @@ fn matches_path(allowed: &str, url: &Url) -> bool {
         Some(_) => Cow::from(allowed),
         None => format!("/{allowed}").into(),
     };
-    let path = encoded(&path);
+    // Only characters outside ASCII are escaped.
+    let path = utf8_percent_encode(&path, &AsciiSet::EMPTY).to_string();
     let is_of_step = |one| one != '/' && one != '?';
     match url.query() {
         // The query counts only where the pattern has one.
@@ -116,23 +118,6 @@ fn in_ascii(host: &str) -> String {
             .unwrap_or_else(|| label.to_owned()),
     };
     host.split('.').map(label).collect::<Vec<_>>().join(".")
-}
-
-/// Letters other than ASCII as they stand in an address.
-fn encoded(path: &str) -> String {
-    let mut out = String::with_capacity(path.len());
-    for one in path.chars() {
-        match one.is_ascii() {
-            true => out.push(one),
-            false => {
-                let mut bytes = [0; 4];
-                for byte in one.encode_utf8(&mut bytes).bytes() {
-                    out.push_str(&format!("%{byte:02X}"));
-                }
-            }
-        }
-    }
-    out
 }
 
 /// Whether `pattern` stands for all of `text`. `*` stands for characters that `narrow` takes, `**`

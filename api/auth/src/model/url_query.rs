@@ -1,20 +1,14 @@
 //! Queries of URLs.
 
+use percent_encoding::utf8_percent_encode;
+
+use aerodb_api_http::percent::COMPONENT_ESCAPES;
+
 /// A query of these parameters.
 pub(crate) fn query_of(pairs: &[(&str, &str)]) -> String {
-    let parts: Vec<String> =
-        pairs.iter().map(|(name, value)| format!("{name}={}", percent_encoded(value))).collect();
+    let parts: Vec<String> = pairs
+        .iter()
+        .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, COMPONENT_ESCAPES)))
+        .collect();
     parts.join("&")
-}
-
-/// `value` as it stands in a query or a form.
-pub(crate) fn percent_encoded(value: &str) -> String {
-    let mut out = String::with_capacity(value.len());
-    for byte in value.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            true => out.push(char::from(byte)),
-            false => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
 }

@@ -318,7 +318,7 @@ pub(super) async fn put(
     let random = || {
         let mut bytes = [0; 32];
         state.handle().random(&mut bytes);
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
+        hex::encode(bytes)
     };
     let cluster_id = state.handle().cluster_id().to_string();
     let plan = new.into_plan(former.as_ref(), cluster_id.clone(), &random)?;

@@ -114,7 +114,7 @@ async fn begin(
     let frozen = state.content().freeze().await;
     let mut id = [0; 16];
     state.handle().random(&mut id);
-    let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+    let id = hex::encode(id);
     let copied =
         state.handle().checkpoint(&id, freshness.consistency(), state.options().read_timeout);
     let checkpoint = of_cluster(copied).await?;

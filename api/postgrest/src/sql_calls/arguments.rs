@@ -114,9 +114,7 @@ fn read_body(content_type: &str, body: &Bytes) -> Result<ArgumentValues, RestFai
     Ok(match media_type.as_str() {
         "text/plain" => ArgumentValues::Unnamed(SqlType::Text, text()?.to_owned()),
         "application/octet-stream" => {
-            let digits = body.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-            let digits = digits.filter_map(|digit| char::from_digit(digit.into(), 16));
-            ArgumentValues::Unnamed(SqlType::Bytea, "\\x".chars().chain(digits).collect())
+            ArgumentValues::Unnamed(SqlType::Bytea, format!("\\x{}", hex::encode(body)))
         }
         "application/x-www-form-urlencoded" => {
             ArgumentValues::Strings(params::pairs(Some(text()?))?.into_iter().collect())

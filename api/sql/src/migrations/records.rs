@@ -161,7 +161,7 @@ pub(super) struct MigrationPlan {
 }
 
 pub(super) fn compute_checksum(text: &str) -> String {
-    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+    hex::encode(Sha256::digest(text))
 }
 
 fn encode(value: &impl Serialize) -> Result<StoredJson, Problem> {

@@ -1,5 +1,6 @@
 //! `/admin/collections/{collection}/policies`: which callers may see and change which documents.
 
+use aerodb_api_http::percent::COMPONENT_ESCAPES;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::policy::{NESTED_LISTS, SYSTEM_COLLECTIONS, has_nested_lists};
 use aerodb_engine::prepare::{self, check_collection_name};
@@ -10,6 +11,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
+use percent_encoding::utf8_percent_encode;
 use proto::change_policies::Change;
 use proto::command::Op;
 use proto::{PolicyOperation, outcome};
@@ -243,7 +245,7 @@ pub(super) async fn create(
     let location = HeaderValue::from_str(&format!(
         "{}/{}",
         parts.uri.path().trim_end_matches('/'),
-        encoded(&policy.name)
+        utf8_percent_encode(&policy.name, COMPONENT_ESCAPES)
     ));
     answer.headers_mut().extend(location.ok().map(|location| (header::LOCATION, location)));
     Ok(ReadRevision::revision(changed).add_to(answer))
@@ -448,12 +450,4 @@ fn unknown(collection: &str, policy: &str) -> Problem {
         Code::PolicyNotFound,
         format!("collection {collection:?} has no policy named {policy:?}"),
     )
-}
-
-/// Percent-encodes what a path does not hold.
-fn encoded(name: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    name.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
 }

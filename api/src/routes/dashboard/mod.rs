@@ -13,7 +13,7 @@ use std::io::Read;
 
 use axum::Router;
 use axum::extract::{FromRef, State};
-use axum::response::{Redirect, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use flate2::read::GzDecoder;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
@@ -22,7 +22,6 @@ use rust_embed::{Embed, EmbeddedFile};
 use crate::member_origins::MemberOrigins;
 use aerodb_api_core::state::NodeInfo;
 use aerodb_api_http::error::{Code, Problem};
-use aerodb_api_http::response::typed;
 
 /// Files built by `deploy/build-steps/dashboard`, compressed; empty without it.
 #[derive(Embed)]
@@ -105,8 +104,7 @@ fn send(
     headers: &HeaderMap,
     members: &str,
 ) -> Result<Response, Problem> {
-    let mut tag: String =
-        file.metadata.sha256_hash().iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+    let mut tag = hex::encode(&file.metadata.sha256_hash()[..16]);
     // A browser keeps the page together with its policy.
     let mut named = DefaultHasher::new();
     members.hash(&mut named);
@@ -120,9 +118,9 @@ fn send(
         None => accepts(headers, "gzip").then_some(("gzip", file)),
     };
     let mut answer = if known {
-        typed(StatusCode::NOT_MODIFIED, content_type(path), Vec::new())
+        StatusCode::NOT_MODIFIED.into_response()
     } else if let Some((coding, file)) = compressed.filter(|_| depth.is_none()) {
-        let mut answer = typed(StatusCode::OK, content_type(path), file.data.to_vec());
+        let mut answer = file.data.to_vec().into_response();
         answer.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static(coding));
         answer
     } else {
@@ -131,11 +129,12 @@ fn send(
         if let Some(depth) = depth {
             plain = with_relative_names(&String::from_utf8_lossy(&plain), depth).into_bytes();
         }
-        typed(StatusCode::OK, content_type(path), plain)
+        plain.into_response()
     };
     let cached =
         if path.starts_with(ASSETS) { "public, max-age=31536000, immutable" } else { "no-cache" };
     for (name, value) in [
+        (header::CONTENT_TYPE, content_type(path)?),
         (header::ETAG, tag),
         (header::CACHE_CONTROL, HeaderValue::from_static(cached)),
         (header::CONTENT_SECURITY_POLICY, content_security_policy(members)?),
@@ -158,21 +157,30 @@ fn accepts(headers: &HeaderMap, wanted: &str) -> bool {
     })
 }
 
-fn content_type(path: &str) -> &'static str {
-    match path.rsplit('.').next() {
-        Some("html") => "text/html; charset=utf-8",
-        Some("js") => "text/javascript; charset=utf-8",
-        Some("css") => "text/css; charset=utf-8",
-        Some("svg") => "image/svg+xml",
-        Some("json") => "application/json",
-        Some("woff2") => "font/woff2",
-        _ => "application/octet-stream",
-    }
+fn content_type(path: &str) -> Result<HeaderValue, Problem> {
+    let media_type = mime_guess::from_path(path).first_or_octet_stream();
+    let charset = if media_type.type_() == "text" { "; charset=utf-8" } else { "" };
+    HeaderValue::try_from(format!("{media_type}{charset}")).map_err(Problem::internal)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dashboard_files_have_the_types_that_browsers_require() {
+        for (path, expected) in [
+            ("index.html", "text/html; charset=utf-8"),
+            ("assets/a.b.js", "text/javascript; charset=utf-8"),
+            ("assets/a.css", "text/css; charset=utf-8"),
+            ("icon.svg", "image/svg+xml"),
+            ("a.json", "application/json"),
+            ("assets/a.woff2", "font/woff2"),
+            ("a", "application/octet-stream"),
+        ] {
+            assert_eq!(content_type(path).ok(), Some(HeaderValue::from_static(expected)));
+        }
+    }
 
     /// A binary built without the dashboard has no files to serve, and says how to build them.
     #[test]

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use aerodb_api_http::percent::COMPONENT_ESCAPES;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::prepare;
 use aerodb_proto as proto;
@@ -12,6 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
+use percent_encoding::utf8_percent_encode;
 
 use super::file_options::FileOptions;
 use super::row_forms::{RowImporter, take_form};
@@ -396,24 +398,10 @@ fn mark_warnings(answer: &mut Response, violations: &[proto::Violation]) {
 }
 
 fn mark_location(answer: &mut Response, collection: &str, id: &str) {
-    let location = format!("/api/{collection}/{}", encode(id));
+    let location = format!("/api/{collection}/{}", utf8_percent_encode(id, COMPONENT_ESCAPES));
     if let Ok(location) = HeaderValue::from_str(&location) {
         answer.headers_mut().insert(header::LOCATION, location);
     }
-}
-
-/// Percent-encodes all but unreserved characters.
-fn encode(segment: &str) -> String {
-    use std::fmt::Write;
-    segment.bytes().fold(String::with_capacity(segment.len()), |mut out, byte| {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                out.push(char::from(byte))
-            }
-            _ => write!(out, "%{byte:02X}").unwrap_or_default(),
-        }
-        out
-    })
 }
 
 /// The documents that a write answers with. The answer to a repeated request reads them again as
@@ -428,15 +416,4 @@ fn bodies(documents: &proto::Documents) -> Vec<Bytes> {
 
 pub(super) fn revision_only(document: &proto::DocumentRef) -> Bytes {
     serde_json::json!({"id": document.id, "_revision": document.revision}).to_string().into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn location_headers_are_percent_encoded() {
-        assert_eq!(encode("a-b_c.1~"), "a-b_c.1~");
-        assert_eq!(encode("a/b ä?"), "a%2Fb%20%C3%A4%3F");
-    }
 }

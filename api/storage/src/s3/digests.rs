@@ -228,23 +228,14 @@ impl BodyDigests {
     }
 }
 
-/// Hexadecimal digits.
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// The `ETag` of an object in parts: the MD5 of the parts' MD5s, and how many there are.
 pub(super) fn etag_of_parts<'a>(parts: impl Iterator<Item = &'a str>) -> String {
     let (mut md5, mut count) = (Md5::new(), 0);
     for part in parts {
-        let digits = part
-            .as_bytes()
-            .chunks(2)
-            .filter_map(|two| u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok());
-        md5.update(&digits.collect::<Vec<_>>());
+        md5.update(&hex::decode(part).unwrap_or_default());
         count += 1;
     }
-    format!("{}-{count}", hex(&md5.finalize()))
+    format!("{}-{count}", hex::encode(md5.finalize()))
 }
 
 #[cfg(test)]
@@ -265,7 +256,7 @@ mod tests {
         let digests = announced.digests([]);
         body.chunks(2).for_each(|part| digests.update(part));
         let checked = announced.check(&digests).map_err(|error| error.code().clone());
-        checked.map(|found| (hex(&found.md5), found.announced))
+        checked.map(|found| (hex::encode(found.md5), found.announced))
     }
 
     #[test]
@@ -304,7 +295,7 @@ mod tests {
         let mut both = Md5::new();
         both.update(&Md5::checksum(b"hello")[..]);
         both.update(&Md5::checksum(b"world")[..]);
-        assert_eq!(etag_of_parts(parts.into_iter()), format!("{}-2", hex(&both.finalize())));
+        assert_eq!(etag_of_parts(parts.into_iter()), format!("{}-2", hex::encode(both.finalize())));
         let part = Checksum { algorithm: ChecksumKind::Crc32, value: "NhCmhg==".into() };
         let both = ChecksumKind::Crc32.composite(&[&part, &part]).unwrap();
         assert!(

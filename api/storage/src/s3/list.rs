@@ -1,10 +1,13 @@
 //! Lists of objects, as S3 has them.
 
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 use s3s::dto::{
     CommonPrefix, ETag, EncodingType, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input,
     ListObjectsV2Output, Object, ObjectStorageClass,
 };
 use s3s::{S3Result, s3_error};
+
+use aerodb_api_http::percent::COMPONENT_ESCAPES;
 
 use super::buckets::{owner, time};
 use super::error::refusal;
@@ -15,6 +18,8 @@ use crate::object;
 /// Entries of a page.
 const PAGE_ITEMS_MAX: i32 = 1_000;
 
+const NAME_ESCAPES: &AsciiSet = &COMPONENT_ESCAPES.remove(b'/').remove(b'*');
+
 /// Names as an answer has them. XML cannot have all characters: clients may ask for URL encoding.
 pub(super) struct NameEncoding(pub(super) Option<EncodingType>);
 
@@ -23,12 +28,7 @@ impl NameEncoding {
         if self.0.is_none() {
             return text.to_owned();
         }
-        let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.~/*".contains(byte);
-        text.bytes()
-            .map(|byte| {
-                if is_plain(&byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-            })
-            .collect()
+        utf8_percent_encode(text, NAME_ESCAPES).to_string()
     }
 
     fn objects(&self, objects: Vec<object::StoredObject>, with_owner: bool) -> Vec<Object> {

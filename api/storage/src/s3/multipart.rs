@@ -14,7 +14,7 @@ use s3s::{S3Result, dto, s3_error};
 
 use super::buckets::{owner, time};
 use super::copy_source::CopiedObject;
-use super::digests::{AnnouncedChecksums, Checksum, ChecksumKind, hex};
+use super::digests::{AnnouncedChecksums, Checksum, ChecksumKind};
 use super::error::refusal;
 use super::objects::{DigestedBody, S3Conditions, S3Properties, metadata, open};
 use super::operations::S3Operations;
@@ -117,7 +117,7 @@ impl S3Operations {
             number,
             size: chunks.bytes(),
             chunks,
-            md5: hex(&found.md5),
+            md5: hex::encode(found.md5),
             checksum,
             checksums: found.computed,
             expires_at: begun.expires_at.clone(),

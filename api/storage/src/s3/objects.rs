@@ -23,7 +23,7 @@ use serde_json::{Map, Value};
 
 use super::buckets::time;
 use super::copy_source::CopiedObject;
-use super::digests::{BodyChecksums, BodyDigests, Checksum, hex};
+use super::digests::{BodyChecksums, BodyDigests, Checksum};
 use super::error::refusal;
 use super::object_parts::{PartList, SelectedBytes};
 use super::operations::S3Operations;
@@ -297,7 +297,7 @@ impl S3Operations {
         };
         let finish = UploadCompletion {
             chunks: Some(chunks),
-            etag: Some(hex(&md5)),
+            etag: Some(hex::encode(md5)),
             more: Some(more.to_value()),
         };
         let object = upload.finish(finish).await.map_err(refusal)?;

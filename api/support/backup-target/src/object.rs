@@ -48,7 +48,7 @@ impl ObjectKind {
 
     /// The object of this kind that has `hash`.
     pub fn hashed(self, folder: &str, hash: &[u8]) -> String {
-        let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(hash);
         self.object(folder, &hash)
     }
 }

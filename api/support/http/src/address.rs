@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use http::{Extensions, HeaderMap};
+use ipnet::{IpNet, Ipv6Net};
 
 /// Bits of an IPv6 address that name a customer's network. A customer has all addresses in it.
-const IPV6_NETWORK_BITS: u32 = 64;
+const IPV6_NETWORK_BITS: u8 = 64;
 
 /// The other end of a connection, among the extensions of its requests.
 #[derive(Clone, Copy, Debug)]
@@ -14,10 +15,7 @@ pub struct RemoteAddress(pub IpAddr);
 
 /// A range of addresses, such as `10.0.0.0/8`, or a single one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct IpNetwork {
-    first: IpAddr,
-    bits: u32,
-}
+pub struct IpNetwork(IpNet);
 
 impl FromStr for IpNetwork {
     type Err = &'static str;
@@ -25,34 +23,20 @@ impl FromStr for IpNetwork {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const SHAPE: &str =
             "expected an IP address such as 10.0.0.7, or a CIDR range such as 10.0.0.0/8";
-        let (address, bits) =
-            text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-        let address: IpAddr = address.parse().map_err(|_| SHAPE)?;
-        let bits_max = if address.is_ipv4() { 32 } else { 128 };
-        let bits = match bits {
-            Some(bits) => bits.parse().ok().filter(|bits| *bits <= bits_max).ok_or(SHAPE)?,
-            None => bits_max,
+        // `IpNet`'s own parser accepts leading zeros, which other tools read as octal.
+        let Some((address, bits)) = text.split_once('/') else {
+            return text.parse::<IpAddr>().map(|address| Self(address.into())).map_err(|_| SHAPE);
         };
-        Ok(Self { first: masked(address, bits), bits })
+        let address = address.parse().map_err(|_| SHAPE)?;
+        let bits = bits.parse().map_err(|_| SHAPE)?;
+        IpNet::new(address, bits).map(|network| Self(network.trunc())).map_err(|_| SHAPE)
     }
 }
 
 impl IpNetwork {
     /// Whether the network has this address.
     pub fn contains(&self, address: IpAddr) -> bool {
-        self.first.is_ipv4() == address.is_ipv4() && self.first == masked(address, self.bits)
-    }
-}
-
-/// `address` with only its first `bits` left.
-fn masked(address: IpAddr, bits: u32) -> IpAddr {
-    match address {
-        IpAddr::V4(v4) => {
-            IpAddr::V4((u32::from(v4) & u32::MAX.checked_shl(32 - bits).unwrap_or(0)).into())
-        }
-        IpAddr::V6(v6) => {
-            IpAddr::V6((u128::from(v6) & u128::MAX.checked_shl(128 - bits).unwrap_or(0)).into())
-        }
+        self.0.contains(&address)
     }
 }
 
@@ -88,7 +72,10 @@ fn parsed(text: &str) -> Option<IpAddr> {
 
 /// The network that is counted as one client.
 pub fn client_network(address: IpAddr) -> IpAddr {
-    if address.is_ipv4() { address } else { masked(address, IPV6_NETWORK_BITS) }
+    match address {
+        IpAddr::V4(_) => address,
+        IpAddr::V6(v6) => Ipv6Net::new_assert(v6, IPV6_NETWORK_BITS).network().into(),
+    }
 }
 
 #[cfg(test)]
@@ -105,6 +92,7 @@ mod tests {
     fn ip_networks_are_parsed_and_contain_addresses() {
         for (network, inside, outside) in [
             ("10.0.0.0/8", "10.255.0.1", "11.0.0.1"),
+            ("10.1.2.3/8", "10.0.0.0", "::ffff:10.0.0.1"),
             ("10.0.0.7", "10.0.0.7", "10.0.0.8"),
             ("0.0.0.0/0", "203.0.113.9", "::1"),
             ("fd00::/8", "fd12::1", "fe80::1"),
@@ -116,7 +104,8 @@ mod tests {
                 "{network:?}"
             );
         }
-        for bad in ["", "10.0.0.0/33", "10.0.0", "db.example", "10.0.0.0/", "::/129"] {
+        for bad in ["", "10.0.0.0/33", "10.0.0", "db.example", "10.0.0.0/", "::/129", "010.0.0.0/8"]
+        {
             assert!(bad.parse::<IpNetwork>().is_err(), "{bad}");
         }
     }

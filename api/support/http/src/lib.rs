@@ -20,6 +20,7 @@ pub mod outgoing;
 pub mod panics;
 mod parse_errors;
 pub mod path_prefix;
+pub mod percent;
 pub mod request_id;
 pub mod response;
 pub mod route;

@@ -176,23 +176,22 @@ fn derived(
 mod tests {
     use super::*;
 
-    fn hex(bytes: Option<Vec<u8>>) -> String {
-        bytes.unwrap_or_default().iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn guests_get_digests() {
-        assert_eq!(hex(digested("md5", None, b"")), "d41d8cd98f00b204e9800998ecf8427e");
+        assert_eq!(
+            hex::encode(digested("md5", None, b"").unwrap()),
+            "d41d8cd98f00b204e9800998ecf8427e"
+        );
         let sha1 = "da39a3ee5e6b4b0d3255bfef95601890afd80709";
-        assert_eq!(hex(digested("sha1", None, b"")), sha1);
+        assert_eq!(hex::encode(digested("sha1", None, b"").unwrap()), sha1);
         // RFC 4231, test case 2.
         let mac = "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843";
         let data = b"what do ya want for nothing?";
-        assert_eq!(hex(digested("sha256", Some(b"Jefe"), data)), mac);
+        assert_eq!(hex::encode(digested("sha256", Some(b"Jefe"), data).unwrap()), mac);
         assert_eq!(digested("sha3", None, b""), None);
         // RFC 6070, the first test.
         let key = "0c60c80f961f0e71f3a9b524af6012062fe037a6";
-        assert_eq!(hex(derived("sha1", b"password", b"salt", 1, 20)), key);
+        assert_eq!(hex::encode(derived("sha1", b"password", b"salt", 1, 20).unwrap()), key);
         assert_eq!(derived("sha1", b"password", b"salt", ITERATIONS_MAX + 1, 20), None);
         assert_eq!(derived("sha1", b"password", b"salt", 0, 20), None);
         // Each block takes all rounds again.

@@ -65,7 +65,7 @@ impl RefusalCase {
 
 /// Percent-encodes everything: the target is to arrive as it is.
 fn encoded(text: &str) -> String {
-    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+    text.bytes().map(percent_encoding::percent_encode_byte).collect()
 }
 
 fn list(query: &str, code: &'static str) -> RefusalCase {

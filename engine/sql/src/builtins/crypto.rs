@@ -9,7 +9,6 @@ use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::base::{SqlResult, sqlstate};
 use crate::value::SqlValue;
 use crate::value::SqlValue::*;
-use crate::value::text::encode_hex;
 
 /// What SQL reads in place of a user's password hash.
 pub const HIDDEN_PASSWORD_HASH: &str = "[hidden]";
@@ -146,7 +145,7 @@ fn sign_token(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sq
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("md5", "text -> text; bytea -> text", |_, a| {
-        Ok(SqlValue::text(encode_hex(&compute_digest(a[0].bytes(), "md5")?)))
+        Ok(SqlValue::text(hex::encode(compute_digest(a[0].bytes(), "md5")?)))
     });
     r.add("sha224", "bytea -> bytea", |_, a| return_digest(&a[0], "sha224"));
     r.add("sha256", "bytea -> bytea", |_, a| return_digest(&a[0], "sha256"));

@@ -5,12 +5,14 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use super::FunctionRegistry;
 use super::text::strings::hash_text;
 use crate::value::SqlValue::*;
 use crate::value::datetime::time::{DAY, SECOND};
 use crate::value::range::ValueRange;
-use crate::value::structured::{NetworkAddress, StructuredValue};
+use crate::value::structured::{StructuredValue, parse_network};
 use crate::value::{JsonValue, SqlValue, StructuredType};
 
 const SEED: i64 = 0x7a5b_2236_7996_dcfd;
@@ -98,13 +100,13 @@ fn hash_json(json: &JsonValue) -> i64 {
     }
 }
 
-fn hash_network(network: NetworkAddress) -> i64 {
+fn hash_network(network: IpNet) -> i64 {
     const IPV4_FAMILY: u8 = 2;
     const IPV6_FAMILY: u8 = 3;
 
-    let family = if network.address.is_ipv4() { IPV4_FAMILY } else { IPV6_FAMILY };
-    let mut bytes = vec![family, network.prefix_bits as u8];
-    match network.address {
+    let family = if network.addr().is_ipv4() { IPV4_FAMILY } else { IPV6_FAMILY };
+    let mut bytes = vec![family, network.prefix_len()];
+    match network.addr() {
         IpAddr::V4(address) => bytes.extend(address.octets()),
         IpAddr::V6(address) => bytes.extend(address.octets()),
     }
@@ -132,7 +134,7 @@ fn hash_range(range: &ValueRange) -> i64 {
 fn hash_structured(value: &SqlValue, structured: &StructuredValue) -> i64 {
     match structured.kind {
         StructuredType::Inet | StructuredType::Cidr => {
-            NetworkAddress::parse(&structured.text).map_or(0, hash_network)
+            parse_network(&structured.text).map_or(0, hash_network)
         }
         StructuredType::MacAddress | StructuredType::ObjectId => hash_value(&structured.parts[0]),
         StructuredType::TimeTz => {

@@ -1,6 +1,5 @@
 //! The input formats of `bytea`, and its casts from and to integers.
 
-use super::text::decode_hex;
 use crate::base::SqlResult;
 use crate::base::sqlstate::{
     INVALID_PARAMETER_VALUE, INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE,
@@ -9,10 +8,10 @@ use crate::value::{SqlType, SqlValue};
 
 /// Reads the hex format, in which white space can separate bytes, or the escape format.
 pub(super) fn parse_bytes(text: &str) -> SqlResult<SqlValue> {
-    let Some(hex) = text.strip_prefix("\\x") else { return decode_escapes(text) };
-    let mut bytes = Vec::with_capacity(hex.len() / 2);
-    for digits in hex.split_ascii_whitespace() {
-        let Some(decoded) = decode_hex(digits) else {
+    let Some(encoded) = text.strip_prefix("\\x") else { return decode_escapes(text) };
+    let mut bytes = Vec::with_capacity(encoded.len() / 2);
+    for digits in encoded.split_ascii_whitespace() {
+        let Ok(decoded) = hex::decode(digits) else {
             bail!(INVALID_PARAMETER_VALUE, "invalid hexadecimal data");
         };
         bytes.extend(decoded);

@@ -2,7 +2,7 @@
 //! this module performs them and charges the meter for their work and memory.
 
 use super::datetime::time::{DAY, join_timestamp, out_of_range, round_timestamp};
-use super::structured::{NetworkAddress, read_bits};
+use super::structured::{build_network, parse_network, read_bits};
 use super::text::build_vector;
 use crate::base::limits::BYTES_PER_STEP;
 use crate::base::{SqlResult, sqlstate};
@@ -149,7 +149,7 @@ impl SqlValue {
                 value.cast_to_text().cast(&To::Text, target, meter)?
             }
             (Structured(value), To::Structured(kind @ StructuredType::Cidr)) => {
-                let network = NetworkAddress::parse(&value.text).map(|it| it.into_value(*kind));
+                let network = parse_network(&value.text).map(|it| build_network(it, *kind));
                 network.map_or_else(|| kind.parse(&value.text), Ok)?
             }
             (Text(text), To::Structured(StructuredType::Bits(length))) => {

@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use aerodb_search::text::TextVector;
+use ipnet::IpNet;
 
 use super::datetime::date_input::DateTimeInput;
 use super::datetime::time::format_time;
 use super::datetime::zone::format_offset;
 use super::range::ValueRange;
-use super::text::{decode_hex, encode_hex};
 use super::text_query::TextQueryValue;
 use crate::base::{SqlResult, sqlstate};
 use crate::value::{ObjectClass, SqlType, SqlValue};
@@ -144,9 +144,9 @@ impl StructuredType {
                     &crate::value::SessionZone::default(),
                 );
             }
-            Self::Inet | Self::Cidr => NetworkAddress::parse(text)
-                .filter(|it| self == Self::Inet || it.mask(it.prefix_bits) == it.bits)
-                .map(|it| it.into_value(self)),
+            Self::Inet | Self::Cidr => parse_network(text)
+                .filter(|it| self == Self::Inet || it.addr() == it.network())
+                .map(|it| build_network(it, self)),
             Self::MacAddress => parse_mac_address(trimmed),
             Self::Point => parse_point(trimmed),
             // Never parse a `regclass` from a string. Functions put these values into dynamic SQL,
@@ -295,92 +295,53 @@ fn parse_object_id(text: &str) -> SqlResult<SqlValue> {
 }
 
 fn parse_mac_address(text: &str) -> Option<SqlValue> {
-    let bytes = decode_hex(&text.replace([':', '-', '.'], "")).filter(|it| it.len() == 6)?;
-    let groups: Vec<_> = bytes.chunks(1).map(encode_hex).collect();
+    let bytes = hex::decode(text.replace([':', '-', '.'], "")).ok().filter(|it| it.len() == 6)?;
+    let groups: Vec<_> = bytes.chunks(1).map(hex::encode).collect();
     Some(StructuredType::MacAddress.build(groups.join(":"), vec![SqlValue::Bytes(bytes.into())]))
 }
 
-/// An IP address with the length of its network prefix.
-#[derive(Clone, Copy)]
-pub(crate) struct NetworkAddress {
-    pub(crate) address: IpAddr,
-    /// The address, aligned with the most significant bit.
-    bits: u128,
-    pub(crate) prefix_bits: u32,
+/// Reads an IP address with an optional prefix length, in PostgreSQL's syntax.
+pub(crate) fn parse_network(text: &str) -> Option<IpNet> {
+    let Some((address, prefix)) = text.split_once('/') else {
+        return text.parse::<IpAddr>().ok().map(IpNet::from);
+    };
+    let prefix_bits = prefix.parse::<u8>().ok()?;
+    // A network such as `10.1/16` can omit the bytes after its prefix.
+    let expand = || -> Option<IpAddr> {
+        let bytes = address.split('.').count();
+        let padding = ".0".repeat(4_usize.checked_sub(bytes)?);
+        if usize::from(prefix_bits) / 8 > bytes {
+            return None;
+        }
+        format!("{address}{padding}").parse().ok()
+    };
+    IpNet::new(address.parse::<IpAddr>().ok().or_else(expand)?, prefix_bits).ok()
 }
 
-impl NetworkAddress {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = text.split_once('/').map_or((text, None), |it| (it.0, Some(it.1)));
-        // A network such as `10.1/16` can omit the bytes after its prefix.
-        let expand = || -> Option<IpAddr> {
-            let bytes = address.split('.').count();
-            let padding = ".0".repeat(4_usize.checked_sub(bytes)?);
-            if prefix?.parse::<usize>().ok()? / 8 > bytes {
-                return None;
-            }
-            format!("{address}{padding}").parse().ok()
-        };
-        let address = address.parse::<IpAddr>().ok().or_else(expand)?;
-        let (bits, width) = match address {
-            IpAddr::V4(v4) => (u128::from(v4.to_bits()) << 96, 32),
-            IpAddr::V6(v6) => (v6.to_bits(), 128),
-        };
-        let prefix_bits = prefix.map_or(Some(width), |it| it.parse().ok())?;
-        (prefix_bits <= width).then_some(Self { address, bits, prefix_bits })
+pub(crate) fn address_to_number(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(v4) => v4.to_bits().into(),
+        IpAddr::V6(v6) => v6.to_bits(),
     }
+}
 
-    /// The bits of an address of this family.
-    pub(crate) fn width(self) -> u32 {
-        if self.address.is_ipv4() { 32 } else { 128 }
-    }
-
-    pub(crate) fn to_number(self) -> u128 {
-        self.bits >> (128 - self.width())
-    }
-
-    /// Another address of this family. Excess bits of `number` are dropped.
-    pub(crate) fn with_number(self, number: u128, prefix_bits: u32) -> Self {
-        let address = match self.address {
-            IpAddr::V4(_) => IpAddr::from((number as u32).to_be_bytes()),
-            IpAddr::V6(_) => IpAddr::from(number.to_be_bytes()),
-        };
-        Self { address, bits: number << (128 - self.width()), prefix_bits }
-    }
-
-    fn mask(self, prefix_bits: u32) -> u128 {
-        self.bits & u128::MAX.checked_shl(128 - prefix_bits).unwrap_or(0)
-    }
-
-    /// Whether this network contains or equals `other`.
-    pub(crate) fn contains(self, other: Self) -> bool {
-        self.address.is_ipv4() == other.address.is_ipv4()
-            && self.prefix_bits <= other.prefix_bits
-            && self.mask(self.prefix_bits) == other.mask(self.prefix_bits)
-    }
-
-    /// The value of type `inet`, or the network as a `cidr`.
-    pub(crate) fn into_value(self, kind: StructuredType) -> SqlValue {
-        let network = self.mask(self.prefix_bits);
-        let bits = if kind == StructuredType::Cidr { network } else { self.bits };
-        let (address, width) = if self.address.is_ipv4() {
-            (IpAddr::from(((bits >> 96) as u32).to_be_bytes()), 32)
-        } else {
-            (IpAddr::from(bits.to_be_bytes()), 128)
-        };
-        let text = if kind == StructuredType::Inet && self.prefix_bits == width {
-            address.to_string()
-        } else {
-            format!("{address}/{}", self.prefix_bits)
-        };
-        // Sorts by family, network, prefix length and address. `Uuid` only serves as a 128-bit
-        // value.
-        let parts = vec![
-            SqlValue::Int(width.into()),
-            SqlValue::Uuid(network.to_be_bytes()),
-            SqlValue::Int(self.prefix_bits.into()),
-            SqlValue::Uuid(bits.to_be_bytes()),
-        ];
-        kind.build(text, parts)
-    }
+/// The value of type `inet`, or the network as a `cidr`.
+pub(crate) fn build_network(network: IpNet, kind: StructuredType) -> SqlValue {
+    let network = if kind == StructuredType::Cidr { network.trunc() } else { network };
+    let width = network.max_prefix_len();
+    let text = if kind == StructuredType::Inet && network.prefix_len() == width {
+        network.addr().to_string()
+    } else {
+        network.to_string()
+    };
+    // Sorts by family, network, prefix length and address. `Uuid` only serves as a 128-bit value,
+    // in which the address is aligned with the most significant bit.
+    let align = |address| (address_to_number(address) << (128 - width)).to_be_bytes();
+    let parts = vec![
+        SqlValue::Int(width.into()),
+        SqlValue::Uuid(align(network.network())),
+        SqlValue::Int(network.prefix_len().into()),
+        SqlValue::Uuid(align(network.addr())),
+    ];
+    kind.build(text, parts)
 }

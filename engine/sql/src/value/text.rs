@@ -15,19 +15,6 @@ use crate::value::{JsonText, JsonValue, RowType, SqlType, SqlValue, TimeInterval
 /// The maximum number of dimensions of a vector, as in pgvector.
 const VECTOR_DIMENSIONS_MAX: usize = 16_000;
 
-const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
-
-pub(crate) fn encode_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from(HEX_DIGITS[usize::from(digit)])).collect()
-}
-
-pub(crate) fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let decode = |pair: &[u8]| Some((digit(pair.first()?)? * 16 + digit(pair.get(1)?)?) as u8);
-    text.as_bytes().chunks(2).map(decode).collect()
-}
-
 /// Writes the shortest form that round-trips. Uses scientific notation if the exponent is below -4
 /// or at least `digits`.
 fn write_float<T>(f: &mut fmt::Formatter<'_>, number: T, digits: i32) -> fmt::Result
@@ -89,16 +76,10 @@ impl fmt::Display for SqlValue {
             Self::Float(number) => write_float(f, number, 15),
             Self::Numeric(number) => write!(f, "{number}"),
             Self::Text(text) | Self::Citext(text) => f.write_str(text),
-            Self::Bytes(bytes) => write!(f, "\\x{}", encode_hex(bytes)),
+            Self::Bytes(bytes) => write!(f, "\\x{}", hex::encode(bytes)),
             Self::Uuid(bytes) => {
-                let mut text = [b'-'; 36];
-                let starts: [usize; 16] =
-                    [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
-                for (byte, at) in bytes.iter().zip(starts) {
-                    text[at] = HEX_DIGITS[usize::from(byte >> 4)];
-                    text[at + 1] = HEX_DIGITS[usize::from(byte & 15)];
-                }
-                f.write_str(str::from_utf8(&text).unwrap_or_default())
+                let uuid = uuid::Uuid::from_bytes(*bytes).hyphenated();
+                f.write_str(uuid.encode_lower(&mut uuid::Uuid::encode_buffer()))
             }
             Self::Date(days) => f.write_str(&time::format_date(*days)),
             Self::Time(micros) => f.write_str(&time::format_time(*micros)),
@@ -388,7 +369,7 @@ impl SqlValue {
                 let groups = bare.unwrap_or(text).split('-');
                 let is_grouped =
                     groups.clone().all(|group| !group.is_empty() && group.len() % 4 == 0);
-                let bytes = decode_hex(&groups.collect::<String>()).filter(|_| is_grouped);
+                let bytes = hex::decode(groups.collect::<String>()).ok().filter(|_| is_grouped);
                 Self::Uuid(bytes.and_then(|bytes| bytes.try_into().ok()).ok_or_else(invalid)?)
             }
             SqlType::Date => Self::Date(DateTimeInput::parse_date(text)?.to_date()),

@@ -615,7 +615,7 @@ impl GroupRow {
             false => find_member(&key.path),
         };
         let position = order.keys().iter().map(compared).collect::<Result<_, _>>()?;
-        let tie = key.iter().map(|byte| format!("{byte:02x}")).collect();
+        let tie = hex::encode(key);
         Ok(Self { position: (position, tie), value: Value::Object(members) })
     }
 }

@@ -504,19 +504,11 @@ impl<Body: ReturnedBody> From<DocumentRecord> for StoredDocument<Body> {
     }
 }
 
-const HEX: [u8; 16] = *b"0123456789abcdef";
-
 /// The document ID of an API key. It is a hash, so that the key itself is never stored. Unlike
 /// passwords, keys are long and random (or chosen by the operator), so a fast hash is enough.
 pub fn api_key_id(secret: &str) -> String {
     let mut hash = Sha256::new();
     hash.update(b"aerodb api key v1\0");
     hash.update(secret);
-    let mut id = String::with_capacity(2 * Sha256::output_size());
-    for byte in hash.finalize() {
-        for digit in [byte >> 4, byte & 15] {
-            id.push(char::from(HEX[usize::from(digit)]));
-        }
-    }
-    id
+    hex::encode(hash.finalize())
 }

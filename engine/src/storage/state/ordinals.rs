@@ -17,13 +17,10 @@ use std::ops::{Deref, RangeInclusive};
 use aerodb_proto::KeyForm;
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
+use uuid::Uuid;
 
 const UUID_BYTES: usize = 16;
 const UUID_PATTERN: &[u8; 36] = b"00000000-0000-0000-0000-000000000000";
-/// The position of each byte's digits in [`UUID_PATTERN`].
-const UUID_OFFSETS: [usize; UUID_BYTES] =
-    [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
-const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 /// The smallest integer whose ID has a prefix and 19 digits instead of 16.
 const LARGE_ID_MIN: i128 = 10_i128.pow(16);
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
@@ -113,10 +110,7 @@ pub(crate) fn render(form: KeyForm, ordinal: i128) -> OrdinalText {
     match form {
         KeyForm::Plain | KeyForm::Integer => {}
         KeyForm::Uuid => {
-            for (at, byte) in UUID_OFFSETS.into_iter().zip(to_uuid(ordinal)) {
-                text.bytes[at] = HEX_DIGITS[usize::from(byte >> 4)];
-                text.bytes[at + 1] = HEX_DIGITS[usize::from(byte & 0xf)];
-            }
+Uuid::from_bytes(to_uuid(ordinal)).hyphenated().encode_lower(&mut text.bytes);
             text.length = UUID_PATTERN.len();
         }
         KeyForm::IntegerId if ordinal < LARGE_ID_MIN => text.push_digits(ordinal as u64, 16),
@@ -161,20 +155,11 @@ pub(crate) fn parse(form: KeyForm, text: &[u8]) -> Option<i128> {
 /// Parses a lowercase, hyphenated UUID. It runs for every index entry of a row with a UUID key, so
 /// the loop avoids branches and has no early exit.
 fn parse_uuid(text: &[u8]) -> Option<[u8; UUID_BYTES]> {
-    let text: &[u8; UUID_PATTERN.len()] = text.try_into().ok()?;
-    let mut is_canonical = true;
-    for (&byte, &pattern) in text.iter().zip(UUID_PATTERN) {
-        let is_digit = matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-        is_canonical &= if pattern == b'-' { byte == b'-' } else { is_digit };
+    // Only the lowercase form with hyphens is rendered back to the same string.
+    if text.len() != UUID_PATTERN.len() || text.iter().any(u8::is_ascii_uppercase) {
+        return None;
     }
-    // The low four bits are the value of a decimal digit (from 0x30). Letters (from 0x61) have bit
-    // 6 set, which adds 9.
-    let read_digit = |at: usize| (text[at] & 0xf) + 9 * (text[at] >> 6);
-    let mut uuid = [0; UUID_BYTES];
-    for (byte, at) in uuid.iter_mut().zip(UUID_OFFSETS) {
-        *byte = (read_digit(at) << 4) | read_digit(at + 1);
-    }
-    is_canonical.then_some(uuid)
+    Uuid::try_parse_ascii(text).ok().map(Uuid::into_bytes)
 }
 
 /// Parses a timestamp into microseconds since 1970. It ignores all characters but digits, and

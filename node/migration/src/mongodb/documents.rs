@@ -116,9 +116,9 @@ pub(super) fn value_json(
         BsonValue::Int64(number) => number.to_string(),
         BsonValue::Bool(is) => is.to_string(),
         BsonValue::Null => "null".to_owned(),
-        BsonValue::ObjectId(bytes) => quoted(&hexadecimal(bytes)),
+        BsonValue::ObjectId(bytes) => quoted(&hex::encode(bytes)),
         BsonValue::Pointer { collection, id } => {
-            format!("{{\"ref_\":{},\"id_\":\"{}\"}}", quoted(collection), hexadecimal(id))
+            format!("{{\"ref_\":{},\"id_\":\"{}\"}}", quoted(collection), hex::encode(id))
         }
         BsonValue::Date(millis) => match format_date(*millis) {
             Some(date) => quoted(&date),
@@ -165,8 +165,4 @@ fn decimal_json(text: &str, conversion: &mut DocumentConversion<'_>) -> String {
     let change = "exceed 64-bit precision or are not finite, and are stored as strings";
     conversion.changed("decimal numbers", change, "");
     quoted(text)
-}
-
-pub(super) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

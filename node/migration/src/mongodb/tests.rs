@@ -39,11 +39,6 @@ const COMPOUND: &str = "\
     000500000002696400040000006f776e0000\
     ";
 
-fn bytes(hex: &str) -> Vec<u8> {
-    let digits = hex.as_bytes().chunks(2);
-    digits.map(|two| u8::from_str_radix(std::str::from_utf8(two).unwrap(), 16).unwrap()).collect()
-}
-
 fn packed(content: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(content).unwrap();
@@ -72,7 +67,7 @@ fn every_bson_type_is_converted() {
     let description = json!({ "indexes": [{ "name": "_id_", "key": { "_id": 1 } }],
                               "collectionName": "all types" });
     let folder = dump(&[
-        ("all%20types.bson.gz", &packed(&bytes(TYPES))),
+        ("all%20types.bson.gz", &packed(&hex::decode(TYPES).unwrap())),
         ("all%20types.metadata.json.gz", &packed(description.to_string().as_bytes())),
         ("prelude.json", b"{}"),
     ]);
@@ -107,7 +102,7 @@ fn every_bson_type_is_converted() {
 
 #[test]
 fn ids_become_texts() {
-    let folder = dump(&[("a.bson", &bytes(COMPOUND))]);
+    let folder = dump(&[("a.bson", &hex::decode(COMPOUND).unwrap())]);
     // The folder of the database itself.
     let found = documents(&folder.path().join("shop"), "a");
     let id = r#"{"a":1,"b":"x"}"#;
@@ -129,7 +124,7 @@ fn documents_that_would_share_an_id_are_told() {
     // `_id` 5, "5", "6" and 5 again.
     let five = "0e000000105f6964000500000000";
     let texts = ["35", "36"].map(|digit| format!("10000000025f69640002000000{digit}0000"));
-    let content = bytes(&format!("{five}{}{}{five}", texts[0], texts[1]));
+    let content = hex::decode(format!("{five}{}{}{five}", texts[0], texts[1])).unwrap();
     let folder = dump(&[("a.bson", &content)]);
     let mut project = open(folder.path()).unwrap();
     let plan = project.plan().unwrap();
@@ -146,10 +141,10 @@ fn documents_that_would_share_an_id_are_told() {
 fn files_come_whole_or_are_named() {
     for is_packed in [false, true] {
         let (name, chunks) = match is_packed {
-            true => ("fs.chunks.bson.gz", packed(&bytes(CHUNKS))),
-            false => ("fs.chunks.bson", bytes(CHUNKS)),
+            true => ("fs.chunks.bson.gz", packed(&hex::decode(CHUNKS).unwrap())),
+            false => ("fs.chunks.bson", hex::decode(CHUNKS).unwrap()),
         };
-        let folder = dump(&[("fs.files.bson", &bytes(FILES)), (name, &chunks)]);
+        let folder = dump(&[("fs.files.bson", &hex::decode(FILES).unwrap()), (name, &chunks)]);
         let mut project = open(folder.path()).unwrap();
         let plan = project.plan().unwrap();
         assert_eq!((plan.collections.len(), plan.buckets[0].bytes), (0, Some(5)));
@@ -166,7 +161,7 @@ fn files_come_whole_or_are_named() {
 
 #[test]
 fn damaged_dumps_are_named_with_their_place() {
-    let whole = bytes(COMPOUND);
+    let whole = hex::decode(COMPOUND).unwrap();
     let mut garbled = whole.clone();
     garbled[4] = 0x55;
     let more = [&whole[..], &whole[..9]].concat();
@@ -241,7 +236,8 @@ fn ttl_on_strings_and_other_dropped_options_are_reported() {
 
 #[test]
 fn collection_named_oplog_is_migrated() {
-    let folder = dump(&[("oplog.bson", &bytes(COMPOUND)), ("oplog.metadata.json", b"{}")]);
+    let folder =
+        dump(&[("oplog.bson", &hex::decode(COMPOUND).unwrap()), ("oplog.metadata.json", b"{}")]);
     assert_eq!(documents(folder.path(), "oplog").len(), 2);
 }
 

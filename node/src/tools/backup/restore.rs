@@ -178,10 +178,7 @@ pub(crate) fn new_identity() -> Identity {
     let (mut id, mut secret) = ([0; 16], [0; 32]);
     rand::rng().fill_bytes(&mut id);
     rand::rng().fill_bytes(&mut secret);
-    Identity {
-        cluster_id: id.iter().map(|byte| format!("{byte:02x}")).collect(),
-        secret: secret.to_vec().into(),
-    }
+    Identity { cluster_id: hex::encode(id), secret: secret.to_vec().into() }
 }
 
 /// Not data: of a mount point, and what a node keeps about itself from its first moment on.

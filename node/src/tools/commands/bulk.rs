@@ -299,7 +299,7 @@ impl<'a> BulkChange<'a> {
 fn part_key(key: &str, cursor: Option<&str>) -> String {
     use sha2::{Digest, Sha256};
     let digest = Sha256::digest(cursor.unwrap_or_default());
-    let part: String = digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+    let part = hex::encode(&digest[..16]);
     format!("{key}#{part}")
 }
 

@@ -141,12 +141,12 @@ impl ImportIdentity {
     /// The idempotency key of the records between two places in the file.
     pub(super) fn key(&self, kind: &str, start: u64, end: u64) -> String {
         let place = format!("{kind} {start} {end}");
-        format!("import-{}", &hex(&digest(&[&hex(&self.digest), &place]))[..40])
+        format!("import-{}", &hex::encode(digest(&[&hex::encode(self.digest), &place]))[..40])
     }
 
     /// The whole of it, to be compared with that of an earlier run.
     pub(super) fn text(&self) -> String {
-        hex(&self.digest)
+        hex::encode(self.digest)
     }
 }
 
@@ -154,7 +154,7 @@ impl ImportIdentity {
 /// settings.
 pub(super) fn progress_name(input: &ImportInput, collection: &str) -> Option<String> {
     let file = input.file.as_ref()?;
-    Some(hex(&digest(&[&file.path.to_string_lossy(), collection]))[..32].to_owned())
+    Some(hex::encode(digest(&[&file.path.to_string_lossy(), collection]))[..32].to_owned())
 }
 
 /// Each part with its length in front, so that no two lists of parts read alike.
@@ -165,11 +165,6 @@ fn digest(parts: &[&str]) -> [u8; 32] {
         hash.update(part.as_bytes());
     }
     hash.finalize().into()
-}
-
-/// Bytes as hexadecimal digits.
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -262,7 +262,7 @@ fn digest(input: &ImportInput, offset: u64) -> std::io::Result<String> {
     loop {
         match text.read(&mut piece)? {
             0 if text.limit() > 0 => return Err(std::io::ErrorKind::UnexpectedEof.into()),
-            0 => return Ok(identity::hex(&hash.finalize())),
+            0 => return Ok(hex::encode(hash.finalize())),
             bytes => hash.update(&piece[..bytes]),
         }
     }

@@ -61,5 +61,5 @@ impl ClientRecord {
 /// another caller cannot write the record.
 pub(super) fn record_id(caller: &Caller, collection: &str, client: &str) -> String {
     let hash = Sha256::digest(format!("{}\n{collection}\n{client}", caller.id()));
-    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(hash)
 }

@@ -201,7 +201,7 @@ fn checksum_of(documents: &[(String, u64)]) -> String {
     for (id, revision) in documents {
         hash.update(format!("{id} {revision}\n"));
     }
-    hash.finalize().iter().take(CHECKSUM_BYTES).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&hash.finalize()[..CHECKSUM_BYTES])
 }
 
 #[cfg(test)]

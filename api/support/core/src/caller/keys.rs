@@ -360,7 +360,7 @@ fn digest(secret: &[u8], purpose: &str, text: &str) -> String {
     mac.update(purpose.as_bytes());
     mac.update(&[0]);
     mac.update(text.as_bytes());
-    mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(mac.finalize().into_bytes())
 }
 
 impl RefreshToken {

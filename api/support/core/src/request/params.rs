@@ -2,6 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
+use percent_encoding::percent_decode_str;
 
 use aerodb_api_http::error::{Code, Problem};
 
@@ -137,27 +138,13 @@ pub fn number(text: &str, min: u64, max: u64) -> Result<u64, String> {
 
 /// Percent-decodes `text`, treating `+` as a space.
 fn decode(text: &str) -> Result<String, Code> {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        match bytes[at] {
-            b'+' => out.push(b' '),
-            b'%' => {
-                let hex = text
-                    .get(at + 1..at + 3)
-                    .filter(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()));
-                out.push(
-                    hex.and_then(|hex| u8::from_str_radix(hex, 16).ok())
-                        .ok_or(Code::InvalidParameter)?,
-                );
-                at += 2;
-            }
-            other => out.push(other),
-        }
-        at += 1;
+    // The library passes malformed escapes through.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(Code::InvalidParameter);
     }
-    String::from_utf8(out).map_err(|_| Code::InvalidUtf8)
+    let bytes = percent_decode_str(&text.replace('+', " ")).collect();
+    String::from_utf8(bytes).map_err(|_| Code::InvalidUtf8)
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ use crate::base::{SqlResult, sqlstate};
 use crate::builtins::{AggregateKind, CallContext, FunctionRegistry};
 use crate::value::SqlValue::*;
 use crate::value::bytes::decode_escapes;
-use crate::value::text::{decode_hex, encode_hex};
 use crate::value::{SqlType, SqlValue};
 
 /// PostgreSQL breaks base64 into lines of this length.
@@ -553,7 +552,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         Ok(Int(hash_text(a[0].bytes(), a[1].int())))
     });
     r.add("encode", "bytea, text -> text", |c, a| match a[1].str().to_ascii_lowercase().as_str() {
-        "hex" => text(encode_hex(a[0].bytes())),
+        "hex" => text(hex::encode(a[0].bytes())),
         "escape" => {
             c.meter().spend(a[0].bytes().len())?;
             text(a[0].bytes().iter().copied().map(escape_byte).collect::<String>())
@@ -573,7 +572,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         let compact: String = a[0].str().split_ascii_whitespace().collect();
         let bytes = match a[1].str().to_ascii_lowercase().as_str() {
             "escape" => return decode_escapes(a[0].str()),
-            "hex" => decode_hex(&compact),
+            "hex" => hex::decode(compact).ok(),
             "base64" => STANDARD.decode(compact).ok(),
             other => refuse!(format!("the encoding \"{other}\""), "Use hex or base64."),
         };

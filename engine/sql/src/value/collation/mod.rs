@@ -283,9 +283,8 @@ mod tests {
         let text = "aZ é9-ßЯ中😀";
         let key = build_sort_key(text);
         let key = key.strip_suffix(text.as_bytes()).unwrap();
-        let digits: Vec<_> = key.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(
-            digits.concat(),
+            hex::encode(key),
             "2b5d043324050e4f4f62f4fffa025c0d4c5c01428844700801c5dcc1e0d3e00600"
         );
     }

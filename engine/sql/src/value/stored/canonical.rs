@@ -5,17 +5,6 @@ use crate::value::datetime::calendar::{count_days, count_month_days};
 use crate::value::datetime::time::DAY;
 use crate::value::{SqlType, SqlValue};
 
-/// Where the two digits of each byte of a UUID start.
-const UUID_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
-/// The value of each lowercase hexadecimal digit, and 255 for other bytes.
-static HEX_VALUES: [u8; 256] = {
-    let (mut values, mut digit) = ([u8::MAX; 256], 0);
-    while digit < 16 {
-        values[b"0123456789abcdef"[digit] as usize] = digit as u8;
-        digit += 1;
-    }
-    values
-};
 
 pub(crate) fn parse_canonical(text: &[u8], target: &SqlType) -> Option<SqlValue> {
     match target {
@@ -37,15 +26,7 @@ pub(crate) fn parse_canonical(text: &[u8], target: &SqlType) -> Option<SqlValue>
 }
 
 fn parse_uuid(text: &[u8; 36]) -> Option<[u8; 16]> {
-    let (mut bytes, mut all_bits) = ([0; 16], 0);
-    for (byte, &at) in bytes.iter_mut().zip(&UUID_OFFSETS) {
-        let (high, low) =
-            (HEX_VALUES[usize::from(text[at])], HEX_VALUES[usize::from(text[at + 1])]);
-        all_bits |= high | low;
-        *byte = (high << 4) | low;
-    }
-    // Any invalid digit has set a high bit in `all_bits`.
-    (all_bits < 16 && [text[8], text[13], text[18], text[23]] == *b"----").then_some(bytes)
+    uuid::Uuid::try_parse_ascii(text).ok().map(uuid::Uuid::into_bytes)
 }
 
 fn parse_number(mut digits: &[u8]) -> Option<i64> {

@@ -19,7 +19,7 @@ use crate::value::dimensions::{check_dimension_count, count_elements};
 use crate::value::hstore::{build_hstore, build_pair};
 use crate::value::range::{ValueRange, find_element_type};
 use crate::value::structured::{build_point, build_zoned_time};
-use crate::value::text::{build_vector, encode_hex};
+use crate::value::text::build_vector;
 use crate::value::{RowType, SqlType, SqlValue, StructuredType, TimeInterval};
 
 /// The estimated memory of an array or subarray, besides its elements.
@@ -137,7 +137,7 @@ impl<'b> BinaryInput<'b, '_> {
                 };
                 format!("{address}/{prefix_bits}")
             }
-            StructuredType::MacAddress => encode_hex(self.reader.read_bytes(6)?),
+            StructuredType::MacAddress => hex::encode(self.reader.read_bytes(6)?),
             StructuredType::TimeTz => {
                 let micros = self.read_time()?;
                 // The format counts seconds west of UTC, whereas offsets here are east of it.

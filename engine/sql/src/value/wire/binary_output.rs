@@ -12,7 +12,7 @@ use super::{
 use crate::base::SqlResult;
 use crate::value::datetime::time::{DAY, SECOND, find_infinity};
 use crate::value::range::{ValueRange, find_element_type};
-use crate::value::structured::NetworkAddress;
+use crate::value::structured::parse_network;
 use crate::value::{BaseType, SqlType, SqlValue, StringType, StructuredType, StructuredValue};
 
 /// Converts a date or timestamp to count from `epoch`. The infinities become the extreme integers.
@@ -192,13 +192,13 @@ fn write_hstore(map: &SqlValue, output: &mut Vec<u8>) {
 }
 
 fn write_network(content: &StructuredValue, output: &mut Vec<u8>) -> SqlResult<()> {
-    let network = NetworkAddress::parse(&content.text).ok_or_else(report_invalid_format)?;
-    let (family, octets) = match network.address {
+    let network = parse_network(&content.text).ok_or_else(report_invalid_format)?;
+    let (family, octets) = match network.addr() {
         IpAddr::V4(address) => (IPV4_FAMILY, address.octets().to_vec()),
         IpAddr::V6(address) => (IPV6_FAMILY, address.octets().to_vec()),
     };
     let is_cidr = u8::from(content.kind == StructuredType::Cidr);
-    output.extend([family, network.prefix_bits as u8, is_cidr, octets.len() as u8]);
+    output.extend([family, network.prefix_len(), is_cidr, octets.len() as u8]);
     output.extend(octets);
     Ok(())
 }

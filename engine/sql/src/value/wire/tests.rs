@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::run::eval::scalar::ScalarExpression;
-use crate::value::text::{decode_hex, encode_hex};
 use crate::value::{EnumType, ObjectClass, RowType, StringType, TextOrder};
 
 const INT4_OID: u32 = 23;
@@ -14,7 +13,7 @@ fn formats_equal_those_of_postgres() {
         // Each line has a type, the text form of a value, and its binary form in hex.
         let parts: Vec<_> = line.split(" ; ").collect();
         let value_type = &ScalarExpression::parse_type(parts[0]).unwrap();
-        let binary = decode_hex(parts[2]).unwrap();
+        let binary = hex::decode(parts[2]).unwrap();
         let value = decoder
             .decode(Some(&binary[..]), value_type, WireFormat::Binary, &mut limit_conversion())
             .expect(line);
@@ -29,7 +28,7 @@ fn formats_equal_those_of_postgres() {
         };
         let mut encoded = Vec::new();
         encoder.encode(&value, &mut encoded).unwrap();
-        assert_eq!(encode_hex(&encoded), parts[2], "{line}");
+        assert_eq!(hex::encode(&encoded), parts[2], "{line}");
         for length in 0..=binary.len() {
             crate::fuzzing::fuzz_wire_formats(&binary[..length]);
         }

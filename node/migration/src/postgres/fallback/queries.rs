@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use aerodb_ddl::expressions::{bare, chain, name_of, parts_of, text_of, type_text, uncast};
 use aerodb_ddl::{ColumnKind, SourceDatabase, SourceTable};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use sqlparser::ast::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, InTarget,
@@ -66,8 +67,13 @@ pub(super) fn stored_query(
     if query.limit_clause.is_some() {
         return None;
     }
-    let parameters =
-        parameters.iter().map(|(name, value)| format!("{}={}", encoded(name), encoded(value)));
+    let parameters = parameters.iter().map(|(name, value)| {
+        format!(
+            "{}={}",
+            utf8_percent_encode(name, QUERY_ESCAPES),
+            utf8_percent_encode(value, QUERY_ESCAPES)
+        )
+    });
     let parameters = parameters.collect::<Vec<_>>().join("&");
     let url = if parameters.is_empty() {
         collection.clone()
@@ -249,17 +255,15 @@ fn as_text(expression: &Expr) -> &Expr {
     }
 }
 
-/// A text in a URL. What is usual in queries stays readable.
-fn encoded(text: &str) -> String {
-    let mut url = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => url.push(char::from(byte)),
-            b'-' | b'_' | b'.' | b'~' | b'*' | b',' | b':' | b'(' | b')' | b'$' => {
-                url.push(char::from(byte));
-            }
-            _ => url.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    url
-}
+/// Characters that are usual in queries stay readable.
+const QUERY_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~')
+    .remove(b'*')
+    .remove(b',')
+    .remove(b':')
+    .remove(b'(')
+    .remove(b')')
+    .remove(b'$');

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use percent_encoding::{percent_decode_str, percent_encode_byte};
+
 /// Devices of Windows: no file there has one of these names, whatever its ending. `COM` and `LPT`
 /// come with a digit.
 const DEVICES: [&str; 4] = ["aux", "con", "nul", "prn"];
@@ -44,10 +46,8 @@ fn encode(name: &str, encoded_bytes: usize) -> String {
             || (keeps_letters && !character.is_ascii() && character.is_alphabetic());
         if is_plain && at >= encoded_bytes {
             encoded.push(character);
-            continue;
-        }
-        for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-            encoded.push_str(&format!("%{byte:02X}"));
+        } else {
+            encoded.extend(character.encode_utf8(&mut [0; 4]).bytes().map(percent_encode_byte));
         }
     }
     encoded
@@ -55,18 +55,12 @@ fn encode(name: &str, encoded_bytes: usize) -> String {
 
 /// The name of the thing in the file `file`; `None` if no thing can have it.
 pub(super) fn thing_name(file: &str) -> Option<String> {
-    let (mut name, mut rest) = (Vec::with_capacity(file.len()), file.as_bytes());
-    while let Some((byte, after)) = rest.split_first() {
-        rest = after;
-        if *byte != b'%' {
-            name.push(*byte);
-            continue;
-        }
-        let digits = std::str::from_utf8(rest.get(..2)?).ok()?;
-        name.push(u8::from_str_radix(digits, 16).ok()?);
-        rest = &rest[2..];
+    // The library passes malformed escapes through.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if file.is_empty() || !file.split('%').skip(1).all(is_escape) {
+        return None;
     }
-    String::from_utf8(name).ok().filter(|name| !name.is_empty())
+    String::from_utf8(percent_decode_str(file).collect()).ok()
 }
 
 #[cfg(test)]

@@ -329,7 +329,7 @@ pub(super) fn parse_version(version: &str) -> Option<u128> {
 }
 
 pub(super) fn compute_checksum(text: &str) -> String {
-    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+    hex::encode(Sha256::digest(text))
 }
 
 /// Reads the seed files of the project in `root`. The version of a seed depends on its content, so

@@ -37,16 +37,12 @@ pub(super) struct FileReport {
 /// The assertions that one `skip` can stand for.
 const SKIPPED_MAX: usize = 100_000;
 
-fn decode_hex(text: &str) -> Option<String> {
-    let decode = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    String::from_utf8((0..text.len()).step_by(2).map(decode).collect::<Option<_>>()?).ok()
-}
-
 fn parse_result(text: &str) -> Option<(&str, usize, String, String)> {
     let [kind, count, first, second, _] = text.splitn(5, ':').collect::<Vec<_>>()[..] else {
         return None;
     };
-    Some((kind, count.parse().ok()?, decode_hex(first)?, decode_hex(second)?))
+    let decode = |digits| String::from_utf8(hex::decode(digits).ok()?).ok();
+    Some((kind, count.parse().ok()?, decode(first)?, decode(second)?))
 }
 
 impl FileReport {

@@ -63,7 +63,7 @@ mod tests {
             (build.commit.as_str(), build.time.to_string().as_str()),
             ("2cc341ec06", "2026-12-21T12:40:25Z")
         );
-        // Nodes of older versions tell the number only.
+        // A binary that was built outside a repository reports only the number.
         for text in ["0.1.0", "", "0.2.0+vendor", "0.2.0+x.y"] {
             assert_eq!(
                 ProgramVersion::parse(text),

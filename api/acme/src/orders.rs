@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
-use aerodb_proto::FEATURE_LEVEL_7;
 use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 
@@ -19,8 +18,6 @@ use crate::{AcmeOptions, AcmeState};
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long nodes that do not lead leave a due order to the leader, which may lack the settings.
 const LEFT_TO_LEADER: Duration = Duration::from_secs(5);
-/// How long an order waits before the log says for what.
-const OBSTACLE_PATIENCE: Duration = Duration::from_secs(10);
 /// How long an order may take: less than its lease.
 const ORDER_TIME_MAX: Duration = Duration::from_secs(150);
 /// How often the ACME server is asked when it wants the certificate to be renewed.
@@ -29,38 +26,6 @@ const RENEWAL_INFO_TIME_MAX: Duration = Duration::from_secs(20);
 /// The pause between attempts to write an order's end.
 const WRITE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Why a node does not order a certificate that is due.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OrderObstacle {
-    /// The cluster is a copy of another one, which has the domain.
-    Restored,
-    /// Some nodes run a version that answers no challenges.
-    OlderNodes,
-}
-
-impl OrderObstacle {
-    fn of(are_side_effects_suspended: bool, feature_level: u32) -> Option<Self> {
-        match (are_side_effects_suspended, feature_level) {
-            (true, _) => Some(Self::Restored),
-            (_, ..FEATURE_LEVEL_7) => Some(Self::OlderNodes),
-            _ => None,
-        }
-    }
-
-    fn text(self) -> &'static str {
-        match self {
-            Self::Restored => {
-                "certificate orders are suspended because this cluster was restored from a \
-                 backup; run `aerodb cluster release` to resume them"
-            }
-            Self::OlderNodes => {
-                "certificates cannot be ordered until all nodes run this version; upgrade the \
-                 other nodes"
-            }
-        }
-    }
-}
-
 pub(crate) struct OrderWorker {
     acme: Arc<AcmeState>,
     cluster: ApiState,
@@ -68,15 +33,22 @@ pub(crate) struct OrderWorker {
     due_since: Option<Instant>,
     /// When the ACME server was last asked about renewal.
     renewal_asked: Option<Instant>,
-    /// What was logged last.
-    obstacle: Option<OrderObstacle>,
+    /// Whether the log says that orders are suspended.
+    has_logged_suspension: bool,
     /// Why another node's last order failed, as it was logged here.
     error: Option<String>,
 }
 
 impl OrderWorker {
     pub(crate) fn new(acme: Arc<AcmeState>, cluster: ApiState) -> Self {
-        Self { acme, cluster, due_since: None, renewal_asked: None, obstacle: None, error: None }
+        Self {
+            acme,
+            cluster,
+            due_since: None,
+            renewal_asked: None,
+            has_logged_suspension: false,
+            error: None,
+        }
     }
 
     pub(crate) async fn run(mut self) {
@@ -111,20 +83,23 @@ impl OrderWorker {
         self.log_failure_elsewhere(&record);
         let handle = self.cluster.handle();
         let (is_leader, now_ms) = (handle.is_leader(), self.cluster.now_ms());
-        let obstacle =
-            OrderObstacle::of(handle.are_side_effects_suspended(), handle.feature_level());
+        // A restored cluster is a copy of another one, which has the domain.
+        let is_suspended = handle.are_side_effects_suspended();
         if record.due_ms() > now_ms {
             self.due_since = None;
-            if is_leader && obstacle.is_none() {
+            if is_leader && !is_suspended {
                 self.ask_for_renewal(record).await?;
             }
             return Ok(());
         }
         let waited = self.due_since.get_or_insert_with(Instant::now).elapsed();
-        if let Some(obstacle) = obstacle {
-            // A new cluster has its feature level a moment after it has begun.
-            if waited >= OBSTACLE_PATIENCE && self.obstacle.replace(obstacle) != Some(obstacle) {
-                tracing::warn!("{}", obstacle.text());
+        if is_suspended {
+            if !self.has_logged_suspension {
+                self.has_logged_suspension = true;
+                tracing::warn!(
+                    "certificate orders are suspended because this cluster was restored from a \
+                     backup; run `aerodb cluster release` to resume them"
+                );
             }
             return Ok(());
         }
@@ -244,16 +219,5 @@ mod tests {
         assert!(may_order(true, Duration::ZERO));
         assert!(!may_order(false, LEFT_TO_LEADER / 2));
         assert!(may_order(false, LEFT_TO_LEADER));
-    }
-
-    #[test]
-    fn restored_copies_and_older_nodes_hold_orders_back() {
-        for (held, level, obstacle) in [
-            (false, FEATURE_LEVEL_7, None),
-            (true, FEATURE_LEVEL_7, Some(OrderObstacle::Restored)),
-            (false, FEATURE_LEVEL_7 - 1, Some(OrderObstacle::OlderNodes)),
-        ] {
-            assert_eq!(OrderObstacle::of(held, level), obstacle, "{held} {level}");
-        }
     }
 }

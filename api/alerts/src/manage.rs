@@ -332,7 +332,7 @@ async fn put_receiver(
             return Err(Problem::parameter("/email", what));
         }
     };
-    receiver.check_format(&view)?;
+    receiver.check_format()?;
     check_reachable(&state, &receiver).await?;
     let stored = SystemWrite::new().put(&RECEIVERS, &name, &receiver)?;
     let stored = with_audit_entry(stored, &caller, "alert_receiver_changed", &name, Value::Null)?;

@@ -153,7 +153,7 @@ fn plan_receiver(
     }
     let (email, format) = (wanted.email, wanted.format);
     let receiver = AlertReceiver { name: name.to_owned(), email, url, secret, format };
-    receiver.check_format(&context.view)?;
+    receiver.check_format()?;
     let has_new_secret =
         known.is_some_and(|known| (&known.url, &known.secret) != (&receiver.url, &receiver.secret));
     Ok(PlannedFile {

@@ -5,11 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_engine::StateView;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json;
-use aerodb_engine::levels;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::view::ListQuery;
-use aerodb_proto::FEATURE_LEVEL_8;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -19,7 +17,7 @@ use super::defaults;
 use super::evaluate::AlertLabels;
 use super::rule::{AlertRule, AlertSeverity};
 use aerodb_api_core::access::TypedCollection;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 
 /// Rules of operators, by name. One that is there from the start is replaced by its name.
 pub(super) const RULES: SystemCollection =
@@ -73,16 +71,12 @@ pub(crate) enum WebhookFormat {
 }
 
 impl AlertReceiver {
-    /// Rejects a `format` without a URL, or one that some node would ignore.
-    pub(super) fn check_format(&self, view: &StateView) -> Result<(), Problem> {
-        if self.format.is_none() {
-            return Ok(());
-        }
-        if self.url.is_none() {
+    /// Rejects a `format` without a URL.
+    pub(super) fn check_format(&self) -> Result<(), Problem> {
+        if self.format.is_some() && self.url.is_none() {
             return Err(Problem::parameter("/format", "applies only to a receiver with a `url`"));
         }
-        levels::check(view.feature_level(), FEATURE_LEVEL_8, "A webhook format")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
+        Ok(())
     }
 }
 
@@ -121,8 +115,8 @@ pub(crate) struct AlertRecord {
 pub(super) struct FiringAlert {
     #[serde(rename = "_revision", default, skip_serializing)]
     pub(super) revision: u64,
-    /// The receivers for which a notification has been enqueued. Absent below feature level 8,
-    /// where the rule's receivers are assumed to have been notified.
+    /// The receivers for which a notification has been enqueued. Early releases omit it, and the
+    /// rule's receivers are then assumed to have been notified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) notified: Option<BTreeSet<String>>,
     #[serde(flatten)]

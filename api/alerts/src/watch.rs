@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_proto::FEATURE_LEVEL_8;
 use aerodb_proto::precondition::Kind as Condition;
 use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval};
@@ -57,7 +56,6 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
         .into_iter()
         .map(|firing| (AlertRecord::id(&firing.alert.rule, &firing.alert.labels), firing))
         .collect();
-    let records_receivers = view.feature_level() >= FEATURE_LEVEL_8;
     let receivers: Vec<AlertReceiver> = records::all(&view, &RECEIVERS)?;
     let now_ms = state.now_ms();
     let silenced: HashSet<String> = records::all::<AlertSilence>(&view, &SILENCES)?
@@ -102,10 +100,6 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
             .into_iter()
             .partition(|(labels, _)| known.remove(&AlertRecord::id(name, labels)).is_some());
         let is_silenced = silenced.contains(name);
-        if is_silenced && !records_receivers {
-            // The alert could not record that nobody was notified, so it fires after the silence.
-            continue;
-        }
         for (labels, value) in
             new.into_iter().take(ALERTS_PER_RULE_MAX.saturating_sub(former.len()))
         {
@@ -119,8 +113,7 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
                 if is_silenced { BTreeSet::new() } else { select_receivers(rule, &receivers) };
             let write =
                 enqueue_messages(SystemWrite::new(), &names, AlertEvent::Began, &alert, now_ms)?;
-            let firing =
-                FiringAlert { revision: 0, notified: records_receivers.then_some(names), alert };
+            let firing = FiringAlert { revision: 0, notified: Some(names), alert };
             commit_change(state, write.insert(&ALERTS, &AlertRecord::id(name, &labels), &firing)?)
                 .await?;
         }

@@ -81,7 +81,7 @@ impl ProjectPart for AuthProject {
         // Files of other clusters, and those of earlier versions, may name another address.
         changed.public_url = AuthSettings::of(view)?.public_url;
         let has_collection = |name: &str| context.collections.contains_key(name);
-        settings::check(view, &changed, &new, &has_collection)?;
+        settings::check(&changed, &new, &has_collection)?;
         let has_new_secret = new.smtp_url != known.smtp_url
             || new
                 .hook_secrets

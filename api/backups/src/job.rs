@@ -56,7 +56,7 @@ pub(crate) struct BackupJob {
     /// Whether it can be restored, once that was tried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proof: Option<BackupProof>,
-    /// Why expired backups could not be deleted after this one. From feature level 8 on.
+    /// Why expired backups could not be deleted after this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cleanup_error: Option<String>,
 }

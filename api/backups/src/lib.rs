@@ -214,9 +214,7 @@ async fn step(
                 event = "backup_cleanup_failed",
                 "failed to delete expired backups: {error}"
             );
-            if state.local().is_ok_and(|view| view.feature_level() >= proto::FEATURE_LEVEL_8) {
-                job.cleanup_error = Some(error);
-            }
+            job.cleanup_error = Some(error);
         }
         let now_ms = state.now_ms();
         let proven = jobs.iter().rev().find(|job| job.is_proven());

@@ -157,14 +157,6 @@ impl BackupPlan {
         Ok(Self { mark, ..self })
     }
 
-    /// Checks that all nodes of a cluster at this feature level can read the plan.
-    pub(crate) fn check_feature_level(&self, level: u32) -> Result<(), Problem> {
-        match &self.target {
-            TargetSettings::Store(settings) => settings.check_feature_level(level),
-            TargetSettings::Folder(_) => Ok(()),
-        }
-    }
-
     /// Whether backups go on where `former` keeps them. Objects for other keys have a folder of
     /// their own, with a log of its own.
     pub fn continues(&self, former: Option<&Self>) -> bool {

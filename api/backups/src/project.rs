@@ -117,7 +117,6 @@ pub fn plan_backups(
         hash_key: former.as_ref().map_or_else(random, |former| former.hash_key.clone()),
     };
     plan.cron()?;
-    plan.check_feature_level(view.feature_level())?;
     let shown = file(&plan)?;
     let has_new_secret = SECRETS.iter().any(|name| {
         let (new, old) = (file_of(&plan.target).unwrap_or_default(), &known);

@@ -9,8 +9,8 @@ use aerodb_engine::credential::find_email_confirmation_ms;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::{RowCodec, RowForm};
 use aerodb_engine::view::{FeedEvent, TRIGGER_POSITIONS, UnreadChanges};
+use aerodb_proto::Collection;
 use aerodb_proto::precondition::Kind as Condition;
-use aerodb_proto::{Collection, FEATURE_LEVEL_10};
 use aerodb_raft::ReadConsistency;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -211,8 +211,7 @@ async fn save_position(
     receiver: &TriggerReceiver,
 ) -> Result<(), Problem> {
     let revision = place.revision.max(Some(queue.completed_revision()));
-    let delivered =
-        if state.feature_level() >= FEATURE_LEVEL_10 { queue.list_delivered() } else { None };
+    let delivered = queue.list_delivered();
     let error = receiver.error();
     if place.revision == revision
         && place.delivered == delivered

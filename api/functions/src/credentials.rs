@@ -39,13 +39,13 @@ pub(super) struct StoredCredential {
     client_key_id: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     session_id: String,
-    /// The claims of a third-party JWT. From feature level 8 on.
+    /// The claims of a third-party JWT.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     external_claims: String,
     /// `iss` of the user's access token.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     issuer: Value,
-    /// It was an invocation token with developer rights at most. From feature level 8 on.
+    /// It was an invocation token with developer rights at most.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_limited: bool,
 }
@@ -78,10 +78,6 @@ pub(super) async fn take(
             Err(_) => continue,
         };
         let is_limited = caller.is_limited_to_developer();
-        // An older node would ignore the limit, so the token stays in the headers and expires.
-        if is_limited && state.local()?.feature_level() < proto::FEATURE_LEVEL_8 {
-            continue;
-        }
         let proto::Caller { key_id, client_key_id, session_id, external_claims, .. } =
             caller.identity();
         let issuer = unverified_claims(secret).unwrap_or_default()["iss"].clone();

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_proto::FEATURE_LEVEL_10;
 use aerodb_raft::ReadConsistency;
 use aerodb_wasm::{FunctionCall, Limits, SendError};
 use axum::body::Body;
@@ -102,7 +101,7 @@ pub(super) async fn receive(
         FunctionKind::Javascript => check_source(state, name, &bytes).await?,
     }
     let mut required_variables = Vec::new();
-    if kind == FunctionKind::Javascript && state.feature_level() >= FEATURE_LEVEL_10 {
+    if kind == FunctionKind::Javascript {
         let code = bytes.clone();
         let search = move || find_required_variables(&String::from_utf8_lossy(&code));
         required_variables =

@@ -36,8 +36,7 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 
 /// The kind of job: a call of a trigger, or one that an older version has stored.
 pub(super) const CALL: &str = "function";
-/// The kind of job of `Prefer: respond-async`. Nodes of an older version leave it to others: they
-/// would not know whose call it is.
+/// The kind of job of `Prefer: respond-async`.
 pub(super) const ASYNC_CALL: &str = "function_async";
 /// Bytes of the answer to an asynchronous call, which no client reads.
 const ANSWER_BYTES_MAX: usize = 1 << 20;

@@ -254,7 +254,7 @@ pub(crate) async fn change(
         settings.allowed_hosts = allowed_hosts.map(lower);
     }
     if let Some(is_enabled) = change.reuse_instances {
-        settings.set_instance_reuse(&view, is_enabled)?;
+        settings.reuse_instances = is_enabled;
     }
     if let Some(wanted) = change.triggers {
         triggers::check(&view, &wanted)?;

@@ -220,13 +220,11 @@ impl FunctionHost {
     async fn preload(
         &self,
         state: &ApiState,
-        name: Option<&str>,
+        name: &str,
         version: &FunctionVersion,
     ) -> Result<(), Problem> {
         let (ready, runtime) = (self.prepare(state, version).await?, self.runtime(state)?);
-        if let Some(name) = name {
-            self.images.build_ahead(&runtime, name, &version.digest, &ready).await;
-        }
+        self.images.build_ahead(&runtime, name, &version.digest, &ready).await;
         Ok(())
     }
 
@@ -317,8 +315,8 @@ pub(super) enum FunctionQuery {
     Load {
         #[serde(flatten)]
         version: FunctionVersion,
-        /// The function's name. Older nodes omit and ignore it.
-        function: Option<String>,
+        /// The function's name.
+        function: String,
     },
     /// Calls of a function after a time.
     Invocations { function: String, since: String, limit: usize },
@@ -359,7 +357,7 @@ async fn answer(state: &ApiState, question: FunctionQuery) -> FunctionReply {
     let node = FunctionHost::of(state);
     match question {
         FunctionQuery::Load { version, function } => {
-            if let Err(problem) = node.preload(state, function.as_deref(), &version).await {
+            if let Err(problem) = node.preload(state, &function, &version).await {
                 let cause = problem.cause().unwrap_or(problem.detail());
                 tracing::warn!(
                     code = problem.code().name(),
@@ -393,8 +391,7 @@ pub(super) async fn load_everywhere(
     name: &str,
     version: &FunctionVersion,
 ) -> Result<(), Problem> {
-    let question =
-        FunctionQuery::Load { version: version.clone(), function: Some(name.to_owned()) };
+    let question = FunctionQuery::Load { version: version.clone(), function: name.to_owned() };
     let asked = serde_json::to_vec(&question).map_err(Problem::internal)?;
     let messages = state.handle().messages();
     let others = messages.ask_others(TOPIC, asked, LOAD_TIME_MAX);
@@ -427,26 +424,4 @@ pub(super) async fn ask_everywhere(
         }
     }
     Ok((answers, silent))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn load_message_is_compatible_with_older_nodes() {
-        let old = json!({ "load": {
-            "version": 3, "kind": "javascript", "size": 1, "digest": "d", "deployed_at": "",
-            "content": "c", "parts": 1,
-        } });
-        let FunctionQuery::Load { version, function } = serde_json::from_value(old).unwrap() else {
-            panic!("expected a load message");
-        };
-        assert_eq!((version.version, function), (3, None));
-        let new = FunctionQuery::Load { version, function: Some("f".to_owned()) };
-        let body = serde_json::to_value(new).unwrap()["load"].clone();
-        assert_eq!(serde_json::from_value::<FunctionVersion>(body).unwrap().digest, "d");
-    }
 }

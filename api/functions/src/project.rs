@@ -186,12 +186,11 @@ fn plan_function(
     let has_new_secret =
         function.settings.env.iter().any(|(name, value)| former.get(name) != Some(value));
     wanted.limits.check()?;
-    let level = context.view.feature_level();
-    triggers::check_among(&|name| context.collections.contains_key(name), level, &wanted.triggers)?;
+    triggers::check_among(&|name| context.collections.contains_key(name), &wanted.triggers)?;
     function.settings.access = wanted.access;
     function.settings.limits = wanted.limits;
     function.settings.triggers = wanted.triggers;
-    function.settings.set_instance_reuse(&context.view, wanted.reuse_instances)?;
+    function.settings.reuse_instances = wanted.reuse_instances;
     let lower = |host: String| host.trim().to_ascii_lowercase();
     function.settings.allowed_hosts =
         wanted.allowed_hosts.map(|hosts| hosts.into_iter().map(lower).collect());
@@ -254,8 +253,7 @@ fn plan_webhook(
     wanted: WebhookFile,
     secrets: &mut ProjectSecrets,
 ) -> Result<PlannedFile, Problem> {
-    let level = context.view.feature_level();
-    triggers::check_among(&|name| context.collections.contains_key(name), level, &wanted.triggers)?;
+    triggers::check_among(&|name| context.collections.contains_key(name), &wanted.triggers)?;
     let known = webhook_in(&context.view, name)?;
     let url = secrets.value(&wanted.url, known.as_ref().map(|known| known.url.as_str()));
     if !secrets.is_missing(&url) {

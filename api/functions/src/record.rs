@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::ListQuery;
-use aerodb_engine::{StateView, levels};
-use aerodb_proto::FEATURE_LEVEL_8;
 use aerodb_proto::precondition::Kind as Condition;
 use aerodb_raft::ReadConsistency;
 use aerodb_wasm::Limits;
@@ -68,7 +67,7 @@ pub(super) struct FunctionVersion {
     /// runs without the rights that only owners have.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) by_developer: bool,
-    /// The environment variables that its code reads without a fallback. From feature level 10 on.
+    /// The environment variables that its code reads without a fallback.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) required_variables: Vec<String>,
 }
@@ -132,7 +131,7 @@ pub(super) struct FunctionSettings {
     pub(super) allowed_hosts: Option<Vec<String>>,
     #[serde(default)]
     pub(super) triggers: Vec<Trigger>,
-    /// Only nodes of an earlier release act on it, during an upgrade. From feature level 8 on.
+    /// It has no effect.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) reuse_instances: bool,
 }
@@ -147,20 +146,6 @@ impl FunctionSettings {
             && *allowed_hosts == other.allowed_hosts
             && *triggers == other.triggers
             && *reuse_instances == other.reuse_instances
-    }
-
-    /// Sets `reuse_instances`, which an older node would drop when it rewrites the function.
-    pub(super) fn set_instance_reuse(
-        &mut self,
-        view: &StateView,
-        is_enabled: bool,
-    ) -> Result<(), Problem> {
-        if is_enabled {
-            levels::check(view.feature_level(), FEATURE_LEVEL_8, "Instance reuse")
-                .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-        }
-        self.reuse_instances = is_enabled;
-        Ok(())
     }
 }
 

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
-use aerodb_engine::{StateView, levels};
-use aerodb_proto::FEATURE_LEVEL_10;
 use aerodb_proto::precondition::Kind as Condition;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Request, State};
@@ -173,9 +172,6 @@ pub(crate) async fn change(
         change.secrets.keys().partition(|name| change.secrets[*name].is_some());
     for _ in 0..ATTEMPTS_MAX {
         let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-        // An older node would run functions without them.
-        levels::check(view.feature_level(), FEATURE_LEVEL_10, "Setting secrets")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         let mut document = SecretsDocument::read(&view)?;
         document.apply(&change, state.now_ms())?;
         let unchanged = match document.revision {

@@ -152,7 +152,7 @@ pub(super) struct TriggerPosition {
     pub(super) collection_id: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) revision: Option<u64>,
-    /// The changes after `revision` that were delivered too. From feature level 10 on.
+    /// The changes after `revision` that were delivered too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) delivered: Option<DeliveredChanges>,
     /// Why calls fail, since the last one that was taken.
@@ -233,13 +233,12 @@ impl TriggerPositions {
 
 /// Refuses triggers that cannot work.
 pub(super) fn check(view: &StateView, triggers: &[Trigger]) -> Result<(), Problem> {
-    check_among(&|name| view.collection(name).is_some(), view.feature_level(), triggers)
+    check_among(&|name| view.collection(name).is_some(), triggers)
 }
 
 /// Like [`check`], where `has_collection` tells which collections exist.
 pub(super) fn check_among(
     has_collection: &dyn Fn(&str) -> bool,
-    feature_level: u32,
     triggers: &[Trigger],
 ) -> Result<(), Problem> {
     let refused = |at: usize, name: &str, message: String| {
@@ -257,11 +256,7 @@ pub(super) fn check_among(
             return refused(at, "kind", "the function already has an identical trigger".to_owned());
         }
         match trigger {
-            Trigger::Database { collection, events, filter, form } => {
-                if *form == RecordForm::Row && feature_level < aerodb_proto::FEATURE_LEVEL_10 {
-                    let detail = "the row form needs feature level 10; upgrade all nodes first";
-                    return Err(Problem::new(Code::UpgradeUnfinished, detail));
-                }
+            Trigger::Database { collection, events, filter, .. } => {
                 check_collection_name(collection)?;
                 if !has_collection(collection) {
                     return Err(Problem::collection_not_found(collection));
@@ -275,10 +270,6 @@ pub(super) fn check_among(
                 }
                 parsed(filter.as_ref(), Filter::parse)
                     .map_err(|problem| problem.under_path(&format!("/triggers/{at}/filter")))?;
-                if let Some(filter) = filter {
-                    Filter::check_syntax_level(&to_document(filter)?, feature_level)
-                        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-                }
             }
             Trigger::Signup {} => {}
             Trigger::Cron { schedule, time_zone } => {
@@ -361,20 +352,6 @@ pub(super) fn replace_triggers(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn filter_that_older_nodes_cannot_parse_needs_level_8() {
-        let filter = Some(serde_json::json!({ "at": { "$within": { "box": [170, 0, 190, 1] } } }));
-        let triggers = [Trigger::Database {
-            collection: "notes".into(),
-            events: ChangeEvent::all(),
-            filter,
-            form: RecordForm::Document,
-        }];
-        let check = |level| check_among(&|_| true, level, &triggers).map_err(|it| it.code());
-        assert_eq!(check(aerodb_proto::FEATURE_LEVEL_7), Err(Code::UpgradeUnfinished));
-        assert_eq!(check(aerodb_proto::FEATURE_LEVEL_8), Ok(()));
-    }
 
     #[test]
     fn trigger_settings_are_parsed_strictly() {

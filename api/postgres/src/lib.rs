@@ -10,7 +10,6 @@
 #![recursion_limit = "256"]
 
 mod activity;
-mod below_level_11;
 mod client_ca;
 mod connection;
 pub mod fuzzing;

@@ -11,8 +11,7 @@ use std::sync::Arc;
 use aerodb_api_core::caller::{Caller, Identity, RouteAccess, ScramVerifier};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
-use aerodb_engine::{StateView, levels};
-use aerodb_proto::FEATURE_LEVEL_10;
+use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
@@ -73,10 +72,7 @@ impl ClientStartup<'_> {
             ClientOrigin::Network { address, .. } => {
                 (self.authenticate(&parameters.user, address.ip()).await?, Some(address))
             }
-            ClientOrigin::Process(caller) => {
-                check_level(self.state.feature_level())?;
-                (caller, None)
-            }
+            ClientOrigin::Process(caller) => (caller, None),
         };
         if let Some(role) = caller.login_role() {
             if !can_connect(self.state, role) {
@@ -160,7 +156,6 @@ impl ClientStartup<'_> {
         }
         let login = {
             let view = wait_for_current_view(state).await?;
-            check_level(view.feature_level())?;
             find_login(state, &view, user, address).map_err(report_unavailable)?
         };
         let verifier = match &login {
@@ -250,11 +245,6 @@ fn check_encryption(transport: &ClientTransport, address: IpAddr) -> ConnectionR
         return Ok(());
     }
     Err(refuse_client("connections from other hosts require TLS: use sslmode=verify-full"))
-}
-
-fn check_level(level: u32) -> SqlResult<()> {
-    levels::check(level, FEATURE_LEVEL_10, "A PostgreSQL connection")
-        .map_err(|detail| SqlError::new(sqlstate::CANNOT_CONNECT_NOW, detail))
 }
 
 #[cfg(test)]

@@ -105,10 +105,7 @@ impl SqlAdoption {
         }
         let native = catalog.collections.iter().filter(|found| found.table.is_none());
         let collections = native.cloned().collect();
-        let mut empty = StoredCatalog { collections, ..StoredCatalog::default() };
-        empty.is_below_level_9 = catalog.is_below_level_9;
-        empty.is_below_level_10 = catalog.is_below_level_10;
-        empty.is_below_level_11 = catalog.is_below_level_11;
+        let empty = StoredCatalog { collections, ..StoredCatalog::default() };
         let plan = self.plan_creation(empty)?;
         let translated = read_translations(catalog).map_err(|error| convert_error(&error))?;
         if translated.get("_objects").is_some_and(|it| it.policies != plan.file_policies_after) {
@@ -163,7 +160,6 @@ pub(crate) async fn adopt(
     JsonBody(adoption): JsonBody<SqlAdoption, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    stored::check_feature_level(&view)?;
     let mut revision = view.revision();
     let planning = state.clone();
     let checked = adoption.clone();

@@ -41,7 +41,6 @@ pub(super) fn check_definitions(
     catalog: &StoredCatalog,
     plan: &DefinitionPlan,
 ) -> Result<(), Problem> {
-    stored::check_plan_level(view, plan)?;
     for change in &plan.collections {
         let Some(after) = &change.after else { continue };
         CollectionDefinition::new(&change.name, state)

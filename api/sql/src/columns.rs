@@ -58,7 +58,7 @@ impl RemappedTable {
     ) -> Result<Self, Problem> {
         let mut live = proto::Collection { name: change.name.clone(), ..stored.clone() };
         let mut before = before.clone();
-        // A revert may have nothing to undo, as it always has below feature level 9.
+        // A revert may have nothing to undo.
         let mut columns = change.columns.clone().filter(|it| {
             let is_idle = it.changes.is_empty() && it.id_name.is_none();
             !(change.is_recreated || (is_idle && stored.column_changes.is_empty()))

@@ -13,7 +13,6 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::errors::ScriptFailure;
-use super::migrations::below_level_11;
 use super::online::undo::DefinitionUndo;
 use super::online::{BuildFailure, CommittedChange};
 use super::planned_change::{DefinitionPlanner, PlannedChange};
@@ -74,7 +73,7 @@ async fn commit(
         let revision = planned.view.revision();
         return Ok(CommittedDefinitions { revision, notices, pending: None });
     }
-    if planned.starts_build() || below_level_11::defines_online(&planned.view) {
+    if planned.starts_build() {
         let result = planned.to_online().commit(state, caller, AUDIT_ACTION, detail.clone()).await;
         let change = result.map_err(|problem| planned.attribute(problem))?;
         let revision = change.revision;

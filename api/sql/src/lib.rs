@@ -80,7 +80,6 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 use block::BlockScript;
 use definitions::run_definitions;
 use errors::{NEEDS_ONLINE, ScriptFailure, has_sqlstate};
-use migrations::below_level_11;
 use replay::KeyedScript;
 use retries::retry_conflicts;
 use script::{CheckedScript, OwnedStatement, ScriptTransaction, TransactionKind};
@@ -259,10 +258,9 @@ async fn run(
     let path = parts.uri.path();
     let key = idempotency::build_scoped_key(&parts.headers, &parts.method, path, &body.bytes)?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    stored::check_feature_level(&view)?;
     let may_commit = !request.dry_run && !request.read_only && request.as_user.is_none();
     let keyed = match &key {
-        Some(key) if may_commit && view.feature_level() >= proto::FEATURE_LEVEL_11 => {
+        Some(key) if may_commit => {
             KeyedScript::parse(&state, &caller, request.sql.clone(), key.clone()).await?
         }
         _ => None,
@@ -284,7 +282,6 @@ async fn run_script(
     key: Option<proto::IdempotencyKey>,
 ) -> Result<SqlScriptResults, Problem> {
     let SqlScript { mut sql, params, dry_run, read_only, as_user } = request;
-    let feature_level = view.feature_level();
     let mut response = SqlScriptResults { revision: view.revision(), ..Default::default() };
     let planning = state.clone();
     let author = caller.clone();
@@ -304,11 +301,11 @@ async fn run_script(
         Ok((script, parameters, notices, inspection))
     };
     let (script, parameters, notices, inspection) = run_planner(&state, &caller, check).await?;
-    if key.is_some() && !script.accepts_key(feature_level) {
+    if key.is_some() && !script.accepts_key(state.feature_level()) {
         return Err(Problem::header(
             "Idempotency-Key",
-            "supported only for a script that is one transaction of data statements or, from \
-             feature level 11, one BEGIN block; omit it, or enclose the script in BEGIN and COMMIT",
+            "supported only for a script that is one transaction of data statements or one BEGIN \
+             block; omit it, or enclose the script in BEGIN and COMMIT",
         ));
     }
     let script = Arc::new(script);
@@ -387,9 +384,8 @@ impl ScriptRunner<'_> {
     ) -> Result<(), ScriptFailure> {
         match &transaction.kind {
             TransactionKind::Definitions => {
-                let can_rewrite = self.state.feature_level() >= proto::FEATURE_LEVEL_11;
                 return match self.apply_definitions(transaction, response).await {
-                    Err(failure) if can_rewrite && failure.needs_rewrite(transaction) => {
+                    Err(failure) if failure.needs_rewrite(transaction) => {
                         self.run_rewrite(transaction, sets, response).await
                     }
                     result => result,
@@ -432,9 +428,7 @@ impl ScriptRunner<'_> {
     ) -> Result<(), Problem> {
         let range = transaction.statements.clone();
         let statements = &self.script.statements[range.clone()];
-        let can_use_transaction = self.state.feature_level() >= proto::FEATURE_LEVEL_11
-            && self.mode == SqlMode::Inferred
-            && !self.inspection.is_active();
+        let can_use_transaction = self.mode == SqlMode::Inferred && !self.inspection.is_active();
         let sql = proto::RunSql {
             statements: statements.iter().map(|statement| statement.text.clone()).collect(),
             parameters: self.parameters.clone(),
@@ -467,7 +461,6 @@ impl ScriptRunner<'_> {
     fn needs_expanded_calls(&self, problem: &Problem) -> bool {
         let routine = problem.sql().and_then(|failure| failure.object_names.get("routine"));
         routine.is_some_and(|name| name == aerodb_engine::sql::interpreter::UNPLANNED_DEFINITION)
-            && self.state.feature_level() >= proto::FEATURE_LEVEL_11
             && self.mode == SqlMode::Inferred
             && !self.inspection.is_active()
             && self.parameters.is_empty()
@@ -494,8 +487,8 @@ impl ScriptRunner<'_> {
             && !statements.iter().any(OwnedStatement::has_data)
     }
 
-    /// Runs a block as one transaction. If it times out on a lock, needs online validation or is
-    /// too large for the cluster's feature level, it runs online where that is possible.
+    /// Runs a block as one transaction. If it times out on a lock or needs online validation, it
+    /// runs online where that is possible.
     async fn run_block(
         &self,
         transaction: &ScriptTransaction,
@@ -506,9 +499,8 @@ impl ScriptRunner<'_> {
             return Ok(());
         };
         // A lock timeout has the code `RateLimited`.
-        let prefers_online = problem.code() == Code::RateLimited
-            || problem.member(NEEDS_ONLINE).is_some()
-            || below_level_11::should_retry_block_online(self.state, &problem);
+        let prefers_online =
+            problem.code() == Code::RateLimited || problem.member(NEEDS_ONLINE).is_some();
         if prefers_online && self.can_run_online(transaction) {
             return self.apply_definitions(transaction, response).await;
         }

@@ -41,8 +41,8 @@ pub(crate) struct SqlDefinitionList {
     max_rows: Option<u64>,
     /// The setting `aerodb.file_size_limit`, in bytes.
     file_size_limit: Option<u64>,
-    /// The setting `aerodb.expose_connection_objects`. Null below feature level 11.
-    expose_connection_objects: Option<ConnectionExposure>,
+    /// The setting `aerodb.expose_connection_objects`.
+    expose_connection_objects: ConnectionExposure,
     /// Whether the setting `aerodb.supabase_default_grants` is on.
     supabase_default_grants: bool,
     /// The foreign keys between tables.
@@ -300,10 +300,9 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
     let settings = schema.api_settings();
     let exposed = settings.list_schemas(&definitions.exposed_schemas);
     let expose_connection_objects = match settings.exposes_connection_objects {
-        Some(true) => Some(ConnectionExposure::On),
-        Some(false) => Some(ConnectionExposure::Off),
-        None if stored.is_below_level_11 => None,
-        None => Some(ConnectionExposure::Default),
+        Some(true) => ConnectionExposure::On,
+        Some(false) => ConnectionExposure::Off,
+        None => ConnectionExposure::Default,
     };
     SqlDefinitionList {
         expose_connection_objects,

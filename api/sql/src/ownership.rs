@@ -1,8 +1,8 @@
 //! Determines which of a collection's policies and indexes SQL *owns*, meaning that they were
 //! generated from SQL definitions. DDL must preserve the others, which the native API created.
 //!
-//! The generated objects are the table's *translation*. From feature level 10 it is stored with the
-//! table. Until a table is [upgraded](super::upgrade), ownership is inferred instead.
+//! The generated objects are the table's *translation*. It is stored with the table. Until a table
+//! from an earlier release is [upgraded](super::upgrade), ownership is inferred instead.
 
 use std::collections::BTreeMap;
 

@@ -178,7 +178,6 @@ pub(crate) async fn restore(
     JsonBody(mut scripts): JsonBody<SqlBackupScripts, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    stored::check_feature_level(&view)?;
     let revision = if let Some(name) = &scripts.copy {
         let layout = scripts.layouts.get(name);
         let layout =

@@ -9,9 +9,9 @@ use aerodb_ddl::{
     CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, plan_restored_files,
     render_definitions_file,
 };
+use aerodb_engine::StateView;
 use aerodb_engine::snapshots::NamedSnapshot;
 use aerodb_engine::sql::RowLayout;
-use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 
 use super::restore::{SqlBackupScripts, check_layouts};
@@ -36,9 +36,6 @@ pub async fn plan_restored_tables(
     let planning = state.clone();
     run_planner(state, caller, move || {
         let plan = plan_definitions(&after, &snapshot, &returning)?;
-        if view.feature_level() < proto::FEATURE_LEVEL_9 {
-            return check_self_contained(&view, &plan).map(|()| None);
-        }
         let changes = changes::list_changes(&planning, &after, &plan)?;
         if changes.is_empty() {
             return Ok(None);
@@ -161,20 +158,4 @@ fn release_taken_ids(catalog: &mut StoredCatalog, returning: &[String]) {
             part.id = 0;
         }
     }
-}
-
-/// Below feature level 9, a restore cannot change definitions, so it must not need to.
-fn check_self_contained(view: &StateView, plan: &DefinitionPlan) -> Result<(), Problem> {
-    let current = view.sql_definitions();
-    let needs_more = plan.definitions.as_ref().is_some_and(|wanted| {
-        wanted.source != current.source
-            || wanted.functions.len() > current.functions.len()
-            || wanted.sequences.len() > current.sequences.len()
-    });
-    if !needs_more {
-        return Ok(());
-    }
-    let what = "Restoring a table together with its sequences, types or functions";
-    levels::check(view.feature_level(), proto::FEATURE_LEVEL_9, what)
-        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
 }

@@ -10,13 +10,13 @@ use aerodb_ddl::{
     CollectionChange, CopyOnWrite, DefinitionAuthor, DefinitionPlan, PlannerCache, StoredCatalog,
     StoredCollection, UnappliedStatements, render_definitions_file, render_table_file,
 };
+use aerodb_engine::StateView;
 use aerodb_engine::sql::SqlSchema;
-use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 
 use super::errors::convert_error;
 use super::upgrade::access_rules::list_user_roles;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 
 /// The name of the file for everything that belongs to no table. No collection can have it.
 pub const DEFINITIONS_FILE: &str = "_definitions";
@@ -27,18 +27,6 @@ static PLANNER_CACHE: LazyLock<PlannerCache> = LazyLock::new(PlannerCache::defau
 /// SQL scripts by file name, without a directory or an extension.
 pub type SqlScripts = BTreeMap<String, String>;
 
-/// Refuses SQL until all nodes support it.
-pub fn check_feature_level(view: &StateView) -> Result<(), Problem> {
-    levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "SQL")
-        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
-}
-
-/// Refuses definitions that some nodes would not enforce.
-pub fn check_plan_level(view: &StateView, plan: &DefinitionPlan) -> Result<(), Problem> {
-    levels::check_definitions(view.feature_level(), plan.definitions.as_ref())
-        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
-}
-
 /// The definitions and user collections in `view`.
 pub fn read_catalog(view: &StateView) -> StoredCatalog {
     let mut catalog = StoredCatalog {
@@ -47,16 +35,13 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
             .map(|it| PLANNER_CACHE.convert_definitions(it))
             .unwrap_or_default(),
         collections: PLANNER_CACHE.convert_collections(view.collections()),
-        is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
-        is_below_level_10: view.feature_level() < proto::FEATURE_LEVEL_10,
-        is_below_level_11: view.feature_level() < proto::FEATURE_LEVEL_11,
         initial_grants: view.choose_initial_grants(None),
         author: DefinitionAuthor::Script,
         unapplied: UnappliedStatements::Refuse,
         now_micros: view.time_ms().cast_signed() * 1_000,
         zone: read_zone(view),
         cache: PLANNER_CACHE.clone(),
-        user_roles: Default::default(),
+        ..StoredCatalog::default()
     };
     if catalog.awaits_access_conversion() {
         // A role that is missing here gets no access.

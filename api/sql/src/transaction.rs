@@ -24,7 +24,7 @@ use serde_json::Value;
 
 use super::builds::StartedBuilds;
 use super::errors::{NEEDS_ONLINE, STATEMENT, STEP_LINE, sql_problem};
-use super::migrations::{self, below_level_11};
+use super::migrations;
 use super::spool::RecordSpool;
 use super::stored::ConnectionSender;
 use super::{changes, interactive};
@@ -48,10 +48,10 @@ pub(super) struct PlannedTransaction {
     pub(super) plain_indexes: Vec<Change>,
     /// Which results the caller gets. By default, none.
     layout: proto::SqlResultLayout,
-    /// Stores those results with the commit. It needs feature level 11.
+    /// Stores those results with the commit.
     pub(super) key: Option<proto::IdempotencyKey>,
     /// For a large plan, the encoded parts that run before `operation`. Their results are
-    /// discarded. They need feature level 11.
+    /// discarded.
     pub(super) earlier_parts: Arc<RecordSpool>,
     /// Limits each wait for a lock. The default is the request timeout.
     pub(super) lock_timeout: Option<Duration>,
@@ -327,9 +327,7 @@ impl PlannedTransaction {
 
     /// Moves the steps to [`Self::earlier_parts`] if one message cannot carry them.
     pub(super) fn split_if_large(mut self, state: &ApiState) -> Result<Self, Problem> {
-        if state.feature_level() >= proto::FEATURE_LEVEL_11
-            && self.operation.encoded_len() > PLAN_BYTES_MAX
-        {
+        if self.operation.encoded_len() > PLAN_BYTES_MAX {
             let mut parts = RecordSpool::new(state);
             self.move_steps_to(&mut parts)?;
             self.earlier_parts = Arc::new(parts);
@@ -396,11 +394,7 @@ impl PlannedTransaction {
             state.acquire_write()?;
         }
         let record = record.message();
-        let committed = if state.feature_level() >= proto::FEATURE_LEVEL_11 {
-            interactive::commit_steps(state, caller, &mut self, record).boxed().await
-        } else {
-            below_level_11::commit_steps(state, caller, self.operation, record).await
-        };
+        let committed = interactive::commit_steps(state, caller, &mut self, record).boxed().await;
         let (revision, sql) = committed.map_err(|it| attribute_to_step(it, &self.origins))?;
         let build_warnings = wait_for_indexes(state, &self.plain_indexes, revision).await;
         let sql = if self.key.is_some() { sql } else { self.layout.arrange(sql) };

@@ -1,10 +1,9 @@
 //! `/admin/vacuum`: requests a [vacuum](aerodb_engine::vacuum), and reports its progress.
 
+use aerodb_engine::StateView;
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_engine::vacuum::VacuumScope;
 use aerodb_engine::view::VacuumRetention;
-use aerodb_engine::{StateView, levels};
-use aerodb_proto::FEATURE_LEVEL_10;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
 use axum::response::Response;
@@ -169,8 +168,6 @@ async fn write_request(
     collections: &[String],
 ) -> Result<StartedVacuum, Problem> {
     let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
-    levels::check(view.feature_level(), FEATURE_LEVEL_10, "VACUUM FULL")
-        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
     // Reverting an unfinished migration brings its dropped columns back.
     migrations::check_idle(&view)?;
     let scope = resolve_scope(&view, collections)?;

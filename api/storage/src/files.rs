@@ -221,7 +221,7 @@ impl FileAccess {
             let mut document = new.clone();
             // A move keeps its charge, so that it succeeds with a full quota.
             if source.moved().is_none() {
-                document.charge_metadata(view.feature_level());
+                document.charge_metadata();
             }
             check_rights(&rights, &new, existing.as_ref(), rules.upsert, source.moved()).await?;
             rules.conditions.check_as(&rights, &bucket, existing.as_ref()).await?;

@@ -1,7 +1,6 @@
 //! Objects: what is stored of them beside their content.
 
 use aerodb_engine::prepare::SystemCollection;
-use aerodb_proto::FEATURE_LEVEL_8;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -59,7 +58,7 @@ pub(crate) struct StoredObject {
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub more: Value,
     /// Bytes that count against quotas besides the content. Stored, because usage must shrink by
-    /// exactly what it grew by, and objects from before feature level 8 were charged nothing.
+    /// exactly what it grew by, and objects from early releases were charged nothing.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) metadata_bytes: u64,
     #[serde(flatten)]
@@ -211,12 +210,7 @@ impl StoredObject {
     }
 
     /// Sets what a new object is charged besides its content.
-    pub(super) fn charge_metadata(&mut self, feature_level: u32) {
-        // An older node would not give the bytes back when it deletes the object.
-        if feature_level < FEATURE_LEVEL_8 {
-            self.metadata_bytes = 0;
-            return;
-        }
+    pub(super) fn charge_metadata(&mut self) {
         let headers = self.name.len() + self.content_type.len() + self.cache_control.len();
         let headers = headers as u64 + user_metadata_bytes(&self.more);
         let bytes = user_metadata_bytes(&self.metadata) + headers.saturating_sub(FREE_HEADER_BYTES);

@@ -156,7 +156,6 @@ pub(super) async fn put(
     })?;
     loop {
         let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-        settings.check_feature_level(view.feature_level())?;
         let known: Option<RemoteStore> =
             find_document(&view, &OBJECT_STORES, &name).map_err(problem)?;
         let (mut buckets, mut is_used) = (0, false);

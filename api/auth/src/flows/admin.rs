@@ -5,8 +5,7 @@ use aerodb_engine::filter::Filter;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::view::{CountMode, ListQuery};
-use aerodb_engine::{StateView, json, levels};
-use aerodb_proto as proto;
+use aerodb_engine::{StateView, json};
 use aerodb_proto::precondition::Kind as Condition;
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
@@ -323,7 +322,6 @@ impl AuthService {
         &self,
         role: &str,
         account: &UserAccount,
-        view: &StateView,
     ) -> Result<Option<String>, AuthFailure> {
         self.check_may_manage(account)?;
         if account.role != ADMIN {
@@ -337,9 +335,6 @@ impl AuthService {
         if known == OperatorRole::Owner {
             return Ok(None);
         }
-        // For an older program each admin is an owner.
-        levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "Assigning an operator role")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         Ok(Some(known.name().to_owned()))
     }
 
@@ -407,7 +402,7 @@ impl AuthService {
             }
         }
         if let Some(role) = wanted.operator_role.as_deref() {
-            account.operator_role = self.checked_operator_role(role, account, view)?;
+            account.operator_role = self.checked_operator_role(role, account)?;
         }
         if account.role != ADMIN {
             account.operator_role = None;
@@ -432,9 +427,6 @@ fn apply_phone(
         Some("") if account.phone.is_some() => account.remove_phone(),
         None | Some("") => {}
         Some(phone) => {
-            // An older version would drop the number when it writes the user.
-            levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "A phone number")
-                .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
             let phone = parse_phone(phone)?;
             if find_by_phone(view, &phone)?.is_some_and(|other| other.id != account.id) {
                 return Err(phone_exists().into());

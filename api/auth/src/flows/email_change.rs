@@ -56,7 +56,7 @@ impl AuthService {
         };
         // Anyone can ask to resend the links. They stay bound to the session that asked first.
         let initiator = if self.caller.user_id() == Some(account.id.as_str()) {
-            FlowInitiator::of(&self.caller, &*self.state.local()?)
+            Some(FlowInitiator::of(&self.caller))
         } else if waiting.iter().any(|one| one.is_direct) {
             // An operator delivers these links. Emailed copies would skip the checks on the issuer.
             return Ok(write);

@@ -3,10 +3,9 @@
 //! A session that has shown one has `aal2`. Its secret is among the user's secrets; the user's
 //! document says that it is there.
 
+use aerodb_engine::StateView;
 use aerodb_engine::credential::{ADMIN, SESSIONS, USERS};
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::{StateView, levels};
-use aerodb_proto as proto;
 use aerodb_proto::precondition::Kind as Condition;
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde::Deserialize;
@@ -24,7 +23,7 @@ use crate::model::error::{AuthError, AuthFailure};
 use crate::model::factors::TotpFactor;
 use crate::model::settings::AuthSettings;
 use crate::model::url_query::query_of;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 
 const FACTORS_MAX: usize = 10;
 const SECRET_BYTES: usize = 20;
@@ -124,11 +123,6 @@ impl AuthService {
         let name = new.friendly_name.unwrap_or_default();
         for _ in 0..ATTEMPTS {
             let view = self.fresh().await?;
-            if !has_code {
-                // An older node would drop it with the next new password.
-                levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "This MFA factor type")
-                    .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-            }
             let (mut account, session) = self.signed_in(&view)?;
             check_level(&account, &find_session(&view, &session)?.ok_or_else(unknown)?)?;
             if account.role != ADMIN && AuthSettings::of(&view)?.disable_mfa_enrollment {

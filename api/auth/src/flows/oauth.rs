@@ -140,7 +140,7 @@ impl AuthService {
             redirect,
             challenge,
             epoch: link_to.as_ref().map(|account| account.session_epoch),
-            initiator: link_to.as_ref().and_then(|_| FlowInitiator::of(&self.caller, &view)),
+            initiator: link_to.as_ref().map(|_| FlowInitiator::of(&self.caller)),
             link_to: link_to.map(|account| account.id),
             expires_at: aerodb_engine::rfc3339(self.state.now_ms() + FLOW_MS),
         };

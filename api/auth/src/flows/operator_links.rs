@@ -104,7 +104,7 @@ impl AuthService {
             secrets.password_hash = Some(self.hasher.hash(&password).await?);
         }
         let is_no_proof = !is_mailed && link.proves_email == Some(false);
-        let initiator = FlowInitiator::of(&self.caller, &view);
+        let initiator = Some(FlowInitiator::of(&self.caller));
         let (write, issued) = if let Some(new_email) = new_email.as_deref() {
             if find_by_email(&view, new_email)?.is_some() {
                 return Err(email_exists().into());

@@ -2,10 +2,9 @@
 //!
 //! They are among the user's secrets, so that each one works at every node.
 
+use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::{StateView, levels};
-use aerodb_proto as proto;
 use aerodb_proto::precondition::Kind as Condition;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -21,7 +20,6 @@ use crate::model::error::{AuthError, AuthFailure};
 use crate::model::factors::StoredPasskey;
 use crate::model::settings::AuthSettings;
 use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_http::error::{Code, Problem};
 
 const PASSKEYS_MAX: usize = 10;
 
@@ -51,9 +49,6 @@ impl AuthService {
         &self,
         view: &StateView,
     ) -> Result<(UserAccount, UserSecrets), AuthFailure> {
-        // An older node would drop it with the next new password.
-        levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "Registering a passkey")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         let account = self.linking_user(view)?;
         if account.is_anonymous {
             let message =

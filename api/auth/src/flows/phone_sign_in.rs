@@ -282,7 +282,7 @@ impl AuthService {
             let message = "Another user is verifying this phone number: retry in ten minutes";
             return Err(AuthError::new(422, "phone_exists", message).into());
         }
-        let initiator = FlowInitiator::of(&self.caller, &view);
+        let initiator = Some(FlowInitiator::of(&self.caller));
         self.send_change_code(&account, &phone, initiator, &settings).await
     }
 

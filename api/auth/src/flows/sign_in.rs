@@ -327,8 +327,7 @@ impl AuthService {
         session.address = self.address;
         session.has_trusted_link = method == LINK_METHOD
             && !is_impersonated
-            && !settings.runs_hook(HookKind::SendEmail, &account)
-            && self.state.local()?.feature_level() >= aerodb_proto::FEATURE_LEVEL_8;
+            && !settings.runs_hook(HookKind::SendEmail, &account);
         let write = match origin {
             AccountOrigin::New => {
                 insert_user(write, &account, (&*self.state.local()?, settings, now_ms))?

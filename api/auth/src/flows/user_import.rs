@@ -220,10 +220,6 @@ impl AuthService {
             Err(error) => return Ok((write, refused(error.message().to_owned()))),
         };
         let ImportedAccount { mut account, password_hash, notes } = made;
-        if account.phone.is_some() && view.feature_level() < aerodb_proto::FEATURE_LEVEL_8 {
-            let why = "a confirmed phone number needs feature level 8: finish the upgrade first";
-            return Ok((write, refused(why.to_owned())));
-        }
         let given = digest(user)?;
         let former = find_account(view, &id)?;
         let mut secrets = secrets_of(view, &id)?;

@@ -43,7 +43,7 @@ pub(crate) struct UserAccount {
     /// The address that it is to be, once that is confirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) new_email: Option<String>,
-    /// The digits of an E.164 number. Stored from feature level 8 on, like the next two.
+    /// The digits of an E.164 number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) phone: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

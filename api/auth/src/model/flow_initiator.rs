@@ -27,12 +27,10 @@ pub(crate) struct FlowInitiator {
 }
 
 impl FlowInitiator {
-    /// `None` while the cluster may have nodes that would drop it.
-    pub(crate) fn of(caller: &Caller, view: &StateView) -> Option<Self> {
+    pub(crate) fn of(caller: &Caller) -> Self {
         let proto::Caller { key_id, session_id, .. } = caller.identity();
         let (actor, was_owner) = (caller.id().to_owned(), caller.is_owner());
-        let initiator = Self { actor, key_id, session_id, was_owner };
-        (view.feature_level() >= proto::FEATURE_LEVEL_8).then_some(initiator)
+        Self { actor, key_id, session_id, was_owner }
     }
 
     fn identify(&self, view: &StateView, now_ms: u64) -> Result<Option<Principal>, Problem> {

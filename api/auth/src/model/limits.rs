@@ -103,10 +103,4 @@ impl Limits {
         all.iter().all(|max| (1..=1_000_000).contains(max))
             && self.mail_pause_seconds <= MAIL_PAUSE_SECONDS_MAX
     }
-
-    /// Whether one of these is set that older programs refuse to read.
-    pub(crate) fn has_new_limits(&self) -> bool {
-        !is_default_mails(&self.mails_per_recipient_max)
-            || !is_default_pause(&self.mail_pause_seconds)
-    }
 }

@@ -59,11 +59,6 @@ impl PasswordPolicy {
         Self { refused: None, ..self.clone() }
     }
 
-    /// Whether one of these is set that older programs refuse to read.
-    pub(crate) fn has_new_settings(&self) -> bool {
-        self.refused.is_some()
-    }
-
     pub(crate) fn is_sound(&self) -> bool {
         let refused = self.refused.as_deref().unwrap_or_default();
         (1..=128).contains(&self.min_length)

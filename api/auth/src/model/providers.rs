@@ -95,12 +95,6 @@ impl OidcProvider {
             && (name != AZURE || data.contains_key(DOMAIN_VERIFIED_CLAIM))
     }
 
-    /// Whether a field is set that needs feature level 8.
-    pub(crate) fn has_preset_settings(&self) -> bool {
-        self.trust_email
-            || [&self.base_url, &self.team_id, &self.key_id].iter().any(|text| !text.is_empty())
-    }
-
     /// Rejects settings that cannot work or would be ignored.
     pub(crate) fn check(&self, name: &str, secret: Option<&str>) -> Result<(), String> {
         let preset = self.find_preset(name);

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use aerodb_engine::StateView;
 use aerodb_engine::credential::SIGN_IN_SETTINGS;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
-use aerodb_proto as proto;
 use aerodb_proto::precondition::Kind as Condition;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -282,28 +281,6 @@ impl AuthSettings {
         })
     }
 
-    /// Whether one of these is set that older programs refuse to read.
-    fn has_new_settings(&self) -> bool {
-        self.secure_email_change
-            || self.operators_need_factor
-            || self.limits.has_new_limits()
-            || self.password.has_new_settings()
-    }
-
-    /// Whether a setting is in use that nodes below feature level 9 refuse to read.
-    fn needs_level_9(&self) -> bool {
-        self.require_email_confirmation
-            || self.verify_email_change
-            || self.disable_email_sign_in
-            || self.disable_manual_linking
-            || self.disable_mfa_enrollment
-            || self.session_idle_seconds.is_some()
-            || self.session_max_seconds.is_some()
-            || self.hooks.has(HookKind::PasswordVerificationAttempt)
-            || self.hooks.has(HookKind::MfaVerificationAttempt)
-            || self.providers.values().any(|provider| provider.require_verified_email.is_some())
-    }
-
     fn check(&self) -> Result<(), AuthError> {
         let is_timeout = |seconds: u64| (1..=SESSION_SECONDS_MAX).contains(&seconds);
         let is_url = |text: &str| text.starts_with("https://") || text.starts_with("http://");
@@ -356,11 +333,6 @@ pub(crate) fn has_smtp_server(view: &StateView) -> Result<bool, Problem> {
     Ok(AuthSecrets::of(view)?.smtp_url.is_some())
 }
 
-/// Whether every node can read settings that came with this version.
-pub(crate) fn knows_new_settings(view: &StateView) -> bool {
-    view.feature_level() >= proto::FEATURE_LEVEL_7
-}
-
 fn is_false(value: &bool) -> bool {
     !value
 }
@@ -372,9 +344,8 @@ pub(crate) fn stored(view: &StateView) -> Result<(AuthSettings, u64), Problem> {
         None => None,
     };
     let Some(found) = found else {
-        // Those that are there already keep what they do until somebody says otherwise.
-        let secure_email_change = knows_new_settings(view);
-        return Ok((AuthSettings { secure_email_change, ..AuthSettings::default() }, 0));
+        // This default applies only until settings are stored, so stored ones keep their meaning.
+        return Ok((AuthSettings { secure_email_change: true, ..AuthSettings::default() }, 0));
     };
     let mut value: Map<String, Value> =
         serde_json::from_slice(&found.body).map_err(Problem::internal)?;
@@ -385,25 +356,12 @@ pub(crate) fn stored(view: &StateView) -> Result<(AuthSettings, u64), Problem> {
 
 /// Refuses settings that cannot work. `has_collection` tells which collections are there.
 pub(crate) fn check(
-    view: &StateView,
     changed: &AuthSettings,
     secrets: &AuthSecrets,
     has_collection: &dyn Fn(&str) -> bool,
 ) -> Result<(), Problem> {
-    if !knows_new_settings(view) && changed.has_new_settings() {
-        let detail = aerodb_engine::levels::check(
-            view.feature_level(),
-            proto::FEATURE_LEVEL_7,
-            "This setting",
-        );
-        return Err(Problem::new(Code::UpgradeUnfinished, detail.err().unwrap_or_default()));
-    }
-    if changed.needs_level_9() {
-        aerodb_engine::levels::check(view.feature_level(), proto::FEATURE_LEVEL_9, "This setting")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-    }
-    check_extensions(view, changed, secrets)?;
-    check_external_identity(view, changed, secrets)?;
+    check_extensions(changed, secrets)?;
+    check_external_identity(changed, secrets)?;
     let checked = changed.check().and_then(|()| match &secrets.smtp_url {
         Some(url) => check_server(url, &changed.mail_sender),
         None => Ok(()),
@@ -416,32 +374,15 @@ pub(crate) fn check(
     }
 }
 
-/// Checks hooks, SMS limits and the relying party, which older versions refuse to read.
-fn check_extensions(
-    view: &StateView,
-    changed: &AuthSettings,
-    secrets: &AuthSecrets,
-) -> Result<(), Problem> {
-    if !changed.hooks.is_empty() || changed.webauthn.is_some() || !changed.limits.sms.is_default() {
-        aerodb_engine::levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "This setting")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-    }
+/// Checks hooks, SMS limits and the relying party.
+fn check_extensions(changed: &AuthSettings, secrets: &AuthSecrets) -> Result<(), Problem> {
     changed.hooks.check(&secrets.hook_secrets)?;
     changed.limits.sms.check()?;
     changed.webauthn.as_ref().map_or(Ok(()), RelyingParty::check)
 }
 
 /// Checks providers and third-party issuers.
-fn check_external_identity(
-    view: &StateView,
-    changed: &AuthSettings,
-    secrets: &AuthSecrets,
-) -> Result<(), Problem> {
-    let has_presets = changed.providers.values().any(OidcProvider::has_preset_settings);
-    if has_presets || !changed.third_party.is_empty() {
-        aerodb_engine::levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "This setting")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-    }
+fn check_external_identity(changed: &AuthSettings, secrets: &AuthSecrets) -> Result<(), Problem> {
     let invalid = |message: String| Problem::new(Code::InvalidParameter, message);
     for (name, provider) in &changed.providers {
         let secret = secrets.client_secrets.get(name).map(String::as_str);

@@ -9,9 +9,7 @@ use http::StatusCode;
 use serde_json::{Map, Value};
 
 use crate::model::hooks::{HookKind, parse_secret};
-use crate::model::settings::{
-    AuthSecrets, AuthSettings, ID, check, knows_new_settings, put, stored,
-};
+use crate::model::settings::{AuthSecrets, AuthSettings, ID, check, put, stored};
 use crate::model::smtp::{with_known_password, without_password};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
@@ -76,7 +74,7 @@ pub(crate) async fn change(
     }
     if patch.get("secure_email_change") == Some(&Value::Null) {
         // The default of a new cluster, whatever this one began with.
-        patch.insert("secure_email_change".to_owned(), knows_new_settings(&view).into());
+        patch.insert("secure_email_change".to_owned(), true.into());
     }
     let mut changed = serde_json::to_value(&settings).map_err(Problem::internal)?;
     merge(&mut changed, patch.into());
@@ -91,7 +89,7 @@ pub(crate) async fn change(
         }
     }
     let has_collection = |name: &str| view.collection(name).is_some();
-    check(&view, &changed, &secrets, &has_collection)?;
+    check(&changed, &secrets, &has_collection)?;
     let write = put(SystemWrite::new(), revision, &changed, &secrets)?;
     state
         .write_as_service(

@@ -4,9 +4,8 @@
 use aerodb_engine::credential::{AccessOperation, CLIENT_KEYS, SERVICE_KEYS};
 use aerodb_engine::prepare::{SystemCollection, SystemWrite, check_collection_name};
 use aerodb_engine::view::{ListQuery, api_key_id};
-use aerodb_engine::{StateView, levels, rfc3339};
+use aerodb_engine::{StateView, rfc3339};
 use aerodb_proto::precondition::Kind as Condition;
-use aerodb_proto::{FEATURE_LEVEL_8, FEATURE_LEVEL_10};
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -181,11 +180,6 @@ pub(crate) async fn create(
     let key = new.kind.generate();
     let id = api_key_id(&key);
     let view = state.fresh(ReadConsistency::Linearizable).await?.view;
-    if new.kind == ApiKeyType::ReadOnly {
-        // An older node rejects a key of this kind, and can no longer list the keys.
-        levels::check(view.feature_level(), FEATURE_LEVEL_8, "A read-only API key")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-    }
     if stored(&view, new.kind.collection())?.len() >= KEYS_MAX {
         return Err(Problem::new(
             Code::TooLarge,
@@ -231,8 +225,6 @@ fn add_login(
     user: &str,
     login: &DatabaseLogin,
 ) -> Result<SystemWrite, Problem> {
-    levels::check(view.feature_level(), FEATURE_LEVEL_10, "A database login")
-        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
     if login.exceeds_role(view, user) {
         let message = format!(
             "{user:?} is a SQL role, whose privileges and policies would not restrict the login: \

@@ -1,8 +1,7 @@
 //! `/admin/backups/documents`: writes documents from a backup into the running cluster.
 
-use aerodb_engine::{levels, prepare};
+use aerodb_engine::prepare;
 use aerodb_proto as proto;
-use aerodb_raft::ReadConsistency;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
@@ -82,10 +81,6 @@ pub(super) async fn restore(
     body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
     let documents = prepare_documents(&state, &body.bytes)?;
-    // An older leader does not know the command, and would not say that an upgrade is needed.
-    let level = state.read(&caller, ReadConsistency::Linearizable).await?.0.feature_level();
-    levels::check(level, proto::FEATURE_LEVEL_8, "Restoring documents from a backup")
-        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
     let mut collections: Vec<_> = documents.iter().map(|saved| saved.collection.clone()).collect();
     collections.sort_unstable();
     collections.dedup();

@@ -313,7 +313,6 @@ pub(super) async fn put(
     new.keep.unwrap_or_default().check()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let (former, revision) = (BackupPlan::read(&view)?, view.revision());
-    let level = view.feature_level();
     drop(view);
     let random = || {
         let mut bytes = [0; 32];
@@ -324,7 +323,6 @@ pub(super) async fn put(
     let plan = new.into_plan(former.as_ref(), cluster_id.clone(), &random)?;
     let goes_on = plan.continues(former.as_ref());
     plan.cron()?;
-    plan.check_feature_level(level)?;
     let plan = plan.with_marked_target(&cluster_id).await?;
     if is_trial {
         let next_ms = plan.cron()?.next_after_ms(state.now_ms());

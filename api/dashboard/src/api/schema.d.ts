@@ -6125,7 +6125,7 @@ export interface components {
         /** @description Whether a file takes effect completely or not at all. */
         MigrationAtomicity: {
             is_atomic: boolean;
-            /** @description Why it is not atomic, or the condition under which it is and whose writers wait for it. */
+            /** @description Why it is not atomic, or whose writers wait for it. */
             remark?: string | null;
             version: string;
         };
@@ -8030,7 +8030,8 @@ export interface components {
         SqlDefinitionList: {
             composite_types: components["schemas"]["SqlCompositeDescription"][];
             enums: components["schemas"]["SqlEnumDescription"][];
-            expose_connection_objects?: null | components["schemas"]["ConnectionExposure"];
+            /** @description The setting `aerodb.expose_connection_objects`. */
+            expose_connection_objects: components["schemas"]["ConnectionExposure"];
             /** @description The schemas that `/rest/v1` serves, starting with the default one. */
             exposed_schemas: string[];
             /**

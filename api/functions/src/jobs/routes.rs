@@ -14,8 +14,7 @@ use aerodb_engine::delayed_jobs::{
 };
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::view::ListQuery;
-use aerodb_engine::{StateView, levels, rfc3339};
-use aerodb_proto::FEATURE_LEVEL_8;
+use aerodb_engine::{StateView, rfc3339};
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
@@ -117,11 +116,6 @@ fn job_not_pending(target: &str, key: &str) -> Problem {
     Problem::new(Code::NotFound, detail).with("title", "Job not found")
 }
 
-fn check_feature_level(view: &StateView) -> Result<(), Problem> {
-    levels::check(view.feature_level(), FEATURE_LEVEL_8, "A delayed job")
-        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
-}
-
 fn check_target_exists(view: &StateView, target: JobTarget<'_>) -> Result<(), Problem> {
     if let Some(collection) = view.system_collection(target.collection)
         && view.get(&collection, target.name)?.is_some()
@@ -179,7 +173,6 @@ pub(crate) async fn schedule_job(
     for _ in 0..SCHEDULE_ATTEMPTS_MAX {
         state.acquire_write()?;
         let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-        check_feature_level(&view)?;
         check_target_exists(&view, target)?;
         let status = match PENDING_JOBS.get::<PendingJob>(&view, &job.id)? {
             Some(kept) if !new.replace => return serialized(StatusCode::OK, &describe_job(kept)?),

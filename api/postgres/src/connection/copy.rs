@@ -6,14 +6,13 @@
 
 use std::sync::Arc;
 
-use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::syntax::commands::protocol_commands::{CopiedTable, CopySource};
 use aerodb_sql::value::wire::copy::{
     CopyBatch, CopyDecoder, CopyDirection, CopyFormat, CopyOption, CopyReader,
 };
-use aerodb_sql::{ParameterSpool, RowType, SqlError, SqlResult, SqlValue};
+use aerodb_sql::{ParameterSpool, RowType, SqlError, SqlResult};
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
 use tokio::task::block_in_place;
 
@@ -22,7 +21,6 @@ use super::sink::RowOutput;
 use super::statements::ClientStatement;
 use super::{ClientConnection, build_cancellation_error};
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::session::CopyInput;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::ClientMessage;
 use crate::wire::rows::{FormatList, ResultColumns};
@@ -30,7 +28,7 @@ use crate::wire::rows::{FormatList, ResultColumns};
 /// The size of the packed rows at which a batch of `COPY FROM` ends.
 const BATCH_BYTES: usize = 1 << 20;
 
-pub(crate) fn quote_table(table: &CopiedTable) -> String {
+fn quote_table(table: &CopiedTable) -> String {
     let parts = table.name.schema.iter().chain([&table.name.name]);
     parts.map(|part| quote_always(part)).collect::<Vec<_>>().join(".")
 }
@@ -136,11 +134,6 @@ impl ClientConnection<'_> {
         };
         // Reserve memory for the reader's buffer.
         let _reader_memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
-        if self.state.feature_level() < FEATURE_LEVEL_11 {
-            let insert = self.prepare_array_insert(table, &names, &filter, &row_type).await?;
-            let copied = self.request_rows(options, row_type)?;
-            return Box::pin(self.copy_through_memory(insert, copied, is_last)).await;
-        }
 
         // The columns are named, because the table can change while the rows arrive.
         let mut insert =
@@ -167,29 +160,19 @@ impl ClientConnection<'_> {
         }
         drop(batch);
         drop(copied);
-        insert.copy = Some(CopyInput::Batches(spool));
-        self.run_copy_insert(&insert, Vec::new(), is_last).await
-    }
-
-    /// Runs the statement of `COPY FROM`, and returns the number of rows inserted.
-    pub(crate) async fn run_copy_insert(
-        &mut self,
-        insert: &ClientStatement,
-        parameters: Vec<SqlValue>,
-        is_last: bool,
-    ) -> ConnectionResult<u64> {
+        insert.copy = Some(spool);
         let input = StatementInput {
-            parameters,
+            parameters: Vec::new(),
             output: RowOutput::Packed,
             is_last,
             rows_max: None,
             fetch: None,
         };
-        Ok(self.run_in_session(insert, input).await?.row_count)
+        Ok(self.run_in_session(&insert, input).await?.row_count)
     }
 
     /// Waits for the next row of `COPY FROM`. Returns false at the end of the data.
-    pub(crate) async fn receive_row(&mut self, copied: &mut CopyDecoder) -> ConnectionResult<bool> {
+    async fn receive_row(&mut self, copied: &mut CopyDecoder) -> ConnectionResult<bool> {
         loop {
             if copied.read_row()? {
                 return Ok(true);

@@ -4,13 +4,13 @@
 //! `Describe` and `Execute` messages followed by `Sync` (the extended protocol). Either sequence is
 //! an *exchange*: it is an implicit transaction, and ends when the server sends `ReadyForQuery`.
 
-pub(crate) mod copy;
+mod copy;
 mod cursors;
 mod execution;
 mod parameter_defaults;
 mod portals;
 mod sink;
-pub(crate) mod statements;
+mod statements;
 mod suspension;
 
 use std::collections::HashMap;
@@ -72,7 +72,7 @@ pub(crate) struct ClientConnection<'a> {
     transport: &'a mut ClientTransport,
     session: DatabaseSession,
     entry: ActivityEntry,
-    pub(crate) storage: Arc<ConnectionStorage>,
+    storage: Arc<ConnectionStorage>,
     /// The prepared statements by name. The unnamed statement has the empty name.
     statements: HashMap<String, StoredStatement>,
     /// The portals and cursors by name. The unnamed portal has the empty name.

@@ -7,7 +7,8 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
 use aerodb_sql::value::wire::WireType;
 use aerodb_sql::{
-    DeclaredType, ObjectClass, RowType, SqlError, SqlResult, SqlType, SqlValue, StringType,
+    DeclaredType, ObjectClass, ParameterSpool, RowType, SqlError, SqlResult, SqlType, SqlValue,
+    StringType,
 };
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Parse, ParseComplete};
@@ -17,9 +18,7 @@ use super::execution::{StatementInput, StatementResult};
 use super::sink::{RowOutput, read_packed_row};
 use crate::activity::ListedRow;
 use crate::quota::QuotaLease;
-use crate::session::{
-    CopyInput, DescriptionUse, SessionStatement, StatementDescription, convert_problem,
-};
+use crate::session::{DescriptionUse, SessionStatement, StatementDescription, convert_problem};
 use crate::wire::errors::ConnectionResult;
 use crate::wire::rows::{FormatList, ResultColumns};
 
@@ -44,8 +43,9 @@ pub(crate) struct ClientStatement {
     pub(super) description: Option<StatementDescription>,
     pub(super) parameters: Vec<StatementParameter>,
     pub(super) columns: Option<Arc<ResultColumns>>,
-    /// The rows, if it is `COPY ... FROM`.
-    pub(crate) copy: Option<CopyInput>,
+    /// The rows, if it is `COPY ... FROM`. This node keeps them, to send them again after a
+    /// failover.
+    pub(super) copy: Option<ParameterSpool>,
 }
 
 /// A parameter as the client sends it.
@@ -166,7 +166,7 @@ impl ClientConnection<'_> {
     }
 
     /// Parses and describes one statement, without storing it.
-    pub(crate) async fn prepare_text(
+    pub(super) async fn prepare_text(
         &mut self,
         text: &str,
         declared: &[Option<SqlType>],

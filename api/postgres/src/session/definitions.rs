@@ -10,7 +10,6 @@ use aerodb_api_core::sql::definitions::{
 };
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::snapshots::SNAPSHOTS;
-use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_proto::transaction_step::Action;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlResult, SqlState};
@@ -19,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use super::DatabaseSession;
 use super::errors::{build_hinted_error, is_transient, report_unknown_outcome};
 use super::interrupt::FailoverRetries;
-use crate::below_level_11;
 
 impl DatabaseSession {
     /// Refuses DDL in a read-only transaction, and after `SET ROLE` to a role other than the one
@@ -52,8 +50,7 @@ impl DatabaseSession {
         }
         // Login roles cannot run DDL online, because ownership is checked only when DDL is planned
         // for a transaction.
-        let is_developer = self.caller.is_developer();
-        let can_run_online = is_developer && self.state.feature_level() >= FEATURE_LEVEL_11;
+        let can_run_online = self.caller.is_developer();
         let is_batched = self.read_rewrite_mode() == RewriteMode::Batched;
         let can_rewrite = matches!(tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER DOMAIN");
         let requests_online = is_batched && can_rewrite;
@@ -73,11 +70,6 @@ impl DatabaseSession {
             let Err(error) = result else { return Ok(()) };
             // Drop the notices of the failed attempt, which a retry would repeat.
             self.notices.truncate(notice_count);
-            if !self.is_closed
-                && below_level_11::should_retry_online(&self.state, &self.caller, tag, &error)
-            {
-                break;
-            }
             self.prepare_retry(error, &mut retries).await?;
         }
         // The loop ends only if the statement must run online, so discard the transaction first.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aerodb_proto::SqlPortalFetch;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue,
+    DeclaredType, ParameterSpool, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue,
     TemporaryFunctions,
 };
 use futures::FutureExt;
@@ -16,7 +16,7 @@ use super::queries::{BoundQuery, returns_rows};
 use super::reads::{choose_explain_mode, describe_explain};
 use super::settings::describe_show;
 use super::statement::StatementAction;
-use super::{CopyInput, DatabaseSession, DescriptionUse, SessionStatement};
+use super::{DatabaseSession, DescriptionUse, SessionStatement};
 
 /// The types of a statement's parameters and result.
 #[derive(Clone, Debug, Default)]
@@ -54,7 +54,7 @@ pub struct StatementRun<'a> {
     /// The statement.
     pub statement: &'a Arc<SessionStatement>,
     /// The rows, if it is `COPY ... FROM`.
-    pub copy: Option<&'a CopyInput>,
+    pub copy: Option<&'a ParameterSpool>,
     /// The types that the client received when it prepared the statement. `None` in a simple query.
     pub description: Option<&'a StatementDescription>,
     /// The values of the parameters.

@@ -27,8 +27,7 @@ use super::interrupt::FailoverRetries;
 use super::queries::BoundQuery;
 use super::{DatabaseSession, convert_problem};
 
-/// The interval of the empty steps that detect a lost transaction, and keep an older leader from
-/// aborting a busy one as idle.
+/// The interval of the empty steps that detect a lost transaction.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The session's record of its transaction on the leader. `SAVEPOINT` and `RELEASE` cost no round

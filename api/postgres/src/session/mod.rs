@@ -55,7 +55,6 @@ pub use execution::{ResultSink, StatementDescription, StatementOutcome, Statemen
 use interrupt::StatementInterrupt;
 pub use notifications::ChannelNotification;
 use notifications::NotificationListener;
-pub use parameter_parts::CopyInput;
 pub(crate) use snapshots::ExportedSnapshots;
 pub use statement::SessionStatement;
 use transaction::SessionTransaction;

@@ -14,22 +14,14 @@ use super::DatabaseSession;
 /// The maximum size of the parameters in one request.
 const PART_BYTES_MAX: usize = 2 << 20;
 
-/// Where the rows of `COPY ... FROM` are kept.
-pub enum CopyInput {
-    /// In the array parameter of an `INSERT`, which replaces `COPY` below feature level 11.
-    Parameter,
-    /// In a spool of row batches. This node keeps it, to send the rows again after a failover.
-    Batches(ParameterSpool),
-}
-
 impl DatabaseSession {
     /// Sends all parts of the parameters except the last, which it leaves in `call`.
     pub(super) async fn send_leading_parts(
         &mut self,
         call: &mut SqlConnectionCall,
-        copy: Option<&CopyInput>,
+        copy: Option<&ParameterSpool>,
     ) -> SqlResult<()> {
-        let Some(CopyInput::Batches(spool)) = copy else {
+        let Some(spool) = copy else {
             while call.parameters.len() > PART_BYTES_MAX {
                 self.send_part(call.parameters.split_to(PART_BYTES_MAX)).await?;
             }

@@ -18,22 +18,20 @@ use aerodb_engine::sql::{encode_connection_state, pack_columns, update_connectio
 use aerodb_proto::command::Op;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
-    FEATURE_LEVEL_11, IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet,
-    SqlResults, TransactionStep,
+    IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
+    TransactionStep,
 };
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::{pack_parameter_types, pack_values};
 use aerodb_sql::{
-    ConnectionSettings, DeclaredType, PreparedStatement, RowType, SqlError, SqlResult, SqlType,
-    SqlValue,
+    ConnectionSettings, DeclaredType, ParameterSpool, PreparedStatement, RowType, SqlError,
+    SqlResult, SqlType, SqlValue,
 };
 
 use super::errors::is_transient;
 use super::interrupt::FailoverRetries;
 use super::statement::INLINE_SOURCE_BYTES_MAX;
-use super::{
-    CopyInput, DatabaseSession, ResultSink, SessionStatement, StatementOutcome, StatementRun,
-};
+use super::{DatabaseSession, ResultSink, SessionStatement, StatementOutcome, StatementRun};
 
 /// An autocommit write with more text and parameters runs as a transaction. As one command, it
 /// would delay all other writes, and could not be cancelled.
@@ -54,7 +52,7 @@ pub(super) struct BoundQuery<'a> {
     /// Absent if the session has generated `text`.
     pub(super) statement: Option<&'a SessionStatement>,
     /// The rows, if it is `COPY ... FROM`.
-    pub(super) copy: Option<&'a CopyInput>,
+    pub(super) copy: Option<&'a ParameterSpool>,
     pub(super) types: &'a [SqlType],
     /// What `types` omit, such as `varchar` for `text`.
     pub(super) details: &'a [DeclaredType],
@@ -471,7 +469,7 @@ impl DatabaseSession {
             fetch: query.fetch.cloned(),
             row_type: query.columns.map(pack_columns).unwrap_or_default(),
             accepts_postponed: query.statement.is_some(),
-            accepts_segments: self.state.feature_level() >= FEATURE_LEVEL_11,
+            accepts_segments: true,
             temporary_functions: self.variables.temporary_functions.list_needed(query.text),
             ..SqlConnectionCall::default()
         };
@@ -484,9 +482,7 @@ impl DatabaseSession {
             call.statement_start_micros = call.transaction_start_micros + elapsed_micros;
         }
         let statements = vec![query.text.to_owned()];
-        let copy_positions =
-            if matches!(query.copy, Some(CopyInput::Parameter)) { vec![0] } else { Vec::new() };
-        RunSql { statements, copy_positions, connection: Some(Box::new(call)), ..RunSql::default() }
+        RunSql { statements, connection: Some(Box::new(call)), ..RunSql::default() }
     }
 
     /// Applies a statement's effects on the session, such as changed settings and notices, and

@@ -6,12 +6,11 @@
 
 use aerodb_engine::sql::encode_segment;
 use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{FEATURE_LEVEL_11, RunSql, SqlConnectionCall, SqlResults, SqlTableSegment};
+use aerodb_proto::{RunSql, SqlConnectionCall, SqlResults, SqlTableSegment};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::DatabaseSession;
-use super::errors::build_hinted_error;
 
 impl DatabaseSession {
     /// Creates or drops a function in `pg_temp`.
@@ -21,13 +20,6 @@ impl DatabaseSession {
         tag: &str,
     ) -> SqlResult<()> {
         self.authorize_definition(tag)?;
-        if self.state.feature_level() < FEATURE_LEVEL_11 {
-            return Err(build_hinted_error(
-                sqlstate::FEATURE_NOT_SUPPORTED,
-                "temporary functions need feature level 11",
-                "Finish the upgrade, or use a permanent function.",
-            ));
-        }
         let schema = self.read_session_view().await?.sql_schema().clone();
         let functions = self.variables.temporary_functions.clone();
         let text = text.to_owned();

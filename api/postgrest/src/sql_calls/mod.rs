@@ -101,8 +101,7 @@ impl SqlCall<'_> {
             }
         };
         let (schema, name) = (get_schema(parts).to_owned(), name.to_owned());
-        let time_zone =
-            find_time_zone(&parts.headers).filter(|_| planned.site != CallSite::OldLeader);
+        let time_zone = find_time_zone(&parts.headers);
         let path = format!("/rpc/{name}");
         let settings = describe_request(caller, parts, &path, time_zone);
         let call = proto::RunSql {
@@ -138,9 +137,7 @@ impl SqlCall<'_> {
 
     /// Whether the call must see the locks of connections, which the leader keeps.
     fn needs_locks(&self, catalog: &Catalog, function: &SqlFunction) -> bool {
-        self.parts.method == Method::POST
-            && self.state.feature_level() >= proto::FEATURE_LEVEL_10
-            && catalog.sql().catalog().can_call_lock(function)
+        self.parts.method == Method::POST && catalog.sql().catalog().can_call_lock(function)
     }
 
     fn plan(&self, catalog: &Catalog, given: &CallArguments) -> Result<PlannedCall, RestFailure> {
@@ -159,15 +156,10 @@ impl SqlCall<'_> {
         let can_write = schema.catalog().can_call_write(function);
         let site = if !can_write && !self.needs_locks(catalog, function) {
             CallSite::Local
-        } else if self.state.feature_level() >= proto::FEATURE_LEVEL_9 {
-            CallSite::Leader
         } else {
-            preferences.refuse_time_zone()?;
-            CallSite::OldLeader
+            CallSite::Leader
         };
-        let level = self.state.feature_level();
-        let query =
-            ResultQuery::plan(catalog, self.caller, function, asked, preferences, site, level)?;
+        let query = ResultQuery::plan(catalog, self.caller, function, asked, preferences, site)?;
         Ok(PlannedCall { arguments, site, query })
     }
 }

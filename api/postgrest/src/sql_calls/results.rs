@@ -40,8 +40,6 @@ pub(super) enum CallSite {
     /// On this node, because it cannot write.
     Local,
     Leader,
-    /// On a leader below feature level 9, which can only return the whole result.
-    OldLeader,
 }
 
 /// What a request asks of the result of one function.
@@ -77,10 +75,9 @@ impl ResultQuery {
         mut asked: UrlQuery,
         preferences: RequestPreferences,
         site: CallSite,
-        feature_level: u32,
     ) -> Result<Self, RestFailure> {
         let (result_type, returns_set) = (function.rpc_result_type(), function.returns_set());
-        if !returns_set || site == CallSite::OldLeader {
+        if !returns_set {
             refuse_max_affected(preferences)?;
         }
         let (offset, keeps_rows) = (asked.rows.offset, keeps_all_rows(&asked));
@@ -102,10 +99,7 @@ impl ResultQuery {
         let selection = match &result_type {
             SqlType::Row(row_type) if !is_range || needs_count => {
                 let mut builder = QueryBuilder::new(catalog, &asked, caller);
-                // A definition can change before the call runs, and send it to the leader.
-                if feature_level >= proto::FEATURE_LEVEL_10 {
-                    builder.parameters = QueryParameters::starting_at(2);
-                }
+                builder.parameters = QueryParameters::starting_at(2);
                 let is_counted = preferences.count != CountMode::None;
                 let (statements, tables) =
                     builder.build_for_call(function.name().1, row_type, is_counted)?;
@@ -118,8 +112,8 @@ impl ResultQuery {
                 };
                 let mut conditions = asked.rows.conditions.iter().chain(&asked.rows.on_embedded);
                 let filters_json = conditions.any(|it| it.find_column(&is_json).is_some());
-                let is_deferred = site == CallSite::OldLeader
-                    || (site == CallSite::Leader && embeds && !needs_count && !filters_json);
+                let is_deferred =
+                    site == CallSite::Leader && embeds && !needs_count && !filters_json;
                 let parameters = builder.parameters.into_values();
                 ResultSelection::Sql { statements, parameters, tables, is_deferred }
             }

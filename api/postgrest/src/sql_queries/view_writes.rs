@@ -274,12 +274,6 @@ pub(crate) async fn write_view(
     parts: Parts,
     body: Body,
 ) -> Result<Response, RestFailure> {
-    if state.feature_level() < proto::FEATURE_LEVEL_9 {
-        let message = format!("cannot {} rows of view \"{name}\"", action.name());
-        let error =
-            RestError::new(405, sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE.as_str(), message);
-        return Err(error.hint("finish the upgrade of all nodes to feature level 9").into());
-    }
     if action != AccessOperation::Insert {
         caller.meter().mark_write_by_filter();
     }
@@ -300,11 +294,7 @@ pub(crate) async fn write_view(
         }
         caller.meter().count_sql_write(name, &operations, write.given.count)?;
     }
-    let mut parameters = if state.feature_level() >= proto::FEATURE_LEVEL_10 {
-        QueryParameters::starting_at(1)
-    } else {
-        QueryParameters::default()
-    };
+    let mut parameters = QueryParameters::starting_at(1);
     let (statement, tables) = write.render(&state.catalog(), caller, name, &mut parameters)?;
     check_readable(state, caller, &tables).await?;
     let path = format!("/{}", split_name(&state.catalog(), name).1);

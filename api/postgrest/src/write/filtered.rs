@@ -2,14 +2,14 @@
 //!
 //! The leader selects and writes the rows of a SQL table in one command, so concurrent requests
 //! never conflict. The documents of a collection are read first if the response or a range needs
-//! them, and the write is retried if they have changed. So are rows below feature level 10.
+//! them, and the write is retried if they have changed.
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto::bulk_write::Action;
-use aerodb_proto::{FEATURE_LEVEL_10, ListedRows, RunSql};
+use aerodb_proto::{ListedRows, RunSql};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{StatusCode, header};
@@ -63,17 +63,12 @@ impl<'a> RowWrite<'a> {
         let RowSelection { limit, offset, .. } = self.query.rows;
         // A bulk write takes a maximum of 0 as no maximum.
         let may_change_rows = self.preferences.affected_max != Some(0);
-        // An older leader cannot evaluate `$typed`.
-        let is_too_new = self.state.feature_level() < aerodb_proto::FEATURE_LEVEL_9
-            && query(&self.query.rows.conditions, None, &self.types, Vec::new())?
-                .filter
-                .is_some_and(|filter| filter.has_typed_test());
         let has_range = limit.is_some() || offset > 0;
-        let is_whole = !has_range && self.assigned_id.is_none() && !is_too_new;
+        let is_whole = !has_range && self.assigned_id.is_none();
         let needs_query = has_range
             || self.query.rows.order.is_some()
             || self.query.choose_zone(&self.state.catalog()).is_some();
-        let can_list = self.sql_key.is_some() && self.state.feature_level() >= FEATURE_LEVEL_10;
+        let can_list = self.sql_key.is_some();
         if can_list && (needs_query || self.has_inexact_filter()) && self.has_sql_form() {
             let query = self.build_row_query().await?;
             return self.write_listed(all, query).await;
@@ -90,9 +85,7 @@ impl<'a> RowWrite<'a> {
     /// Fires the statement triggers of a write that no policy allows for any row. Returns the
     /// revision after them, unless nothing had to run.
     async fn fire_statement_triggers(&self) -> Result<Option<u64>, RestFailure> {
-        if self.state.feature_level() < aerodb_proto::FEATURE_LEVEL_9
-            || !has_statement_triggers(self.state, self.collection)
-        {
+        if !has_statement_triggers(self.state, self.collection) {
             return Ok(None);
         }
         let members = self.body.as_object().unwrap_or_default();

@@ -2,23 +2,21 @@
 //! apply, so the row fails `NOT NULL` unless a BEFORE trigger provides the key.
 
 use aerodb_engine::json::Value;
-use aerodb_proto::FEATURE_LEVEL_10;
 
 use super::RowWrite;
 
 impl RowWrite<'_> {
     /// Whether the key of the inserted `document` is null: as sent, or because `columns` names the
-    /// key and the document lacks it. A leader below feature level 10 always applies the default.
+    /// key and the document lacks it.
     pub(super) fn has_null_key(&self, document: &Value) -> bool {
         let Some([column]) = self.sql_key.as_deref() else { return false };
-        let is_null = match document.get("id") {
+        match document.get("id") {
             Some(id) => id.is_null(),
             None => {
                 !self.preferences.has_defaults
                     && self.query.columns.as_ref().is_some_and(|named| named.contains(column))
             }
-        };
-        is_null && self.state.feature_level() >= FEATURE_LEVEL_10
+        }
     }
 }
 

@@ -109,8 +109,7 @@ impl<'a> RowWrite<'a> {
         if let Some(table) = table.filter(|_| action != AccessOperation::Delete) {
             check_sql_columns(collection, table, query.columns.as_deref(), &body)?;
         }
-        let keeps_json_text = state.feature_level() >= proto::FEATURE_LEVEL_10
-            && table.is_some()
+        let keeps_json_text = table.is_some()
             && catalog
                 .get(collection)
                 .and_then(|found| catalog.sql().table(found.id))
@@ -138,9 +137,7 @@ impl<'a> RowWrite<'a> {
             sql_embedding: None,
             key,
         };
-        if preferences.has_time_zone
-            && !(write.has_sql_form() && state.feature_level() >= proto::FEATURE_LEVEL_10)
-        {
+        if preferences.has_time_zone && !write.has_sql_form() {
             preferences.refuse_time_zone()?;
         }
         if write.returns_rows() && write.sql_key.is_some() {
@@ -173,7 +170,7 @@ impl<'a> RowWrite<'a> {
 
 /// The rows that one request can write. Anonymous callers cannot make large writes.
 pub(super) fn find_rows_max(state: &ApiState, caller: &Caller) -> usize {
-    if caller.is_anonymous() || state.feature_level() < proto::FEATURE_LEVEL_9 {
+    if caller.is_anonymous() {
         state.limits().bulk_documents_max
     } else {
         state.limits().large_documents_max

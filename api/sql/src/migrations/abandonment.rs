@@ -78,9 +78,6 @@ impl MigrationRunner<'_> {
         })
         .await?;
         let CurrentMigration { view, run, plan } = current;
-        if !endangered.is_empty() && view.feature_level() < proto::FEATURE_LEVEL_9 {
-            return Ok(());
-        }
         for table in endangered.iter().filter(|_| examines_rows) {
             // A query that fails proves nothing.
             if !matches!(self.query_string(table.query.clone()).await, Ok(None)) {

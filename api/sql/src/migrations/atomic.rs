@@ -9,14 +9,12 @@ use std::sync::Arc;
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::base::sqlstate;
-use aerodb_proto as proto;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::super::errors::{has_sqlstate, sql_problem};
 use super::super::transaction::PlannedTransaction;
 use super::super::{builds, run_planner};
-use super::below_level_11::{self, SimpleFile};
 use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState};
 use super::runner::{
     BUILD_POLL_INTERVAL, MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow,
@@ -39,19 +37,18 @@ pub(super) const LOCK_CONFLICT: &str = "other transactions hold locks that it ne
 pub(crate) struct MigrationAtomicity {
     version: String,
     is_atomic: bool,
-    /// Why it is not atomic, or the condition under which it is and whose writers wait for it.
+    /// Why it is not atomic, or whose writers wait for it.
     remark: Option<String>,
 }
 
 impl MigrationAtomicity {
-    /// Appends `waits`, which says whose writers will be blocked, to the remark of an atomic file.
+    /// Makes `waits`, which says whose writers will be blocked, the remark of an atomic file.
     /// Clients print the remark after the words "is atomic".
     pub(super) fn with_waits(mut self, waits: Option<String>) -> Self {
         if self.is_atomic
             && let Some(waits) = waits
         {
-            let condition = self.remark.map(|it| it + ", ").unwrap_or_default();
-            self.remark = Some(format!("{condition}but {waits}"));
+            self.remark = Some(format!("but {waits}"));
         }
         self
     }
@@ -64,32 +61,26 @@ pub(super) enum AtomicOutcome {
     /// The file's contents require it to run in steps.
     NeedsSteps,
     /// The file could normally be atomic, but must run in steps for this reason, such as a lock
-    /// conflict or the amount of data.
+    /// conflict.
     Prevented(String),
 }
 
 /// Checks that the file's contents allow it to run as one transaction. The error is the reason why
 /// it must run in steps.
-pub(super) fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
+pub(super) fn check_contents(_: &StateView, plan: &MigrationPlan) -> Result<(), String> {
     if let Some(request) = plan.online_request {
         return Err(request.describe());
     }
     if !plan.script.buckets.is_empty() {
         return Err("it changes buckets".to_owned());
     }
-    if view.feature_level() < proto::FEATURE_LEVEL_11 {
-        below_level_11::check_file_size(&plan.script.steps)?;
-    }
     Ok(())
 }
 
 /// Checks that the cluster's state allows the file to run as one transaction. Fails with the reason
-/// if the feature level is too low, or if one of its tables has an unfinished or failed index build
-/// or validation. The file then runs in steps, which wait for that build and report its failure.
+/// if one of its tables has an unfinished or failed index build or validation. The file then runs
+/// in steps, which wait for that build and report its failure.
 pub(super) fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
-    if view.feature_level() < proto::FEATURE_LEVEL_10 {
-        SimpleFile::read(plan, view.feature_level())?;
-    }
     let mut tables = plan.originals.keys().filter_map(|name| view.collection(name));
     match tables.find(|table| !matches!(builds::is_building(table), Ok(false))) {
         Some(table) => {
@@ -143,7 +134,7 @@ pub(super) fn describe_atomicity(
 ) -> MigrationAtomicity {
     let contents = check_contents(view, plan);
     let (is_atomic, remark) = match check_settled(view, plan).and(contents) {
-        Ok(()) => (true, below_level_11::describe_condition(view, plan).map(str::to_owned)),
+        Ok(()) => (true, None),
         Err(reason) if plan.script.locks_tables => {
             (false, Some(format!("{reason}. {LOCK_WARNING}")))
         }
@@ -170,20 +161,11 @@ impl MigrationRunner<'_> {
         let mut ledger = MigrationLedger::read(view)?;
         ledger.record(progress.to_applied(self.state.now_ms()));
         let record = ledger.save(RunState::require_none()?)?;
-        let result = if view.feature_level() >= proto::FEATURE_LEVEL_10 {
-            self.apply_transaction(view, plan, record, progress).await
-        } else {
-            self.apply_simple_file(view, plan, record, progress).await
-        };
-        match result {
+        match self.apply_transaction(view, plan, record, progress).await {
             // A large transaction cannot spill a table's rows to the log while a constraint on that
             // table is being built. Wait for the build, and then return a conflict, which makes the
             // caller try again.
-            Err(problem)
-                if view.feature_level() >= proto::FEATURE_LEVEL_11
-                    && exceeds_limit(&problem)
-                    && has_running_build(view, plan) =>
-            {
+            Err(problem) if exceeds_limit(&problem) && has_running_build(view, plan) => {
                 while has_running_build(&*self.state.local()?, plan) {
                     tokio::time::sleep(BUILD_POLL_INTERVAL).await;
                 }
@@ -194,15 +176,12 @@ impl MigrationRunner<'_> {
             Err(problem) if is_lock_conflict(&problem) => {
                 Ok(AtomicOutcome::Prevented(LOCK_CONFLICT.to_owned()))
             }
-            Err(problem) if view.feature_level() < proto::FEATURE_LEVEL_11 => {
-                below_level_11::fall_back_to_steps(problem)
-            }
             other => other.map_err(recommend_steps),
         }
     }
 
     /// Runs the file's steps as one transaction, which also commits the ledger's `record` and an
-    /// audit entry. It needs feature level 10.
+    /// audit entry.
     async fn apply_transaction(
         &self,
         view: &Arc<StateView>,

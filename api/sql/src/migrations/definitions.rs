@@ -1,9 +1,9 @@
 //! The catalog changes of a migration and of its revert.
 //!
 //! Between steps, a table whose policies the migration changes has only its restrictive policies, a
-//! changed function has no grantees, and files keep their earlier policies. From feature level 9,
-//! such a table also responds with 503. The stored SQL of a table is always complete, so opening it
-//! only translates that SQL again.
+//! changed function has no grantees, and files keep their earlier policies. Such a table also
+//! responds with 503. The stored SQL of a table is always complete, so opening it only translates
+//! that SQL again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,20 +128,13 @@ fn close_table(change: &mut CollectionChange) {
 
 /// Makes requests for the `closed` tables fail. Under the rule for a missing policy, a read would
 /// return no rows, an update would succeed without changing one, and an insert would run the
-/// table's BEFORE triggers. Below feature level 9, only the writes fail.
-fn refuse_requests(
-    view: &StateView,
-    run: &RunState,
-    plan: &mut DefinitionPlan,
-    closed: &BTreeSet<String>,
-) {
+/// table's BEFORE triggers.
+fn refuse_requests(run: &RunState, plan: &mut DefinitionPlan, closed: &BTreeSet<String>) {
     let Some(definitions) = &mut plan.definitions else { return };
     let known = &mut definitions.closed_access;
     known.retain(|it| !it.sqlstate.is_empty() || !closed.contains(&it.collection));
-    if view.feature_level() >= proto::FEATURE_LEVEL_9 {
-        let reasons = closed.iter().map(|name| (name.clone(), run.progress.version.clone()));
-        definitions.unavailable = reasons.collect();
-    }
+    let reasons = closed.iter().map(|name| (name.clone(), run.progress.version.clone()));
+    definitions.unavailable = reasons.collect();
 }
 
 /// Closes the changed functions and views, and returns their grantees.
@@ -275,7 +268,7 @@ pub(super) fn plan_step(
     if is_last {
         run.withheld.clear();
     } else {
-        refuse_requests(view, &run, &mut plan, &migration.closed);
+        refuse_requests(&run, &mut plan, &migration.closed);
         run.withheld = close_functions(migration, &mut plan);
         plan.file_policies_after.clone_from(&plan.file_policies_before);
     }
@@ -348,9 +341,6 @@ pub(super) fn list_sequence_restores(
     migration: &MigrationPlan,
     run: &RunState,
 ) -> Result<Vec<String>, Problem> {
-    if view.feature_level() < proto::FEATURE_LEVEL_9 {
-        return Ok(Vec::new());
-    }
     let mut values = run.dropped_sequences.clone();
     for (id, (schema, name)) in &migration.counters {
         let quoted = format!("{}.{}", quote_always(schema), quote_always(name));
@@ -393,7 +383,7 @@ pub(super) fn plan_revert(
     if awaits_rows {
         let tables = plan.collections.iter().filter(|it| it.after.is_some());
         let closed: BTreeSet<_> = tables.map(|it| it.name.clone()).collect();
-        refuse_requests(view, run, &mut plan, &closed);
+        refuse_requests(run, &mut plan, &closed);
     }
     for change in &mut plan.collections {
         change.requires_empty = None;

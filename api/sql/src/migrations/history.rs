@@ -121,9 +121,6 @@ impl HistoryRecorder<'_> {
         error: Option<&Problem>,
     ) -> Result<(), Problem> {
         let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
-        if view.feature_level() < proto::FEATURE_LEVEL_9 {
-            return Ok(());
-        }
         let mut list: StoredRuns = HISTORY.get(&view, LIST_ID)?.unwrap_or_default();
         let before = list.runs.clone();
         let mut write = SystemWrite::new();

@@ -214,10 +214,6 @@ impl MigrationRunner<'_> {
         file: &LargeFile,
         progress: &MigrationProgress,
     ) -> Result<Vec<String>, LargeFileFailure> {
-        if view.feature_level() < aerodb_proto::FEATURE_LEVEL_11 {
-            let reason = "the cluster is below feature level 11";
-            return Err(LargeFileFailure::NeedsParts(reason.to_owned()));
-        }
         self.state.acquire_write()?;
         let mut ledger = MigrationLedger::read(&view)?;
         ledger.record(progress.to_applied(self.state.now_ms()));

@@ -9,7 +9,6 @@
 
 mod abandonment;
 mod atomic;
-pub(super) mod below_level_11;
 mod definitions;
 mod diff;
 mod history;
@@ -39,7 +38,7 @@ use utoipa::ToSchema;
 
 use super::errors::sql_problem;
 use super::retries::retry_conflicts;
-use super::{run_planner, stored};
+use super::run_planner;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
@@ -181,7 +180,7 @@ pub(crate) async fn list(
     let directory = state.options().migrations_dir.as_ref().filter(|_| caller.is_developer());
     let status = SqlMigrationStatus {
         script: script.unwrap_or_default(),
-        accepts_large_files: Some(view.feature_level() >= aerodb_proto::FEATURE_LEVEL_11),
+        accepts_large_files: Some(true),
         runs: history::list_runs(&view, &caller)?,
         directory: directory.map(|it| it.display().to_string()),
         ..SqlMigrationStatus::default()
@@ -204,7 +203,6 @@ pub(crate) async fn change(
     JsonBody(request): JsonBody<SqlMigrationRequest, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    stored::check_feature_level(&view)?;
     let runner = MigrationRunner { state: &state, caller: &caller };
     let mut status = SqlMigrationStatus::default();
     let history = HistoryRecorder { state: &state, caller: &caller, started_at_ms: state.now_ms() };

@@ -40,10 +40,7 @@ impl OnlineRequest {
             return Ok(Some(Self::NoTransaction));
         }
         let script = &plan.script;
-        if view.feature_level() < aerodb_proto::FEATURE_LEVEL_11
-            || script.restarts_identity
-            || !(script.builds_concurrently || has_line(BATCHED))
-        {
+        if script.restarts_identity || !(script.builds_concurrently || has_line(BATCHED)) {
             return Ok(None);
         }
         let data_step_count = script.steps.iter().filter(|it| is_data_step(&it.action)).count();

@@ -150,15 +150,8 @@ impl MigrationRunner<'_> {
             return Ok(None);
         }
         let key = self.state.limits().vault_key.as_ref();
-        let has_level_9 = view.feature_level() >= proto::FEATURE_LEVEL_9;
         if !vault_use::calls_vault(view, sql) {
-            return Ok(key.filter(|_| has_level_9));
-        }
-        if !has_level_9 {
-            return Err(sql_problem(
-                sqlstate::FEATURE_NOT_SUPPORTED,
-                "Vault needs feature level 9: upgrade all nodes".to_owned(),
-            ));
+            return Ok(key);
         }
         Ok(Some(require_vault_key(key).map_err(|error| to_failure(&error))?))
     }

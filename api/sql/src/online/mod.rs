@@ -33,8 +33,7 @@ pub(super) struct OnlineChange {
     pub(super) changes: Vec<Change>,
     /// A write that commits atomically with the changes, such as the progress of a migration.
     pub(super) record: SystemWrite,
-    /// Data statements and preconditions that commit in the same command. They need feature
-    /// level 9.
+    /// Data statements and preconditions that commit in the same command.
     pub(super) additions: proto::ApplyMigration,
 }
 

@@ -10,7 +10,6 @@ use serde_json::json;
 use super::reinstate;
 use crate::changes;
 use crate::errors::{convert_error, sql_problem};
-use crate::migrations::below_level_11;
 use crate::planned_change::DefinitionPlanner;
 use crate::stored::{self, SqlScripts};
 use aerodb_api_core::caller::Caller;
@@ -71,7 +70,6 @@ impl DefinitionUndo {
              \"{constrained}\", because it could not be undone if they violate it; put the drop \
              between BEGIN and COMMIT"
         );
-        below_level_11::check_can_validate_first(view, &message)?;
         // This code makes a script validate the rows before its commit instead.
         Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }

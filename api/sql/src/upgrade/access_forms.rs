@@ -5,19 +5,16 @@
 //! does not affect who can access what.
 
 use aerodb_engine::StateView;
-use aerodb_proto::{
-    AccessForm, ChangeSql, ChangeSqlTable, Collection, FEATURE_LEVEL_11, SqlDefinitions,
-};
+use aerodb_proto::{AccessForm, ChangeSql, ChangeSqlTable, Collection, SqlDefinitions};
 
 use super::steps::{UpgradeCommand, UpgradeStep};
 use aerodb_api_core::state::ApiState;
 
-/// Whether there are records to convert, and every node can read the result.
+/// Whether there are records to convert.
 pub(super) fn is_due(state: &ApiState) -> bool {
     let catalog = state.catalog();
-    state.feature_level() >= FEATURE_LEVEL_11
-        && (catalog.sql_definitions().is_some_and(are_definitions_released)
-            || catalog.iter().any(|collection| is_table_released(collection)))
+    catalog.sql_definitions().is_some_and(are_definitions_released)
+        || catalog.iter().any(|collection| is_table_released(collection))
 }
 
 fn are_definitions_released(definitions: &SqlDefinitions) -> bool {

@@ -1,4 +1,4 @@
-//! The leader's task that upgrades stored SQL definitions from feature level 10 on.
+//! The leader's task that upgrades the SQL definitions that earlier releases stored.
 //!
 //! A new release may translate the same SQL into different native policies and indexes. The task
 //! finds the tables that an earlier release translated, and replaces their translations.
@@ -66,25 +66,11 @@ pub fn list_upgrading_tables(state: &ApiState) -> BTreeSet<String> {
     catalog.iter().filter(|it| has_outdated_record(it)).map(|it| it.name.clone()).collect()
 }
 
-/// Whether the access rules need their conversion, and every node can store its result.
-fn can_convert_access(state: &ApiState) -> bool {
-    state.catalog().awaits_access_conversion() && state.feature_level() >= proto::FEATURE_LEVEL_9
-}
-
-/// Whether the upgrade waits only for the leader to raise the feature level, which takes up to a
-/// second after the last node has been upgraded.
-async fn is_about_to_start(state: &ApiState) -> bool {
-    let is_too_low = |level: u32| level < proto::FEATURE_LEVEL_10;
-    has_outdated_records(state)
-        && state.local().is_ok_and(|view| is_too_low(view.feature_level()))
-        && !state.handle().topology().await.nodes.iter().any(|it| is_too_low(it.feature_level))
-}
-
-/// Waits briefly until the stored definitions are upgraded, if that is in progress or imminent.
+/// Waits briefly until the stored definitions are upgraded, if that is in progress.
 pub async fn wait_for_definitions(state: &ApiState) {
     let deadline = tokio::time::Instant::now() + WAIT_MAX;
     while tokio::time::Instant::now() < deadline
-        && (can_convert_access(state) || is_about_to_start(state).await || is_upgrading(state))
+        && (state.catalog().awaits_access_conversion() || is_upgrading(state))
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -99,7 +85,7 @@ async fn watch_catalog(state: ApiState) {
     let mut pause = Duration::ZERO;
     loop {
         tokio::time::sleep(pause).await;
-        let is_due = can_convert_access(&state)
+        let is_due = state.catalog().awaits_access_conversion()
             || (state.handle().is_leader()
                 && (has_outdated_records(&state)
                     || has_pending_checks(&state)
@@ -158,7 +144,7 @@ fn list_tables_with(view: &StateView, outcome: SqlUpgradeOutcome) -> Vec<Arc<pro
 /// An unfinished migration has removed client access from its tables. The upgrade waits for it,
 /// because installing new policies would restore that access too early.
 fn can_upgrade(view: &StateView) -> bool {
-    view.feature_level() >= proto::FEATURE_LEVEL_10 && migrations::check_idle(view).is_ok()
+    migrations::check_idle(view).is_ok()
 }
 
 async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
@@ -170,7 +156,7 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
     let revision = view.catalog_revision();
     let planning = state.clone();
     // The upgrade of records comes first if it can, because it keeps untranslatable policies.
-    if can_convert_access(state) && !is_upgrading(state) && !is_about_to_start(state).await {
+    if state.catalog().awaits_access_conversion() && !is_upgrading(state) {
         let plan = move || access_rules::plan_steps(&planning, &view);
         let steps = run_planner(state, &caller, plan).await?;
         let revision = submit_steps(state, &caller, steps, revision).await?;
@@ -206,11 +192,9 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
         }
     } else if !has_pending_checks(state) {
         // This waits for the checks, because storing a record discards its staged indexes.
-        if view.feature_level() >= proto::FEATURE_LEVEL_11 {
-            let plan = move || Ok(access_forms::plan_steps(&view));
-            let steps = run_planner(state, &caller, plan).await?;
-            submit_steps(state, &caller, steps, revision).await?;
-        }
+        let plan = move || Ok(access_forms::plan_steps(&view));
+        let steps = run_planner(state, &caller, plan).await?;
+        submit_steps(state, &caller, steps, revision).await?;
     } else if list_tables_with(&view, SqlUpgradeOutcome::KeysPending).is_empty() {
         // This follows the keys, because storing its result would discard their staged indexes.
         let tables = list_tables_with(&view, SqlUpgradeOutcome::ValuesPending);

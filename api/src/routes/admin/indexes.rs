@@ -287,9 +287,6 @@ pub(super) async fn create(
     require_json(&parts.headers)?;
     let body = body::read_default_body(&state, &parts, body).await?;
     let index = prepare::index(&body.bytes, state.limits())?;
-    if index.text.is_some() || index.place.is_some() || index.vector.is_some() {
-        super::check_known(&state, proto::FEATURE_LEVEL_7, "A search index").await?;
-    }
     let name = index.name.clone();
     let key = idempotency::build_scoped_key(
         &parts.headers,
@@ -349,7 +346,6 @@ pub(super) async fn rebuild(
         parts.uri.path(),
         &body.bytes,
     )?;
-    super::check_known(&state, proto::FEATURE_LEVEL_8, "Rebuilding an index").await?;
     let IndexPath { collection, index: name } = path;
     let index = Some(proto::Index {
         name: name.clone(),

@@ -25,7 +25,7 @@ use aerodb_raft::ReadConsistency;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use definition::{NewCollection, new_collection};
-use description::{AuditSetting, CollectionDescription};
+use description::CollectionDescription;
 use http::{HeaderValue, StatusCode, header};
 pub use project::{collection_files, list_project_schemas};
 use proto::command::Op;
@@ -120,18 +120,6 @@ async fn create(
     require_json(&parts.headers)?;
     let body = body::read_default_body(&state, &parts, body).await?;
     let new = new_collection(&body.bytes, &state)?;
-    if new.defaults.is_some() {
-        check_known(&state, proto::FEATURE_LEVEL_6, "Defaults").await?;
-    }
-    if new.audit.is_some_and(|audit| audit != AuditSetting::None) {
-        check_known(&state, proto::FEATURE_LEVEL_7, "Document auditing").await?;
-    }
-    if new.id_name.is_some() {
-        check_known(&state, proto::FEATURE_LEVEL_7, "A custom ID column name").await?;
-    }
-    if new.quota_bytes.is_some() {
-        check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
-    }
     if new.client_history == Some(proto::ClientHistory::Off) {
         check_known(&state, proto::FEATURE_LEVEL_12, "A private history").await?;
     }

@@ -2,7 +2,7 @@
 
 use aerodb_api_http::percent::COMPONENT_ESCAPES;
 use aerodb_engine::json::{self, Value};
-use aerodb_engine::policy::{NESTED_LISTS, SYSTEM_COLLECTIONS, has_nested_lists};
+use aerodb_engine::policy::SYSTEM_COLLECTIONS;
 use aerodb_engine::prepare::{self, check_collection_name};
 use aerodb_engine::view::StateView;
 use aerodb_proto as proto;
@@ -368,21 +368,6 @@ async fn change(
     let is_system = SYSTEM_COLLECTIONS.contains(&collection);
     if !is_system && check_collection_name(collection).is_err() {
         return Err(Problem::collection_not_found(collection));
-    }
-    if let Change::Create(policy) | Change::Put(policy) = &change
-        && has_nested_lists(policy).map_err(Problem::internal)?
-    {
-        super::check_known(state, proto::FEATURE_LEVEL_7, NESTED_LISTS).await?;
-    }
-    if matches!(&change, Change::Create(policy) | Change::Put(policy) if !policy.fields.is_empty())
-    {
-        super::check_known(state, proto::FEATURE_LEVEL_8, "A field policy").await?;
-    }
-    if let Change::Create(policy) | Change::Put(policy) = &change
-        && aerodb_engine::policy::has_predicates(policy).map_err(Problem::internal)?
-    {
-        let what = aerodb_engine::policy::SQL_PREDICATES;
-        super::check_known(state, proto::FEATURE_LEVEL_8, what).await?;
     }
     if let Change::Put(proto::Policy { name, .. }) | Change::Drop(name) = &change {
         aerodb_api_sql::guard::check_policy(state, caller, collection, name).await?;

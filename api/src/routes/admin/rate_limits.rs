@@ -71,8 +71,8 @@ pub(super) async fn put(
 ) -> Result<Response, Problem> {
     let rule: RateLimitRule = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidParameter, shape(&error)))?;
+    rule.validate(&name)?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    rule.validate(&name, view.feature_level())?;
     let rules = read_rules(&view)?;
     drop(view);
     if rules.len() >= RULES_MAX && !rules.contains_key(&name) {
@@ -131,13 +131,13 @@ impl ProjectPart for RateLimitsProject {
 
     fn plan(
         &self,
-        context: &PushContext,
+        _: &PushContext,
         (_, name): (&str, &str),
         wanted: Value,
         _: &mut ProjectSecrets,
     ) -> Result<PlannedFile, Problem> {
         let rule: RateLimitRule = read_file(wanted)?;
-        rule.validate(name, context.view.feature_level())?;
+        rule.validate(name)?;
         let name = name.to_owned();
         Ok(PlannedFile {
             file: file_of(&rule)?,

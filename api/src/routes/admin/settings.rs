@@ -275,15 +275,6 @@ pub(super) async fn change(
     require_json(&parts.headers)?;
     let body = body::read_default_body(&state, &parts, body).await?;
     let (settings, next_id) = settings(&name, &body.bytes, &state)?;
-    if settings.defaults.is_some() {
-        super::check_known(&state, proto::FEATURE_LEVEL_6, "Defaults").await?;
-    }
-    if settings.audit.is_some() {
-        super::check_known(&state, proto::FEATURE_LEVEL_7, "Document auditing").await?;
-    }
-    if settings.quota_bytes.is_some_and(|bytes| bytes != 0) {
-        super::check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
-    }
     if settings.client_history() == proto::ClientHistory::Off {
         super::check_known(&state, proto::FEATURE_LEVEL_12, "A private history").await?;
     }

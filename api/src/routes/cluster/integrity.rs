@@ -1,6 +1,5 @@
 //! The results of scrubs and repairs in `/cluster`, and the route that starts a scrub.
 
-use aerodb_engine::levels;
 use aerodb_proto as proto;
 use aerodb_raft::MessageError;
 use axum::extract::State;
@@ -82,11 +81,6 @@ pub(super) async fn scrub(
     NodePath(node): NodePath,
     _: NoQuery,
 ) -> Result<Response, Problem> {
-    if node != state.node_id() && state.messages().others().contains(&node) {
-        let level = state.handle().feature_level();
-        levels::check(level, proto::FEATURE_LEVEL_8, "A scrub of another node")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-    }
     of_cluster(state.handle().start_scrub(node)).await.map_err(|error| match error {
         MessageError::UnknownNode(_) => unknown(node),
         error => Problem::new(Code::NodeUnanswered, format!("failed to start the scrub: {error}")),

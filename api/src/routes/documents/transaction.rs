@@ -128,10 +128,9 @@ pub(super) async fn transact(
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
     // A migration loads the rows of a table before the table has its columns.
-    let is_migrating = caller.skips_triggers() && state.feature_level() >= proto::FEATURE_LEVEL_8;
-    let migrating = is_migrating.then(|| Limits {
-        keeps_digits: state.feature_level() >= proto::FEATURE_LEVEL_9,
-        keeps_verbatim: state.feature_level() >= proto::FEATURE_LEVEL_10,
+    let migrating = caller.skips_triggers().then(|| Limits {
+        keeps_digits: true,
+        keeps_verbatim: true,
         ..state.limits().with_any_nested_names()
     });
     let limits = migrating.as_ref().unwrap_or(state.limits());

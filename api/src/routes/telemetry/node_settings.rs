@@ -1,10 +1,10 @@
 //! `/admin/nodes/{node}/settings`: what a node runs with, and changes at runtime.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_raft::{MessageError, ReadConsistency};
+use aerodb_raft::ReadConsistency;
 use aerodb_telemetry::records::{FieldValue, Record, RecordLevel};
 use axum::extract::State;
 use axum::response::Response;
@@ -260,7 +260,6 @@ async fn change_and_persist(
     }
     let (mut persisted, revision) = {
         let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
-        PersistedSettings::check_level(&view)?;
         (PersistedSettings::read(&view, node)?, view.revision())
     };
     let mut settings = ask_node(state, node, question).await?;
@@ -321,36 +320,12 @@ async fn ask_node(
     } else {
         let question = TelemetryMessage::NodeSettings(question);
         let question = serde_json::to_vec(&question).map_err(Problem::internal)?;
-        let begun = Instant::now();
-        match state.messages().ask(node, TOPIC, question, ANSWER_TIME_MAX).await {
-            Ok(answer) => serde_json::from_slice(&answer).map_err(Problem::internal)?,
-            Err(error) => {
-                let time = ANSWER_TIME_MAX.saturating_sub(begun.elapsed());
-                return Err(unanswered(state, node, &error, time).await);
-            }
-        }
+        let asked = state.messages().ask(node, TOPIC, question, ANSWER_TIME_MAX).await;
+        let response = asked.map_err(|error| {
+            let advice = "check that the node is running, or send the request to it directly";
+            Problem::new(Code::NodeUnanswered, format!("{error}; {advice}"))
+        })?;
+        serde_json::from_slice(&response).map_err(Problem::internal)?
     };
     answer.map_err(|RefusedSetting { name, why }| Problem::parameter(&format!("/{name}"), why))
-}
-
-/// Why `node` gave no answer. An older version drops the question at once, and answers others.
-async fn unanswered(state: &ApiState, node: u64, error: &MessageError, time: Duration) -> Problem {
-    let is_older = match (error, serde_json::to_vec(&TelemetryMessage::LogLevel(None))) {
-        (MessageError::Failed { .. }, Ok(known)) => {
-            state.messages().ask(node, TOPIC, known, time).await.is_ok()
-        }
-        _ => false,
-    };
-    match is_older {
-        true => Problem::new(
-            Code::UpgradeUnfinished,
-            format!(
-                "node {node} runs an older version that does not report its settings; upgrade it"
-            ),
-        ),
-        false => Problem::new(
-            Code::NodeUnanswered,
-            format!("{error}; check that the node is running, or send the request to it directly"),
-        ),
-    }
 }

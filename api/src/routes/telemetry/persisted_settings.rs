@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
-use aerodb_engine::{StateView, levels};
-use aerodb_proto::FEATURE_LEVEL_8;
 use serde::{Deserialize, Serialize};
 
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::state::{NodeSetting, SettingSource};
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 
 pub(crate) const COLLECTION: SystemCollection =
     SystemCollection { name: "_node_settings", indexes: &[], history_seconds: 0 };
@@ -24,12 +23,6 @@ pub(super) struct PersistedSettings {
 impl PersistedSettings {
     pub(super) fn read(view: &StateView, node: u64) -> Result<Self, Problem> {
         Ok(COLLECTION.get::<Self>(view, &node.to_string())?.unwrap_or_default())
-    }
-
-    /// Fails while some nodes would ignore persisted settings.
-    pub(super) fn check_level(view: &StateView) -> Result<(), Problem> {
-        levels::check(view.feature_level(), FEATURE_LEVEL_8, "Persisting a node setting")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
     }
 
     /// Replaces the value of `name` with the one in `settings`, or removes it.

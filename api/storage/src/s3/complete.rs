@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use aerodb_proto::FEATURE_LEVEL_8;
 use s3s::dto::{CompleteMultipartUploadInput, CompleteMultipartUploadOutput, CompletedPart, ETag};
 use s3s::{S3ErrorCode, S3Result, dto, s3_error};
 
@@ -79,9 +78,7 @@ impl S3Operations {
             kind.and_then(|kind| object_checksums::kept(kind, declared.as_deref(), &parts));
         let state = &self.files.state;
         let bytes_max = PART_LIST_BYTES_MAX.min(state.limits().document_bytes_max / 2);
-        // An older node would serve the whole object as part 1.
-        let parts = PartList::build(&parts, checksum.as_ref(), bytes_max)
-            .filter(|_| state.handle().feature_level() >= FEATURE_LEVEL_8);
+        let parts = PartList::build(&parts, checksum.as_ref(), bytes_max);
         let more = S3Properties { checksum, parts, ..begun.more }.to_value();
         let finish = UploadCompletion { chunks: Some(chunks), etag: Some(etag), more: Some(more) };
         let object = upload.finish(finish).await.map_err(refusal)?;

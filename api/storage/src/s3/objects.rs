@@ -41,7 +41,7 @@ const DELETED_MAX: usize = 1_000;
 pub(super) struct S3Properties {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) checksum: Option<Checksum>,
-    /// The parts of a completed multipart upload. Stored from feature level 8.
+    /// The parts of a completed multipart upload. Early releases did not store them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) parts: Option<PartList>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -171,8 +171,6 @@ pub struct QueryStatistics {
     pub plan: String,
     /// When the current plan was first seen, in milliseconds since the Unix epoch.
     planned_ms: u64,
-    /// Always empty. Older nodes require it in a response.
-    advised_index: Vec<String>,
     /// Statistics under the current plan.
     pub now: QueryTimes,
     /// Statistics under the previous plan.

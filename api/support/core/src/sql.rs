@@ -7,6 +7,7 @@ mod sequences;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use aerodb_engine::StateView;
 use aerodb_engine::credential::Principal;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -16,7 +17,6 @@ use aerodb_engine::sql::{
     SqlReadOutcome, SqlSchema,
 };
 use aerodb_engine::view::ReadNotifications;
-use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -133,8 +133,6 @@ pub async fn run_sql(
         }
     }
     let (mut view, age) = state.read(caller, request.freshness.consistency()).await?;
-    levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "SQL")
-        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
     let mut at = ReadRevision {
         revision: view.revision(),
         age: request.freshness.shows_age().then_some(age),
@@ -149,8 +147,7 @@ pub async fn run_sql(
     let mut lock_deadline: Option<Instant> = None;
     let mut listed_locks: Option<Vec<proto::ConnectionLock>> = None;
     while let Some(outcome) = run_on_view(state, caller, &view, &sql, &request.inspection).await? {
-        if !outcome.locked_collections.is_empty() && view.feature_level() >= proto::FEATURE_LEVEL_10
-        {
+        if !outcome.locked_collections.is_empty() {
             if listed_locks.is_none() {
                 let timeout = state.options().read_timeout;
                 listed_locks = Some(Box::pin(state.handle().list_locks(timeout)).await?);
@@ -176,7 +173,7 @@ pub async fn run_sql(
             AdvisoryLockUse::Tested => lock_deadline.is_none(),
             AdvisoryLockUse::Blocked(..) => true,
         };
-        if needs_locks && view.feature_level() >= proto::FEATURE_LEVEL_10 {
+        if needs_locks {
             let deadline =
                 *lock_deadline.get_or_insert(Instant::now() + state.options().read_timeout);
             let held = Box::pin(wait_for_locks(state, outcome.lock_use, deadline)).await?;
@@ -270,8 +267,7 @@ fn needs_leader(state: &ApiState, caller: &Caller, sql: &proto::RunSql) -> Resul
         return Ok(true);
     }
     let found = sql.call.as_ref().and_then(|call| schema.find_function(call).ok());
-    let uses_locks = view.feature_level() >= proto::FEATURE_LEVEL_10
-        && sql.returned_rows.is_empty()
+    let uses_locks = sql.returned_rows.is_empty()
         && found.is_some_and(|(function, _)| schema.catalog().can_use_advisory_locks(function));
     Ok(uses_locks && !is_read_only(caller))
 }
@@ -430,11 +426,6 @@ async fn submit_to_leader(
     caller: &Caller,
     request: SqlRequest,
 ) -> Result<SqlOutcome, Problem> {
-    // An older leader would ignore the parameters.
-    if !request.sql.parameters.is_empty() {
-        levels::check(state.feature_level(), proto::FEATURE_LEVEL_10, "A write with parameters")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-    }
     state.acquire_write()?;
     let SqlRequest { sql, idempotency, skips_triggers, audit, .. } = request;
     let op = Some(proto::command::Op::RunSql(sql));

@@ -116,11 +116,9 @@ impl SqlPlanner<'_> {
             let files = current.keys().map(|name| format!("{SQL}/{name}"));
             push.kept = files.filter(|file| !self.project.is_left_alone(file)).collect();
         } else {
-            stored::check_feature_level(self.view).map_err(in_directory)?;
             let catalog = self.add_native_collections(catalog, wanted, &before);
             let can_drop_functions = self.project.deletes || scripts.contains_key(DEFINITIONS_FILE);
             let plan = self.plan_scripts(&catalog, scripts, &current, &mut push.kept)?;
-            stored::check_plan_level(self.view, &plan).map_err(in_directory)?;
             let planned = stored::apply_plan(&catalog, &plan);
             let stays = |file: &&String| !self.project.deletes || self.project.is_left_alone(file);
             let staying = self.found.keys().filter(stays);
@@ -242,7 +240,7 @@ impl SqlPlanner<'_> {
                 let mut names = declaration.sequences.iter().filter_map(|it| it.name.as_ref());
                 names.any(|it| it.schema == sequence.schema && it.name == sequence.name)
             }
-            // Before feature level 10, only the source lists them.
+            // In definitions that await their upgrade, only the source lists them.
             None => contains_word(&current.source, &sequence.name),
         };
         for it in current.sequences.iter().filter(is_standalone) {

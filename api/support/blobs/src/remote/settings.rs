@@ -127,18 +127,6 @@ impl ObjectStoreSettings {
         place(self) == place(other)
     }
 
-    /// Checks that all nodes of a cluster at this feature level can read the settings.
-    ///
-    /// # Errors
-    /// When a setting needs a higher level.
-    pub fn check_feature_level(&self, level: u32) -> Result<(), Problem> {
-        if !matches!(self, Self::S3 { virtual_hosted_style: true, .. }) {
-            return Ok(());
-        }
-        aerodb_engine::levels::check(level, aerodb_proto::FEATURE_LEVEL_8, "`virtual_hosted_style`")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
-    }
-
     /// A client of the store. It sends no request yet.
     ///
     /// # Errors
@@ -362,20 +350,14 @@ mod tests {
     }
 
     #[test]
-    fn virtual_hosted_style_needs_a_host_name_and_feature_level_8() {
+    fn virtual_hosted_style_needs_a_host_name() {
         let url = add_bucket_to_host("https://oss.example:9000", "b").ok();
         assert_eq!(url.as_deref(), Some("https://b.oss.example:9000"));
         assert!(add_bucket_to_host("http://127.0.0.1:9000", "b").is_err());
         assert!(add_bucket_to_host("https://oss.example", "other.example/b").is_err());
         let mut stored = s3("https://oss.example");
-        let settings: ObjectStoreSettings = serde_json::from_value(stored.clone()).unwrap();
-        assert_eq!(serde_json::to_value(&settings).unwrap(), stored, "older nodes can read it");
-        assert!(settings.check_feature_level(7).is_ok());
         stored["virtual_hosted_style"] = json!(true);
-        assert_eq!(opened(stored.clone()), Ok(()));
-        let settings: ObjectStoreSettings = serde_json::from_value(stored).unwrap();
-        assert!(settings.check_feature_level(7).is_err());
-        assert!(settings.check_feature_level(8).is_ok());
+        assert_eq!(opened(stored), Ok(()));
     }
 
     #[test]

@@ -116,10 +116,6 @@ impl CallerWriter<'_> {
         let DocumentReader { fields, reading, .. } = &target.documents;
         let CollectionView { view, collection, .. } = reading;
         fields.check_filter(collection, &which.filter).map_err(refuse_field)?;
-        which
-            .filter
-            .check_bulk_level(collection, view.feature_level())
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         let mut write = proto::BulkWrite {
             collection: collection.name.clone(),
             collection_id: collection.id,

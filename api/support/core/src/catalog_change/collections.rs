@@ -128,14 +128,10 @@ impl CollectionDefinition {
 
     /// Refuses settings that a leader at the cluster's feature level would silently drop.
     pub fn check_feature_level(&self, level: u32) -> Result<(), Problem> {
-        let (needed, what) = if self.settings.client_history() == proto::ClientHistory::Off {
-            (proto::FEATURE_LEVEL_12, "A private history")
-        } else if self.settings.quota_bytes != 0 {
-            (proto::FEATURE_LEVEL_8, "A size quota")
-        } else {
+        if self.settings.client_history() != proto::ClientHistory::Off {
             return Ok(());
-        };
-        levels::check(level, needed, what)
+        }
+        levels::check(level, proto::FEATURE_LEVEL_12, "A private history")
             .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
     }
 

@@ -4,7 +4,7 @@
 use aerodb_engine::sql::quote_string;
 use aerodb_proto::SqlParameter;
 
-/// The values of a query. The default writes them as literals, which every leader can run.
+/// The values of a query. The default writes them as literals.
 #[derive(Debug, Default)]
 pub struct QueryParameters {
     /// The number of the first parameter, or `None` to write literals instead.

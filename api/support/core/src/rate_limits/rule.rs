@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::prepare::{SystemCollection, check_collection_name};
 use aerodb_engine::view::ListQuery;
-use aerodb_engine::{StateView, levels};
-use aerodb_proto as proto;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 
 /// The collection of the rules.
 pub const RATE_LIMITS: SystemCollection =
@@ -99,11 +98,11 @@ impl From<AccessOperation> for RateLimitOperation {
 }
 
 impl RateLimitRule {
-    /// Checks that the rule can be stored under `name` in a cluster at this feature level.
+    /// Checks that the rule can be stored under `name`.
     ///
     /// # Errors
-    /// If a field is invalid, or some node would not enforce the rule.
-    pub fn validate(&self, name: &str, feature_level: u32) -> Result<(), Problem> {
+    /// If a field is invalid.
+    pub fn validate(&self, name: &str) -> Result<(), Problem> {
         const NAME: &str = "1 to 64 letters, digits, `_` and `-`, beginning with a letter";
         if check_collection_name(name).is_err() {
             return Err(Problem::parameter("name", format!("expected {NAME}")));
@@ -132,8 +131,7 @@ impl RateLimitRule {
                 return Err(Problem::parameter(path, format!("expected 1 to {max}, got {value}")));
             }
         }
-        levels::check(feature_level, proto::FEATURE_LEVEL_8, "A rate limit rule")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
+        Ok(())
     }
 
     pub(super) fn applies_to(&self, caller: RateLimitCaller) -> bool {
@@ -213,13 +211,11 @@ mod tests {
             ("requests", json!(0), "/requests"),
             ("period_seconds", json!(86_401), "/period_seconds"),
         ] {
-            let problem = rule(field, value).validate("a", proto::FEATURE_LEVEL_8).unwrap_err();
+            let problem = rule(field, value).validate("a").unwrap_err();
             assert_eq!(problem.mistakes()[0].path, path);
         }
         let valid = rule("target", json!("*"));
-        valid.validate("a", proto::FEATURE_LEVEL_8).unwrap();
-        assert!(valid.validate("a b", proto::FEATURE_LEVEL_8).is_err());
-        let early = valid.validate("a", proto::FEATURE_LEVEL_7).unwrap_err();
-        assert_eq!(early.code(), Code::UpgradeUnfinished);
+        valid.validate("a").unwrap();
+        assert!(valid.validate("a b").is_err());
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use aerodb_engine::credential::{CLIENT_KEYS, SERVICE_KEYS};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::view::ListQuery;
-use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 
@@ -33,18 +32,14 @@ impl ApiState {
 
     /// Returns the signing keys, creating them if necessary.
     pub async fn token_keys(&self) -> Result<Arc<KeySet>, Problem> {
-        // Older nodes do not accept previous secrets.
-        let are_current = |keys: &KeySet, view: &StateView| {
-            keys.are_of(view.epoch()) || view.feature_level() < proto::FEATURE_LEVEL_7
-        };
         let view = self.local()?;
-        if let Some(keys) = self.0.keys.of(&view)?.filter(|keys| are_current(keys, &view)) {
+        if let Some(keys) = self.0.keys.of(&view)?.filter(|keys| keys.are_of(view.epoch())) {
             return Ok(keys);
         }
         loop {
             let view = self.fresh(ReadConsistency::Linearizable).await?.view;
             let write = match self.0.keys.of(&view)? {
-                Some(keys) if are_current(&keys, &view) => return Ok(keys),
+                Some(keys) if keys.are_of(view.epoch()) => return Ok(keys),
                 Some(keys) => keys.after_restore(view.epoch(), self.now_ms())?,
                 None => create_keys(view.epoch())?,
             };
@@ -84,9 +79,8 @@ impl ApiState {
         caller: &Caller,
         is_revoked: bool,
     ) -> Result<(), Problem> {
-        let level = self.fresh(ReadConsistency::Linearizable).await?.view.feature_level();
-        levels::check(level, proto::FEATURE_LEVEL_7, "Rotating the token secret")
-            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+        // The keys to rotate must be the current ones.
+        self.fresh(ReadConsistency::Linearizable).await?;
         let write = self.token_keys().await?.rotate_secret(is_revoked)?;
         let detail = serde_json::json!({ "revoked": is_revoked });
         let write = with_audit_entry(write, caller, "token_secret_rotated", "keys", detail)?;

@@ -5,7 +5,6 @@ use std::sync::OnceLock;
 
 use aerodb_api_http::error::Problem;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
-use aerodb_proto::FEATURE_LEVEL_11;
 
 use super::ApiState;
 
@@ -22,9 +21,7 @@ impl ApiState {
     /// be the one that frees a full disk.
     pub async fn create_service_collections(&self) {
         let declared = self.service::<CollectionsSlot>().get().copied().unwrap_or_default();
-        if self.feature_level() >= FEATURE_LEVEL_11
-            && let Err(problem) = self.create_missing_collections(declared.concat()).await
-        {
+        if let Err(problem) = self.create_missing_collections(declared.concat()).await {
             let error = problem.detail();
             tracing::warn!(%error, "cannot create the system collections of services in advance");
         }

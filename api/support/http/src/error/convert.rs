@@ -122,19 +122,10 @@ impl From<aerodb_raft::Error> for Problem {
     }
 }
 
-/// The typed cause of a refusal. During a rolling upgrade, a leader of version 0.1 sends none, so
-/// the two causes that decide a status or error code are recognized by that version's messages.
-fn find_reason(refusal: &proto::Refusal, code: Code) -> Option<proto::refusal_reason::Kind> {
-    use proto::refusal_reason::Kind;
-    let violation = refusal.violations.first();
-    let sent = refusal.reason.clone().and_then(|it| it.kind);
-    sent.or_else(|| violation?.reason.clone()?.kind).or_else(|| {
-        if code == Code::Forbidden && refusal.detail.starts_with("permission denied for field") {
-            return Some(Kind::DeniedField(String::new()));
-        }
-        let is_null = violation?.keyword == "type" && violation?.message.starts_with("null ");
-        is_null.then_some(Kind::NullValue(true))
-    })
+/// The typed cause of a refusal, or that of its first violation.
+fn find_reason(refusal: &proto::Refusal) -> Option<proto::refusal_reason::Kind> {
+    let own = refusal.reason.clone().and_then(|it| it.kind);
+    own.or_else(|| refusal.violations.first()?.reason.clone()?.kind)
 }
 
 /// Converts a refusal decided at `revision`.
@@ -146,7 +137,7 @@ pub fn refusal_problem(refusal: proto::Refusal, revision: u64) -> Problem {
         ));
     };
     let wait = Some(std::time::Duration::from_millis(refusal.retry_after_ms));
-    let reason = find_reason(&refusal, code);
+    let reason = find_reason(&refusal);
     let mut problem = Problem::new(code, refusal.detail.as_str())
         .with_reason(reason)
         .with_retry_after(wait.filter(|wait| !wait.is_zero()));

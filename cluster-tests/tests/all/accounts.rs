@@ -335,10 +335,8 @@ async fn generated_links_change_an_email_address_once_both_are_used() {
     let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let (admin, anonymous) = (cluster.client(1), cluster.client(1).with_token(None));
     let (old, new) = ("old@x.example", "new@x.example");
-    // The setting is rejected until the new cluster has raised its feature level.
     let secure = json!({ "secure_email_change": true });
-    let enable = || async { cluster.client(1).patch("/admin/settings/auth", &secure).await?.ok() };
-    cluster.wait_until(SOON, "secure_email_change", enable).await.unwrap();
+    admin.patch("/admin/settings/auth", &secure).await.unwrap().ok().unwrap();
     let user = admin.post("/auth/v1/admin/users", &json!({ "email": old })).await.unwrap();
     let user = format!("/auth/v1/admin/users/{}", user.ok().unwrap().body["id"].as_str().unwrap());
     let generate = async |kind: &str, email: &str, new_email: &str| {

@@ -14,7 +14,7 @@ async fn mcp_client_calls_every_tool_and_cannot_write_in_read_only_mode() {
         return skip_test("the MCP client SDK is not installed in AERODB_NPM");
     };
     let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
-    // This waits for the feature level.
+    // This enables the default grants.
     cluster.define_sql("select 1").await.unwrap();
     let nodes: Vec<_> = cluster.nodes().iter().map(|node| node.url()).collect();
     let output = Command::new("node")

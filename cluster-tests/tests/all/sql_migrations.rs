@@ -39,7 +39,7 @@ struct TestProject(TempDir);
 impl TestProject {
     /// Applies [`ITEMS`], saved as Windows PowerShell saves it, and inserts `rows` rows.
     async fn create(cluster: &Cluster, rows: u64) -> Self {
-        // This waits for the feature level.
+        // This enables the default grants.
         cluster.define_sql("select 1").await.unwrap();
         let project = Self(tempfile::tempdir().unwrap());
         let script = format!("\u{feff}{}", ITEMS.replace('\n', "\r\n"));

@@ -26,11 +26,6 @@ const SCHEMA: &str = "
 async fn start_cluster(nodes: usize) -> Result<Cluster> {
     let cluster = Cluster::start(nodes, Options::unproxied()).await?;
     cluster.define_sql(SCHEMA).await?;
-    let has_level = || async {
-        ensure!(cluster.status(1).await?["feature_level"].as_u64() >= Some(9), "below level 9");
-        Ok(())
-    };
-    cluster.wait_until(SOON, "the feature level of large writes", has_level).await?;
     Ok(cluster)
 }
 

@@ -25,12 +25,6 @@ const SHOP: &str = "
 
 async fn start_cluster(nodes: usize, schema: &str) -> Result<Cluster> {
     let cluster = Cluster::start(nodes, Options::unproxied()).await?;
-    let has_level_9 = || async {
-        let level = cluster.status(1).await?["feature_level"].as_u64();
-        ensure!(level >= Some(9), "the cluster is at level {level:?}");
-        Ok(())
-    };
-    cluster.wait_until(SOON, "feature level 9", has_level_9).await?;
     cluster.define_sql(schema).await?;
     Ok(cluster)
 }
@@ -201,7 +195,7 @@ async fn a_restore_returns_or_names_every_column() -> Result<()> {
         .await
 }
 
-/// Below feature level 10, a deferrable key was stored like the immediate ones of this backup.
+/// Before version 0.3.0, a deferrable key was stored like the immediate ones of this backup.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_restored_into_tables_whose_primary_keys_are_deferrable() -> Result<()> {
     let define = |timing: &str| {

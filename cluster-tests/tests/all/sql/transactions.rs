@@ -164,8 +164,7 @@ async fn compare_block(
 
 async fn start_cluster() -> Result<Cluster> {
     let cluster = Cluster::start(3, Options::unproxied()).await?;
-    let client = cluster.client(1);
-    cluster.wait_until(SOON, "feature level 10", || client.query_rows(RESET)).await?;
+    cluster.client(1).query_rows(RESET).await?;
     Ok(cluster)
 }
 

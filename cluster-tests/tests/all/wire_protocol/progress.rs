@@ -4,25 +4,12 @@ use std::io::Cursor;
 use std::pin::pin;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, DatabaseLogin};
+use cluster_tests::Cluster;
 use futures::SinkExt;
 use serde_json::json;
 
 use super::{SOON, read_sqlstate, start_cluster};
 use crate::backups::aerodb;
-
-async fn start_at_level_11() -> Result<(Cluster, DatabaseLogin)> {
-    let (cluster, login) = start_cluster(3).await?;
-    let has_level = || async {
-        for id in cluster.ids() {
-            let level = cluster.status(id).await?["feature_level"].as_u64();
-            ensure!(level >= Some(11), "node {id} is at level {level:?}");
-        }
-        Ok(())
-    };
-    cluster.wait_until(SOON, "feature level 11", has_level).await?;
-    Ok((cluster, login))
-}
 
 /// Waits until node 3 lists a connection that satisfies `condition`, and returns its process ID.
 async fn wait_for_activity(cluster: &Cluster, condition: &str) -> Result<i32> {
@@ -43,7 +30,7 @@ async fn run_cli(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
 
 #[tokio::test]
 async fn only_owners_see_the_row_counters_of_a_connection() -> Result<()> {
-    let (cluster, login) = start_at_level_11().await?;
+    let (cluster, login) = start_cluster(3).await?;
     let holder = login.connect(cluster.node(1)).await?;
     let loader = login.connect(cluster.node(2)).await?;
     let reader =
@@ -80,7 +67,7 @@ async fn only_owners_see_the_row_counters_of_a_connection() -> Result<()> {
 
 #[tokio::test]
 async fn any_node_lists_and_stops_a_runaway_script_or_migration() -> Result<()> {
-    let (cluster, _) = start_at_level_11().await?;
+    let (cluster, _) = start_cluster(3).await?;
     let client = cluster.client(2);
     let operator = cluster.client(3);
     let reader =

@@ -57,14 +57,6 @@ impl SpillFixture {
         let args = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let options = Options { postgres: true, args, ..Options::unproxied() };
         let cluster = Cluster::start(node_count, options).await?;
-        let has_level = || async {
-            for id in cluster.ids() {
-                let level = cluster.status(id).await?["feature_level"].as_u64();
-                ensure!(level >= Some(11), "node {id} is at level {level:?}");
-            }
-            Ok(())
-        };
-        cluster.wait_until(SOON, "the feature level of hidden writes", has_level).await?;
         let login = cluster.create_login("app", "service").await?;
         Ok(Self { cluster, login })
     }

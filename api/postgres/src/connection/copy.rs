@@ -45,8 +45,7 @@ impl ClientConnection<'_> {
     async fn list_copied_columns(&mut self, table: &CopiedTable) -> SqlResult<String> {
         let mut names = table.columns.clone();
         if names.is_empty() {
-            let query =
-                self.prepare_text(&format!("select * from {}", quote_table(table)), &[]).await?;
+            let query = self.prepare_text(&format!("select * from {}", quote_table(table))).await?;
             let view = self.session.view()?;
             let path = self.session.search_path(&view);
             let generated =
@@ -71,7 +70,7 @@ impl ClientConnection<'_> {
                 format!("select {names} from {}", quote_table(table))
             }
         };
-        let query = self.prepare_text(&text, &[]).await?;
+        let query = self.prepare_text(&text).await?;
         let columns = require_columns(&query)?;
         let format = CopyFormat::new(options, &columns.row_type, CopyDirection::ToClient)?;
         let encoder =
@@ -125,7 +124,7 @@ impl ClientConnection<'_> {
         let target = quote_table(table);
         let names = self.list_copied_columns(table).await?;
         // This query never runs. Preparing it resolves the types of the columns.
-        let query = self.prepare_text(&format!("select {names} from {target}"), &[]).await?;
+        let query = self.prepare_text(&format!("select {names} from {target}")).await?;
         let row_type = require_columns(&query)?.row_type.clone();
         let filter = condition.map(|it| format!(" where ({it})")).unwrap_or_default();
         // Only a read-only login has no directory.

@@ -166,15 +166,11 @@ impl ClientConnection<'_> {
     }
 
     /// Parses and describes one statement, without storing it.
-    pub(super) async fn prepare_text(
-        &mut self,
-        text: &str,
-        declared: &[Option<SqlType>],
-    ) -> SqlResult<ClientStatement> {
-        self.prepare_with_details(text, declared, &[]).await
+    pub(super) async fn prepare_text(&mut self, text: &str) -> SqlResult<ClientStatement> {
+        self.prepare_with_details(text, &[], &[]).await
     }
 
-    /// Like [`Self::prepare_text`]. `details` has what the `declared` types omit.
+    /// Like [`Self::prepare_text`], with `declared` parameter types. `details` has what they omit.
     pub(super) async fn prepare_with_details(
         &mut self,
         text: &str,
@@ -338,7 +334,7 @@ impl ClientConnection<'_> {
                 continue;
             }
             // A query resolves the name on the session's search path.
-            let cast = self.prepare_text(&format!("select cast(null as {written})"), &[]).await?;
+            let cast = self.prepare_text(&format!("select cast(null as {written})")).await?;
             oids.push(cast.columns.as_ref().and_then(|it| it.wire_types.first()).map(|it| it.oid));
             let detail = cast.columns.as_ref().and_then(|it| it.row_type.declared_types().first());
             details.push(detail.cloned().unwrap_or_default());

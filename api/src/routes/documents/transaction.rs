@@ -128,11 +128,9 @@ pub(super) async fn transact(
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
     // A migration loads the rows of a table before the table has its columns.
-    let migrating = caller.skips_triggers().then(|| Limits {
-        keeps_digits: true,
-        keeps_verbatim: true,
-        ..state.limits().with_any_nested_names()
-    });
+    let migrating = caller
+        .skips_triggers()
+        .then(|| Limits { keeps_verbatim: true, ..state.limits().with_any_nested_names() });
     let limits = migrating.as_ref().unwrap_or(state.limits());
     let transaction = state.prepare_transaction(&body.bytes, limits)?;
     for proto::Operation { collection, preconditions, .. } in &transaction.operations {

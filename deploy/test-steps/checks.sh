@@ -87,24 +87,13 @@ sample_browser() { deploy/build-steps/dashboard journeys e2e/{newcomer,sql,supab
 
 check_format() { cargo fmt --all --check; }
 check_growth() { deploy/checks/growth; }
+check_scripts() { deploy/checks/scripts; }
 check_triggers() { deploy/checks/triggers; }
 
 # deploy/build-steps/rustc adds Clippy's lints, and Cargo repeats the warnings of crates that are up
 # to date.
 check_lints() {
     ! grep -E '^warning: .* generated [0-9]+ warning' "$WORK/cargo" || die 1 "the build has warnings (see above)"
-}
-
-# Lints and type-checks the tool that compares Supabase projects.
-check_python() {
-    local tool=$ROOT/cluster-tests/projects
-    if ! "$AERODB_PYTHON" -m pip install --quiet -r "$tool/requirements.txt" >/dev/null 2>&1; then
-        skip_check "Python lints and type checks" "failed to install ruff and mypy"
-        return 0
-    fi
-    "$AERODB_PYTHON" -m ruff format --check --no-cache "$tool"
-    "$AERODB_PYTHON" -m ruff check --no-cache "$tool"
-    "$AERODB_PYTHON" -m mypy --strict --cache-dir "$TARGET/tools/mypy" "$tool/supabase_projects"
 }
 
 # The server must be the same without the tests. Otherwise the tests run other code than users, and

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::io::Cursor;
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::sql::interpreter::{SqlResult, SqlType, SqlValue};
@@ -89,7 +88,7 @@ impl CsvBody {
         // The first pass matches the header, and detects the formats of numbers and dates.
         let declared_encoding = None;
         let id_field = None;
-        let open = |offset| Utf8Reader::at(Cursor::new(body), declared_encoding, offset);
+        let open = |offset| Utf8Reader::for_import(body, declared_encoding, offset);
         let Some(mut analysis) = examine_sql_rows(&open, &options, id_field).map_err(refuse)?
         else {
             // The target has no SQL columns, or the header has document paths like `address.city`.

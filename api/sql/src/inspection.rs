@@ -28,7 +28,7 @@ pub(super) fn strip_explain(sql: &mut String) -> Result<Option<ExplainMode>, Pro
         return Ok(None);
     }
     // The check of the script reports why it cannot be split.
-    let statements = classify_script(sql.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let statements = classify_script(sql).unwrap_or_default();
     let Some(index) = statements.iter().position(|found| found.command == EXPLAIN) else {
         return Ok(None);
     };

@@ -49,10 +49,10 @@ impl KeyedScript {
         .await
     }
 
-    /// Splits `sql` into statements, ignoring a byte order mark. Returns `None` unless they form
-    /// exactly one transaction of a kind that supports an idempotency key.
+    /// Splits `sql` into statements. Returns `None` unless they form exactly one transaction of
+    /// a kind that supports an idempotency key.
     fn split(sql: &str, key: proto::IdempotencyKey) -> Option<Self> {
-        let statements = split_statements(sql.strip_prefix('\u{feff}').unwrap_or(sql)).ok()?;
+        let statements = split_statements(sql).ok()?;
         let mut transactions = group_statements(&statements, proto::FEATURE_LEVEL_11).ok()?;
         let last = transactions.pop()?;
         if !transactions.is_empty()

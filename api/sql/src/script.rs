@@ -151,7 +151,7 @@ impl CheckedScript {
         caller: &Caller,
         view: &Arc<StateView>,
     ) -> Result<(Self, Vec<proto::SqlNotice>), Problem> {
-        let statements = split_statements(sql.strip_prefix('\u{feff}').unwrap_or(sql))
+        let statements = split_statements(sql)
             .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
         let transactions = group_statements(&statements, view.feature_level())
             .map_err(|failure| failure.into_problem(&statements))?;

@@ -33,7 +33,8 @@ impl Secret {
                 .why(why)
                 .remedy("specify a file that contains only the key")
         };
-        let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
+        let text =
+            aerodb_file_formats::read_text(path).map_err(|error| wrong(error.to_string()))?;
         let secret = Self::new(&text);
         if secret.0.is_empty() {
             return Err(wrong("the file is empty".into()));
@@ -73,6 +74,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key");
         std::fs::write(&path, "  abc\n").unwrap();
+        assert_eq!(Secret::from_file(&path).unwrap().expose(), "abc");
+        std::fs::write(&path, b"\xff\xfea\0b\0c\0\r\0\n\0").unwrap();
         assert_eq!(Secret::from_file(&path).unwrap().expose(), "abc");
         std::fs::write(&path, "abc\ndef\n").unwrap();
         let error = Secret::from_file(&path).unwrap_err().to_string();

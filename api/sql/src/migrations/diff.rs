@@ -70,7 +70,7 @@ impl ReplayedFiles {
         replayed.inputs.blocks.now_micros = current.now_micros;
         for file in files {
             replayed
-                .simulate(file.sql.trim_start_matches('\u{feff}'))
+                .simulate(&file.sql)
                 .map_err(|error| convert_error(&error).with("version", file.version.as_str()))?;
         }
         Ok(replayed)

@@ -346,8 +346,7 @@ impl<'a> SimulatedCluster<'a> {
             notices.extend(warnings.iter().map(|it| format!("{}: {}", file.version, it.message)));
             Ok(after)
         };
-        let sql = file.sql.strip_prefix('\u{feff}').unwrap_or(&file.sql);
-        let script = plan_migration(catalog, inputs, sql, &mut review)
+        let script = plan_migration(catalog, inputs, &file.sql, &mut review)
             .map_err(|error| convert_error(&error).with("version", file.version.as_str()))?;
         if let Some(known) = known_warnings {
             let remaining = list_table_warnings(catalog).map_err(|it| convert_error(&it))?;

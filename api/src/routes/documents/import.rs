@@ -424,9 +424,12 @@ impl UploadedFile {
     /// Its records. `table`: what the collection says about a table.
     fn open(&self, table: &TableOptions) -> Result<OpenedFile, Problem> {
         let unreadable = |error: io::Error| {
-            Problem::new(Code::InvalidRecord, format!("cannot read the file as text: {error}"))
+            let detail = format!("cannot read the file as text: {error}");
+            Problem::new(Code::InvalidRecord, with_parameters(detail))
         };
-        let text = |offset| Utf8Reader::at(self.bytes.clone(), self.encoding, offset);
+        // Nothing is imported from a file that is in another encoding.
+        self.count_lines().map_err(unreadable)?;
+        let text = |offset| Utf8Reader::for_import(self.bytes.clone(), self.encoding, offset);
         let mut rows = self.rows.clone();
         if self.is_table
             && let Some(importer) = &mut rows
@@ -480,7 +483,7 @@ impl UploadedFile {
 
     /// Lines of the text. In tables a CR without an LF ends one, too.
     fn count_lines(&self) -> io::Result<u64> {
-        let mut text = Utf8Reader::at(self.bytes.clone(), self.encoding, 0)?;
+        let mut text = Utf8Reader::for_import(self.bytes.clone(), self.encoding, 0)?;
         let (mut lines, mut last, mut buffer) = (0, b'\n', vec![0; 1 << 16]);
         loop {
             let read = text.read(&mut buffer)?;

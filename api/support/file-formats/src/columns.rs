@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use super::document::quoted;
-use super::encoding::not_utf8;
 use super::rows::CsvReader;
 use super::types::ColumnFormat;
 use super::{FileFormatError, FilePosition};
@@ -90,10 +89,7 @@ impl CsvColumns {
         let all_quoted = row.fields.iter().all(|field| field.quoted);
         let (mut names, mut fields) = (Vec::new(), FieldTree::default());
         for (column, field) in row.fields.iter().enumerate() {
-            let name = std::str::from_utf8(&field.bytes);
-            let name = name.map_err(|_| {
-                unusable(format!("column {} is {}", column + 1, not_utf8(&field.bytes)))
-            })?;
+            let name = &*field.text();
             // Where quotes say something, they say that a name is exactly this.
             let is_exact = field.quoted && !all_quoted;
             let name = if is_exact { name } else { name.trim() };

@@ -5,7 +5,6 @@ use std::io::Read;
 
 use super::columns::{CsvColumns, columns_of_rows};
 use super::document::{ImportDocument, quoted};
-use super::encoding::not_utf8;
 use super::foreign;
 use super::rows::{CsvReader, CsvRow};
 use super::types::ColumnFormat;
@@ -77,9 +76,7 @@ impl<R: Read> CsvSource<R> {
         let mut id = None;
         let mut values = Vec::with_capacity(fields.len());
         for (column, (name, field)) in names.iter().zip(fields).enumerate() {
-            let text = std::str::from_utf8(&field.bytes);
-            let text =
-                text.map_err(|_| format!("the value of '{name}' is {}", not_utf8(&field.bytes)))?;
+            let text = &*field.text();
             if self.id_column == Some(column) {
                 id = self
                     .value(ColumnFormat::Cell, text, field.quoted)?
@@ -220,7 +217,7 @@ mod tests {
 
     #[test]
     fn csv_errors_name_the_line_of_their_row() {
-        let text = b"a,b\n1,\"two\nlines\"\n\n3\n4,5,6\n\xff,1\n7,8\n";
+        let text = b"a,b\n1,\"two\nlines\"\n\n3\n4,5,6\n7,8\n";
         let lines = open_with(text, ValueConversion::Inferred, None).unwrap();
         assert_eq!(
             lines,
@@ -228,8 +225,7 @@ mod tests {
                 r#"2: {"a":1,"b":"two\nlines"}"#,
                 "5! the row has 1 values, but there are 2 columns",
                 "6! the row has 3 values, but there are 2 columns",
-                "7! the value of 'a' is not UTF-8: use --encoding; as windows-1252 (Western Europe) it reads 'ÿ'",
-                r#"8: {"a":7,"b":8}"#,
+                r#"7: {"a":7,"b":8}"#,
             ]
         );
     }
@@ -240,7 +236,6 @@ mod tests {
             (&b""[..], "empty"),
             (b"a,,b\n", "column 2"),
             (b"a,a\n", "two columns"),
-            (b"\xff\n", "UTF-8"),
         ] {
             assert!(open_with(text, ValueConversion::Inferred, None).unwrap_err().contains(says));
         }

@@ -8,7 +8,6 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::encoding::not_utf8;
 use super::foreign;
 
 /// A record that can be sent.
@@ -62,7 +61,7 @@ impl ImportDocument {
     /// Reads one record of JSON.
     pub(super) fn from_json(text: &[u8], id_field: Option<&str>) -> Result<Self, String> {
         let members: ObjectMembers =
-            serde_json::from_slice(text).map_err(|error| refusal(text, &error))?;
+            serde_json::from_slice(text).map_err(|error| refusal(&error))?;
         if let Some(document) = foreign::document_of_row(&members)? {
             return Self::from_json(document.get().as_bytes(), id_field);
         }
@@ -154,14 +153,11 @@ fn has_extended(text: &[u8]) -> bool {
 }
 
 /// Why a text is no record.
-fn refusal(text: &[u8], error: &serde_json::Error) -> String {
-    match std::str::from_utf8(text) {
-        Ok(_) if error.is_eof() => {
-            "incomplete record: the file ends or the next record starts before it is closed"
-                .to_owned()
-        }
-        Ok(_) => place(error),
-        Err(_) => format!("the record is {}", not_utf8(text)),
+fn refusal(error: &serde_json::Error) -> String {
+    if error.is_eof() {
+        "incomplete record: the file ends or the next record starts before it is closed".to_owned()
+    } else {
+        place(error)
     }
 }
 

@@ -8,7 +8,6 @@ use std::io::{self, Read};
 use super::columns::{CsvColumns, UnnamedColumn, no_name};
 use super::dates::DateOrder;
 use super::dialect::{self, DialectOptions};
-use super::encoding::not_utf8;
 use super::number::DecimalSeparator;
 use super::rows::{CsvReader, CsvRow};
 use super::schema::ColumnSchema;
@@ -53,8 +52,6 @@ pub struct CsvAnalysis {
     pub columns: CsvColumns,
     /// Notes that the user should read before the import.
     pub notes: Vec<String>,
-    /// The first value that is not UTF-8: its line, and what is wrong.
-    pub undecoded: Option<(u64, String)>,
     /// Where rows can no longer be told apart, if there is such a place.
     pub broken: Option<RecordReadError>,
 }
@@ -78,7 +75,7 @@ pub fn examine<R: Read>(
     let mut rows =
         CsvReader::new(open(names.offset).map_err(unreadable)?, names.clone(), dialect.separator);
     let columns = CsvColumns::read(&mut rows, dialect.separator, UnnamedColumn::Kept)?;
-    let mut examined = CsvAnalysis { columns, notes: Vec::new(), undecoded: None, broken: None };
+    let mut examined = CsvAnalysis { columns, notes: Vec::new(), broken: None };
     if names != FilePosition::START && options.skip_lines.is_none() {
         examined
             .notes
@@ -137,11 +134,8 @@ impl TableStatistics {
             let is_total =
                 TOTALS.iter().any(|word| begins_with.eq_ignore_ascii_case(word.as_bytes()));
             table.totals = is_total.then_some(row.line);
-            if row.fields.len() >= columns.names.len()
-                && let Err(why) = table.add(&row, columns)
-                && examined.undecoded.is_none()
-            {
-                examined.undecoded = Some((row.line, why));
+            if row.fields.len() >= columns.names.len() {
+                table.add(&row, columns);
             }
         }
         if let Some(line) = table.totals {
@@ -152,12 +146,9 @@ impl TableStatistics {
         table
     }
 
-    fn add(&mut self, row: &CsvRow, columns: &CsvColumns) -> Result<(), String> {
-        for ((values, field), name) in self.columns.iter_mut().zip(&row.fields).zip(&columns.names)
-        {
-            let text = std::str::from_utf8(&field.bytes);
-            let text =
-                text.map_err(|_| format!("the value of '{name}' is {}", not_utf8(&field.bytes)))?;
+    fn add(&mut self, row: &CsvRow, columns: &CsvColumns) {
+        for (values, field) in self.columns.iter_mut().zip(&row.fields) {
+            let text = &*field.text();
             let needs_quotes = field
                 .bytes
                 .iter()
@@ -165,7 +156,6 @@ impl TableStatistics {
             self.has_bare_numbers |=
                 values.add(row.line, text, needs_quotes, field.quoted) && !field.quoted;
         }
-        Ok(())
     }
 }
 
@@ -319,7 +309,7 @@ mod tests {
 
     /// The documents of a file, and the notes; or why it cannot be read.
     fn read(bytes: &[u8], options: &TableOptions) -> Result<(Vec<String>, String), String> {
-        let open = |offset| Utf8Reader::at(io::Cursor::new(bytes), None, offset);
+        let open = |offset| Utf8Reader::for_import(bytes, None, offset);
         let examined = examine(&open, options).map_err(|unusable| unusable.to_string())?;
         let at = examined.columns.records().clone();
         let text = open(at.offset).unwrap();

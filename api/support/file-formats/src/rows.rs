@@ -3,6 +3,7 @@
 //! with LF, CR LF or CR. Rows without any value are passed over, as spreadsheets write them below a
 //! table.
 
+use std::borrow::Cow;
 use std::io::{BufRead, BufReader, Read};
 
 use super::{FilePosition, RECORD_BYTES_MAX, RecordReadError};
@@ -27,6 +28,13 @@ pub(super) struct CsvField {
     pub(super) bytes: Vec<u8>,
     /// It stood in quotes.
     pub(super) quoted: bool,
+}
+
+impl CsvField {
+    /// The value as a string. `Utf8Reader` has validated the input, so nothing is replaced.
+    pub(super) fn text(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.bytes)
+    }
 }
 
 /// Where in a value the reader is.
@@ -264,7 +272,7 @@ mod tests {
                 Ok(Some(row)) => {
                     let text = |field: &CsvField| {
                         let quote = if field.quoted { "'" } else { "" };
-                        format!("{quote}{}", String::from_utf8_lossy(&field.bytes))
+                        format!("{quote}{}", field.text())
                     };
                     let fields: Vec<_> = row.fields.iter().map(text).collect();
                     let breaks = row.fields.iter().map(|field| line_breaks(&field.bytes));

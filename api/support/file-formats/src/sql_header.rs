@@ -1,7 +1,6 @@
 //! Finds the header of a CSV file for a SQL table, and matches it with the table's columns.
 
 use super::dialect::{self, CsvDialect, DialectOptions, SEPARATORS};
-use super::encoding::not_utf8;
 use super::examine::TableOptions;
 use super::rows::{CsvReader, CsvRow};
 use super::sql_columns::{CellKind, SqlFileColumn, find_column};
@@ -53,7 +52,7 @@ fn count_names(row: &CsvRow, options: &TableOptions) -> usize {
     let mut cells = row.fields.iter().filter(|field| !field.bytes.is_empty());
     let count = cells.clone().count();
     let are_names = count <= columns.len()
-        && cells.all(|cell| find_column(columns, &String::from_utf8_lossy(&cell.bytes)).is_some());
+        && cells.all(|cell| find_column(columns, &cell.text()).is_some());
     if are_names { count } else { 0 }
 }
 
@@ -61,15 +60,11 @@ fn refuse(why: String) -> FileFormatError {
     FileFormatError::new("invalid CSV header row", why)
 }
 
-pub(super) fn read_names(row: &CsvRow) -> Result<Vec<&str>, FileFormatError> {
+pub(super) fn read_names(row: &CsvRow) -> Result<Vec<String>, FileFormatError> {
     if row.fields.len() > HEADER_CELLS_MAX {
         return Err(refuse(format!("it has more than {HEADER_CELLS_MAX} columns")));
     }
-    let names = row.fields.iter().map(|field| {
-        std::str::from_utf8(&field.bytes)
-            .map_err(|_| refuse(format!("a name is {}", not_utf8(&field.bytes))))
-    });
-    names.collect()
+    Ok(row.fields.iter().map(|field| field.text().into_owned()).collect())
 }
 
 /// Whether the header describes documents instead of rows: it has the `_revision` of an export, or

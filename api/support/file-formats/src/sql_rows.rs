@@ -11,10 +11,9 @@ use serde::Serialize;
 use super::date_order::{DateEvidence, normalize_date};
 use super::dates::DateOrder;
 use super::document::{ImportDocument, quoted};
-use super::encoding::not_utf8;
 use super::examine::{TableOptions, common_decimal, two_kinds, unnamed};
 use super::number::{self, DecimalSeparator};
-use super::rows::{CsvField, CsvReader, CsvRow, KeptLayout};
+use super::rows::{CsvReader, CsvRow, KeptLayout};
 use super::sql_columns::{CellKind, SqlFileColumn};
 use super::sql_header::{self, ID};
 use super::types::{ColumnStatistics, NumberFormat, plain};
@@ -71,8 +70,6 @@ pub struct SqlCsvAnalysis {
     pub layout: SqlCsvLayout,
     /// What the user should know before the import.
     pub notes: Vec<String>,
-    /// The line of the first value that is not UTF-8, and the error.
-    pub undecoded: Option<(u64, String)>,
     /// The error after which no row can be read.
     pub broken: Option<RecordReadError>,
 }
@@ -112,6 +109,7 @@ pub fn examine_sql_rows<R: Read>(
     let header = rows.next().map_err(|broken| unreadable(broken.why))?;
     let header = header.ok_or_else(|| unreadable("the file is empty".to_owned()))?;
     let names = sql_header::read_names(&header)?;
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
     if sql_header::has_documents(&names, &options.sql_columns) {
         return Ok(None);
     }
@@ -126,7 +124,7 @@ pub fn examine_sql_rows<R: Read>(
         width: names.len(),
         cells: Vec::new(),
     };
-    let mut analysis = SqlCsvAnalysis { layout, notes: Vec::new(), undecoded: None, broken: None };
+    let mut analysis = SqlCsvAnalysis { layout, notes: Vec::new(), broken: None };
     if header.line > 1 && options.skip_lines.is_none() {
         analysis
             .notes
@@ -174,18 +172,15 @@ impl SqlCsvAnalysis {
                 empty_line.get_or_insert(row.line);
             }
             for (at, (field, kind)) in row.fields.iter().zip(&kinds).enumerate() {
-                match (decode(field).map(str::trim), kind) {
-                    (Err(why), _) => {
-                        self.undecoded = self.undecoded.take().or(Some((row.line, why)))
-                    }
+                match (field.text().trim(), kind) {
                     (_, Some(CellKind::Text | CellKind::Json)) => {}
-                    (Ok(text), _) if NULL_WORDS.contains(&text) => {
+                    (text, _) if NULL_WORDS.contains(&text) => {
                         evidence.null_words[at].get_or_insert_with(|| text.to_owned());
                     }
                     (_, Some(CellKind::Scalar)) => {}
-                    (Ok(text), Some(CellKind::Date)) => evidence.dates[at].add(row.line, text),
+                    (text, Some(CellKind::Date)) => evidence.dates[at].add(row.line, text),
                     // A numeric column, or one without a header, which may number the rows.
-                    (Ok(text), _) => {
+                    (text, _) => {
                         let unpadded = plain(text);
                         let needs_quotes = false;
                         evidence.numbers[at].add(row.line, unpadded, needs_quotes, field.quoted);
@@ -252,11 +247,6 @@ impl SqlCsvAnalysis {
     }
 }
 
-fn decode(field: &CsvField) -> Result<&str, String> {
-    std::str::from_utf8(&field.bytes)
-        .map_err(|_| format!("the value is {}", not_utf8(&field.bytes)))
-}
-
 impl CellSpelling {
     /// The value in its type's text format, or `None` for `NULL`.
     fn normalize(self, text: &str) -> Result<Option<String>, String> {
@@ -315,7 +305,7 @@ impl SqlCsvLayout {
             let value = if !field.quoted && field.bytes == null_cell.as_bytes() {
                 None
             } else {
-                let value = decode(field).and_then(|text| spelling.normalize(text));
+                let value = spelling.normalize(&field.text());
                 value.map_err(|why| format!("invalid value in column '{column}': {why}"))?
             };
             members.push(format!("{}:{}", quoted(column), serde_json::Value::from(value)));

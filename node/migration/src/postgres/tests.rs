@@ -372,9 +372,11 @@ fn roles_of_users_are_known_to_policies() {
 
 #[test]
 fn files_of_windows_are_read() {
-    // Joined by `type schema.sql data.sql > dump.sql`: each has a byte order mark.
     let script = "\u{feff}CREATE TABLE t (id text PRIMARY KEY);\r\n\
-                  \u{feff}COPY t (id) FROM stdin;\r\na\r\n\\.\r\n";
+                  COPY t (id) FROM stdin;\r\na\r\n\\.\r\n";
+    let (_folder, joined) = file("dump.sql", script.repeat(2).as_bytes());
+    let error = open_dump(&[joined]).err().unwrap().to_string();
+    assert!(error.contains("dump.sql:5") && error.contains("were joined"), "{error}");
     let (documents, notes) = moved(script, "t");
     assert_eq!(documents[0].as_ref().unwrap(), r#"{"id":"a"}"#);
     assert!(!notes.iter().any(|note| note.contains("PowerShell")));

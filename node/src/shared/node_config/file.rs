@@ -8,7 +8,7 @@ use crate::shared::similar::similar_name;
 
 /// Reads the file of a node, without the layers above it.
 pub(crate) fn read_file(path: &Path) -> Result<ConfigLayer, UserError> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
+    let text = aerodb_file_formats::read_text(path).map_err(|error| {
         UserError::usage(format!("cannot read the configuration file {}", path.display()))
             .why(error.to_string())
             .remedy("specify a TOML file with --config, or omit the flag")

@@ -37,7 +37,7 @@ pub(super) fn public_texts(given: &[String]) -> Result<Vec<String>, UserError> {
             keys.push(text.to_owned());
             continue;
         }
-        let read = std::fs::read_to_string(text);
+        let read = aerodb_file_formats::read_text(Path::new(text));
         let read = read.map_err(|error| {
             UserError::usage(format!("cannot read the public key {text}")).why(error.to_string())
         })?;

@@ -233,15 +233,9 @@ async fn set_defaults(
     Ok(true)
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, UserError> {
-    std::fs::read(file).map_err(|error| {
-        UserError::usage(format!("cannot read {}", file.display())).why(error.to_string())
-    })
-}
-
 /// The policies in a file: one, several, or those of a collection in a table.
 fn from_file(file: &Path, collection: &str) -> anyhow::Result<Vec<Value>> {
-    let content: Value = serde_json::from_slice(&read(file)?).map_err(|error| {
+    let content: Value = serde_json::from_str(&super::text::read(file)?).map_err(|error| {
         UserError::usage(format!("{} is not valid JSON", file.display())).why(error.to_string())
     })?;
     Ok(match &content {
@@ -272,7 +266,7 @@ async fn test(file: &Path, connect: &ConnectArgs, output: CommandOutput) -> anyh
     let wrong = |why: String| {
         UserError::usage(format!("{} is not a valid policy test file", file.display())).why(why)
     };
-    let mut tests = PolicyTests::read(&read(file)?).map_err(wrong)?;
+    let mut tests = PolicyTests::read(super::text::read(file)?.as_bytes()).map_err(wrong)?;
     let missing = tests.without_policies();
     if !missing.is_empty() {
         let client = connect.client()?;

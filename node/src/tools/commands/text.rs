@@ -1,8 +1,10 @@
 //! A text that a command takes as a whole: a file, or `-` for standard input.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::Path;
+
+use aerodb_file_formats::Utf8Reader;
 
 use crate::shared::exit::UserError;
 use crate::shared::units;
@@ -15,23 +17,25 @@ pub(super) fn name_of(file: &Path) -> String {
     if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() }
 }
 
-/// Reads it.
+/// Reads `file`, or standard input for `-`.
 pub(super) fn read(file: &Path) -> Result<String, UserError> {
-    let failed = |error: std::io::Error| {
+    let text = if file == Path::new("-") {
+        decode(io::stdin().lock())
+    } else {
+        File::open(file).and_then(decode)
+    };
+    text.map_err(|error| {
         UserError::usage(format!("cannot read {}", name_of(file))).why(error.to_string())
-    };
-    let mut text = String::new();
-    let input: &mut dyn Read = match file == Path::new("-") {
-        true => &mut std::io::stdin().lock(),
-        false => &mut File::open(file).map_err(failed)?,
-    };
-    let bytes = input.take(BYTES_MAX + 1).read_to_string(&mut text).map_err(failed)?;
-    match bytes as u64 > BYTES_MAX {
-        true => Err(UserError::usage(format!(
-            "{} exceeds the size limit of {}",
-            name_of(file),
-            units::bytes(BYTES_MAX)
-        ))),
-        false => Ok(text),
+    })
+}
+
+/// Decodes all of `input`, which is UTF-8 or has a byte order mark.
+pub(super) fn decode(input: impl Read) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    Utf8Reader::new(input, None).take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > BYTES_MAX {
+        let limit = units::bytes(BYTES_MAX);
+        return Err(io::Error::other(format!("it exceeds the size limit of {limit}")));
     }
+    String::from_utf8(bytes).map_err(io::Error::other)
 }

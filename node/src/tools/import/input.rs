@@ -87,14 +87,14 @@ impl ImportInput {
             })?),
             ImportFormat::Json | ImportFormat::Jsonl => {
                 let text: Box<dyn Read + Send> =
-                    Box::new(Utf8Reader::new(pipe, command.encoding).map_err(unreadable)?);
+                    Box::new(Utf8Reader::for_import(pipe, command.encoding, 0).map_err(unreadable)?);
                 PipedInput::Once(Mutex::new(Some(BufReader::new(text))))
             }
         };
         Ok(Self { file: None, format, encoding: command.encoding, piped: Some(piped) })
     }
 
-    /// A file of UTF-8, or of what its first bytes say.
+    /// A file in UTF-8, or with a byte order mark.
     pub(super) fn of_file(facts: FileFacts, format: ImportFormat) -> Self {
         Self { file: Some(facts), format, encoding: None, piped: None }
     }
@@ -103,10 +103,10 @@ impl ImportInput {
     pub(super) fn text_from(&self, offset: u64) -> io::Result<Box<dyn Read + Send>> {
         Ok(match (&self.file, &self.piped) {
             (Some(facts), _) => {
-                Box::new(Utf8Reader::at(File::open(&facts.path)?, self.encoding, offset)?)
+                Box::new(Utf8Reader::for_import(File::open(&facts.path)?, self.encoding, offset)?)
             }
             (None, Some(PipedInput::Kept(file))) => {
-                Box::new(Utf8Reader::at(TempFileReader::new(file.clone()), self.encoding, offset)?)
+                Box::new(Utf8Reader::for_import(TempFileReader::new(file.clone()), self.encoding, offset)?)
             }
             (None, Some(PipedInput::Once(text))) => {
                 let text = text.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -118,6 +118,15 @@ impl ImportInput {
             }
             (None, None) => Box::new(io::empty()),
         })
+    }
+
+    /// Decodes all of an input that can be read again, so that nothing is imported from a file in
+    /// another encoding.
+    pub(super) fn check_encoding(&self) -> io::Result<()> {
+        if !matches!(self.piped, Some(PipedInput::Once(_))) {
+            io::copy(&mut self.text_from(0)?, &mut io::sink())?;
+        }
+        Ok(())
     }
 
     /// First bytes of the text.

@@ -84,8 +84,8 @@ pub(crate) struct ImportCommand {
     /// Directory for import progress files [default: aerodb/imports in the user's state directory]
     #[arg(long, env = "AERODB_STATE_DIR", value_name = "DIR")]
     pub(super) state_dir: Option<PathBuf>,
-    /// Character encoding, such as windows-1252 or utf-16 [default: UTF-8, or detected from the
-    /// first bytes]
+    /// Character encoding, such as windows-1252 or utf-16le. A byte order mark overrides it
+    /// [default: UTF-8]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub(super) encoding: Option<TextEncoding>,
     /// Import every CSV value as a string instead of detecting numbers and booleans
@@ -169,7 +169,7 @@ impl ImportCommand {
 
 fn encoding(name: &str) -> Result<TextEncoding, String> {
     TextEncoding::by_name(name)
-        .ok_or_else(|| "unknown encoding; try utf-8, utf-16 or windows-1252".to_owned())
+        .ok_or_else(|| "unknown encoding; try utf-8, utf-16le or windows-1252".to_owned())
 }
 
 fn separator(name: &str) -> Result<u8, String> {

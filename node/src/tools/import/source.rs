@@ -42,6 +42,7 @@ impl ParsePlan {
         command: &ImportCommand,
         target: &ImportCollection,
     ) -> Result<Self, UserError> {
+        input.check_encoding().map_err(|error| unreadable(&command.file, &error))?;
         if input.format == ImportFormat::Csv {
             return Self::of_table(input, command, target);
         }
@@ -77,12 +78,12 @@ impl ParsePlan {
         };
         let open = |offset| input.text_from(offset);
         if let Some(analysis) = examine_sql_rows(&open, &options, command.id_field.as_deref())? {
-            let SqlCsvAnalysis { layout, notes, undecoded, broken } = analysis;
-            check_readable(command, undecoded, broken)?;
+            let SqlCsvAnalysis { layout, notes, broken } = analysis;
+            check_readable(command, broken)?;
             let manner = in_encoding(&serde_json::json!(layout).to_string(), command);
             return Ok(Self { form: InputForm::Rows(layout), manner, notes });
         }
-        let CsvAnalysis { columns, mut notes, undecoded, broken } = examine(&open, &options)?;
+        let CsvAnalysis { columns, mut notes, broken } = examine(&open, &options)?;
         let has_id = command.id_field.is_some() || columns.names().iter().any(|name| name == "id");
         if let Some(name) =
             columns.names().iter().find(|name| !has_id && name.eq_ignore_ascii_case("id"))
@@ -91,7 +92,7 @@ impl ParsePlan {
                 "{name} is imported as a regular field; use --id-field {name} to make it the ID"
             ));
         }
-        check_readable(command, undecoded, broken)?;
+        check_readable(command, broken)?;
         let manner = in_encoding(&columns.manner(), command);
         Ok(Self { form: InputForm::Table(Box::new(columns)), manner, notes })
     }
@@ -135,20 +136,14 @@ impl ParsePlan {
     }
 }
 
-/// Nothing is sent of a file that is in another encoding, or that cannot be read to its end: the
-/// types of its columns may change with the correction.
+/// Nothing is sent of a file that cannot be read to its end: the types of its columns may change
+/// with the correction.
 fn check_readable(
     command: &ImportCommand,
-    undecoded: Option<(u64, String)>,
     broken: Option<RecordReadError>,
 ) -> Result<(), UserError> {
     if command.on_error == OnError::Skip {
         return Ok(());
-    }
-    if let Some((line, why)) = undecoded {
-        return Err(
-            UserError::usage(format!("cannot decode the file as text at line {line}")).why(why)
-        );
     }
     let Some(RecordReadError { line, why }) = broken else { return Ok(()) };
     Err(UserError::usage(format!("cannot parse the file at line {line}")).why(why).remedy(

@@ -277,11 +277,13 @@ async fn import_refuses_unknown_encodings_before_it_sends_anything() {
     let world = ImportFixture::new().await;
     let file = world.file("a.csv", "");
     std::fs::write(&file, b"id,name\n1,Ann\n2,\xc5se\n").unwrap();
-    let error = world.import(&file, &[]).await;
-    assert!(
-        error.contains("line 3") && error.contains("--encoding") && error.contains("'Åse'"),
-        "{error}"
-    );
+    let lines = world.file("a.jsonl", "");
+    std::fs::write(&lines, b"{}\n{}\n{\"name\":\"\xc5se\"}\n").unwrap();
+    for file in [&file, &lines] {
+        let error = world.import(file, &["--on-error", "skip"]).await;
+        assert!(error.contains("line 3 is not valid UTF-8"), "{error}");
+        assert!(error.contains("--encoding"), "{error}");
+    }
     assert_eq!(world.documents(), 0);
     assert_eq!(world.import(&file, &["--encoding", "windows-1252"]).await, "");
     assert_eq!(world.store.lock().unwrap().documents["2"], r#"{"id":"2","name":"Åse"}"#);

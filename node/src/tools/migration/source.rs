@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use aerodb_migration::{SourceError, SourceProject, mongodb, pocketbase, postgres};
+use aerodb_file_formats::TextEncoding;
 use flate2::read::GzDecoder;
 
 use crate::shared::exit::UserError;
@@ -180,7 +181,6 @@ fn of_file(file: &Path) -> Result<ProjectSource, UserError> {
         _ => PathBuf::from("."),
     };
     let is_dump = || Ok(ProjectSource::PostgresDump(vec![file.to_owned()]));
-    let is_utf16 = beginning.starts_with(&[0xff, 0xfe]) || beginning.starts_with(&[0xfe, 0xff]);
     match &beginning[..] {
         [] => Err(UserError::usage(format!("{} is empty", file.display()))),
         // `pg_dump -Fc` and `-Ft` archives, and zstd-compressed files.
@@ -195,9 +195,9 @@ fn of_file(file: &Path) -> Result<ProjectSource, UserError> {
         archive if is_mongo_archive(archive) => Ok(ProjectSource::MongoDump(file.to_owned())),
         _ if is_named(file, "bson") => Ok(ProjectSource::MongoDump(folder())),
         [0x1f, 0x8b, ..] => is_dump(),
-        text if is_utf16 || !text.contains(&0) => is_dump(),
+        text if TextEncoding::by_mark(text).is_some() || !text.contains(&0) => is_dump(),
         _ => Err(UserError::usage(format!("{} is not a supported source", file.display()))
-            .why("the file is neither SQL nor a PocketBase database")
+            .why("the file is binary, or UTF-16 without a byte order mark")
             .remedy("specify a pg_dump dump, a pb_data directory, or a mongodump directory")),
     }
 }

@@ -62,7 +62,7 @@ impl TemplateConfig {
     pub(super) fn convert(&self) -> Result<(&'static str, Value), String> {
         let (name, subject) = self.target.as_ref().ok_or("AeroDB does not send this email")?;
         let path = self.path.as_ref().ok_or("it has no content_path")?;
-        let html = read_text_file(path).map_err(|_| format!("cannot read {}", path.display()))?;
+        let html = read_text_file(path).map_err(|error| error.to_string())?;
         Ok((name, json!({ "subject": subject, "text": extract_text(&html), "html": html })))
     }
 }

@@ -5,13 +5,13 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use encoding_rs::Encoding;
+use aerodb_file_formats::{TextEncoding, Utf8Reader};
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
 
 use crate::SourceError;
 use crate::postgres::archive::entries::ArchiveCompression;
 use crate::postgres::archive::fields::FieldReader;
-use crate::postgres::dump::{DecodingReader, InputFile};
+use crate::postgres::dump::InputFile;
 
 /// Bytes that are unpacked at once.
 const BUFFER_BYTES: usize = 1 << 17;
@@ -23,7 +23,7 @@ pub(crate) struct ArchiveBlock {
     /// How the archive is compressed; files of their own tell it by their names.
     pub(crate) compression: ArchiveCompression,
     /// The archive's encoding, if it is not UTF-8.
-    pub(crate) encoding: Option<&'static Encoding>,
+    pub(crate) encoding: Option<TextEncoding>,
 }
 
 /// Where rows begin.
@@ -73,7 +73,7 @@ impl ArchiveBlock {
         };
         Ok(match self.encoding {
             None => Box::new(BufReader::with_capacity(BUFFER_BYTES, text)),
-            Some(encoding) => Box::new(BufReader::new(DecodingReader::new(text, encoding))),
+            Some(_) => Box::new(BufReader::new(Utf8Reader::new(text, self.encoding))),
         })
     }
 }

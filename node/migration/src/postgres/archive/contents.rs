@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use aerodb_ddl::FullName;
 
+use aerodb_file_formats::Utf8Reader;
+
 use crate::SourceError;
 use crate::postgres::archive::block::{ArchiveBlock, BlockPlace};
 use crate::postgres::archive::entries::{
@@ -157,9 +159,9 @@ fn gather(
         statement.split('\'').nth(1).unwrap_or_default().to_owned()
     });
     let encoding = named.map_or(Ok(DumpEncoding::default()), |name| DumpEncoding::named(&name))?.0;
-    let decode = |bytes: &[u8]| match encoding {
-        Some(encoding) => encoding.decode_without_bom_handling(bytes).0.into_owned(),
-        None => String::from_utf8_lossy(bytes).into_owned(),
+    let decode = |bytes: &[u8]| {
+        std::io::read_to_string(Utf8Reader::new(bytes, encoding))
+            .map_err(|error| SourceError::new(error).at(format!("{name}: table of contents")))
     };
     let mut content = DumpContent {
         server_version: Some(header.server_version.clone()),
@@ -167,12 +169,12 @@ fn gather(
         ..DumpContent::default()
     };
     for entry in entries {
-        let table = FullName::new(decode(&entry.schema), decode(&entry.name));
+        let table = FullName::new(decode(&entry.schema)?, decode(&entry.name)?);
         content.has_large_objects |= entry.kind == LARGE_OBJECTS;
         if entry.kind != "TABLE DATA" {
             let place =
                 format!("{name}: {} {}.{}", entry.kind.to_lowercase(), table.schema, table.name);
-            let statements = split_statements(&decode(&entry.definition), &place);
+            let statements = split_statements(&decode(&entry.definition)?, &place);
             content.statements.extend(statements);
             continue;
         }
@@ -183,7 +185,7 @@ fn gather(
         let Some((lies, compression)) = find(&entry) else {
             return Err(truncated("the rows of the table are missing").at(place));
         };
-        let copy = decode(&entry.copy);
+        let copy = decode(&entry.copy)?;
         // pg_dump writes zstd frames without checksums.
         if !has_checksum && compression != ArchiveCompression::Deflate {
             content.without_checksum.insert(name.to_owned());

@@ -1,17 +1,12 @@
 //! Dumps in other encodings than UTF-8.
 
-use std::io::{self, Read};
-
-use encoding_rs::{Decoder, DecoderResult, Encoding};
+use aerodb_file_formats::TextEncoding;
 
 use crate::SourceError;
 
-/// Bytes that are decoded at once.
-const PIECE_BYTES: usize = 1 << 16;
-
 /// The encoding of a dump, by PostgreSQL's names. `None`: UTF-8.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DumpEncoding(pub(crate) Option<&'static Encoding>);
+pub(crate) struct DumpEncoding(pub(crate) Option<TextEncoding>);
 
 impl DumpEncoding {
     /// The encoding that `SET client_encoding` names.
@@ -60,64 +55,6 @@ impl DumpEncoding {
                     .advise("dump the database again with `pg_dump --encoding=UTF8`"));
             }
         };
-        Ok(Self(Encoding::for_label(label.as_bytes())))
-    }
-}
-
-/// Text of another encoding, as UTF-8.
-pub(crate) struct DecodingReader<R> {
-    input: R,
-    decoder: Decoder,
-    /// Bytes that are still to be decoded.
-    pending: Vec<u8>,
-    /// Decoded text, of which `given` bytes were handed out.
-    text: Vec<u8>,
-    given: usize,
-    has_ended: bool,
-}
-
-impl<R: Read> DecodingReader<R> {
-    pub(crate) fn new(input: R, encoding: &'static Encoding) -> Self {
-        let decoder = encoding.new_decoder_with_bom_removal();
-        Self { input, decoder, pending: Vec::new(), text: Vec::new(), given: 0, has_ended: false }
-    }
-
-    fn decode(&mut self) -> io::Result<()> {
-        if self.pending.is_empty() {
-            let read =
-                self.input.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut self.pending)?;
-            self.has_ended = read == 0;
-        }
-        let most = self.decoder.max_utf8_buffer_length_without_replacement(self.pending.len());
-        self.text.clear();
-        self.text.resize(most.unwrap_or(4 * PIECE_BYTES), 0);
-        let (result, read, written) = self.decoder.decode_to_utf8_without_replacement(
-            &self.pending,
-            &mut self.text,
-            self.has_ended,
-        );
-        self.text.truncate(written);
-        self.given = 0;
-        self.pending.drain(..read);
-        if let DecoderResult::Malformed(..) = result {
-            let name = self.decoder.encoding().name();
-            let message = format!(
-                "the file contains bytes that are invalid in its declared encoding, {name}"
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        }
-        Ok(())
-    }
-}
-
-impl<R: Read> Read for DecodingReader<R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.given == self.text.len() && !self.has_ended {
-            self.decode()?;
-        }
-        let count = into.len().min(self.text.len() - self.given);
-        into[..count].copy_from_slice(&self.text[self.given..][..count]);
-        self.given += count;
-        Ok(count)
+        Ok(Self(TextEncoding::by_name(label)))
     }
 }

@@ -4,12 +4,12 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+use aerodb_file_formats::{TextEncoding, Utf8Reader};
 use flate2::read::MultiGzDecoder;
 use tempfile::{NamedTempFile, TempPath};
 
 use crate::SourceError;
-use crate::postgres::dump::{DecodingReader, DumpEncoding};
+use crate::postgres::dump::DumpEncoding;
 
 /// Bytes that are read from a file at once.
 const BUFFER_BYTES: usize = 1 << 18;
@@ -40,8 +40,8 @@ pub(crate) struct InputFile {
     pub(crate) name: String,
     /// What it holds.
     pub(crate) kind: FileKind,
-    /// What its text was decoded from, if that was not UTF-8.
-    pub(crate) encoding: Option<&'static Encoding>,
+    /// What its text was decoded from, if it has a byte order mark or is not UTF-8.
+    pub(crate) encoding: Option<TextEncoding>,
     /// It was compressed with a checksum, which decompression has verified.
     pub(crate) has_checksum: bool,
     path: PathBuf,
@@ -77,15 +77,11 @@ impl InputFile {
                     Box::new(zstd::Decoder::with_buffer(file).map_err(SourceError::new)?)
                 }
                 start => {
-                    let utf_16 = match start {
-                        // Windows PowerShell writes what `pg_dump >` gives it in UTF-16.
-                        [0xff, 0xfe, ..] => Some(UTF_16LE),
-                        [0xfe, 0xff, ..] => Some(UTF_16BE),
-                        _ => None,
-                    };
-                    let kind = if utf_16.is_some() { FileKind::Script } else { kind_of(start)? };
+                    // Windows PowerShell writes the output of `pg_dump >` with a byte order mark.
+                    let marked = TextEncoding::by_mark(start);
+                    let kind = if marked.is_some() { FileKind::Script } else { kind_of(start)? };
                     let encoding = match kind {
-                        FileKind::Script if utf_16.is_some() => utf_16,
+                        FileKind::Script if marked.is_some() => marked,
                         // Once a file is decoded, it still names its former encoding.
                         FileKind::Script if decoded.is_none() => named_encoding(start)?.0,
                         _ => None,
@@ -102,7 +98,7 @@ impl InputFile {
                         });
                     };
                     decoded = Some(encoding);
-                    Box::new(DecodingReader::new(file, encoding))
+                    Box::new(Utf8Reader::new(file, Some(encoding)))
                 }
             };
             unpacked = Some(to_temporary(&mut reader)?);
@@ -169,7 +165,7 @@ fn kind_of(start: &[u8]) -> Result<FileKind, SourceError> {
         });
     }
     // A backup of a running server's files is no dump, and neither is anything else in binary.
-    if start.contains(&0) { Err(no_dump("a binary file")) } else { Ok(FileKind::Script) }
+    if start.contains(&0) { Err(no_dump("a binary file, or UTF-16 without a byte order mark")) } else { Ok(FileKind::Script) }
 }
 
 pub(super) fn no_dump(what: &str) -> SourceError {

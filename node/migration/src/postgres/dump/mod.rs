@@ -8,6 +8,6 @@ mod settings;
 
 pub(crate) use aerodb_ddl::{InsertStart, attached_partition, copy_target, insert_start};
 pub(crate) use content::{DumpContent, choose_database};
-pub(crate) use encoding::{DecodingReader, DumpEncoding};
+pub(crate) use encoding::DumpEncoding;
 pub(crate) use input::{FileKind, InputFile};
 pub(crate) use script::{ScriptReader, split_statements};

@@ -4,7 +4,7 @@ use std::io::BufRead;
 use std::mem;
 use std::sync::Arc;
 
-use encoding_rs::{UTF_16BE, UTF_16LE};
+use aerodb_file_formats::TextEncoding;
 
 use crate::postgres::SqlStatement;
 use crate::postgres::dump::input::no_dump;
@@ -16,7 +16,6 @@ use aerodb_ddl::{FullName, InsertStart, RowTarget, StatementScanner, copy_target
 
 /// The longest statement other than rows: functions with whole programs in them have megabytes.
 const STATEMENT_BYTES_MAX: usize = 64 << 20;
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Reads a script once from its beginning to its end.
 pub(crate) struct ScriptReader {
@@ -96,9 +95,11 @@ impl ScriptReader {
 
     /// Reads a line, and the rows behind it if it ends a `COPY`. Returns the bytes of those.
     fn read_line(&mut self, line: &[u8], input: &mut impl BufRead) -> Result<u64, SourceError> {
-        // Files that were joined have one at each beginning.
-        let has_mark = !self.statement.has_begun && line.starts_with(BYTE_ORDER_MARK);
-        let mut at = if has_mark { BYTE_ORDER_MARK.len() } else { 0 };
+        if !self.statement.has_begun && TextEncoding::by_mark(line).is_some() {
+            return Err(SourceError::new("a byte order mark shows that several files were joined")
+                .advise("specify the original files, or their directory"));
+        }
+        let mut at = 0;
         loop {
             if !self.statement.has_begun {
                 let start = at;
@@ -283,7 +284,7 @@ impl ScriptReader {
 
     fn check_end(&mut self) -> Result<(), SourceError> {
         self.end_database();
-        if [Some(UTF_16LE), Some(UTF_16BE)].contains(&self.file.encoding) {
+        if self.settings.is_from_utf16() {
             self.content.notes.push(PlanNote {
                 kind: NoteKind::Differs,
                 cause: NoteCause::Other,

@@ -1,6 +1,6 @@
 //! What a script says about how it is to be read.
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+use aerodb_file_formats::TextEncoding;
 
 use crate::SourceError;
 use crate::postgres::dump::DumpEncoding;
@@ -8,7 +8,7 @@ use crate::postgres::dump::DumpEncoding;
 /// Settings of the session that the script is written for, and what comments of `pg_dump` tell.
 pub(crate) struct ScriptSettings {
     /// What the file was decoded from.
-    encoding: Option<&'static Encoding>,
+    encoding: Option<TextEncoding>,
     /// The schema of names that have none.
     pub(crate) default_schema: String,
     /// Backslashes are ordinary characters of a text without `E`.
@@ -28,7 +28,7 @@ pub(crate) struct ScriptSettings {
 }
 
 impl ScriptSettings {
-    pub(crate) fn new(encoding: Option<&'static Encoding>) -> Self {
+    pub(crate) fn new(encoding: Option<TextEncoding>) -> Self {
         Self {
             encoding,
             default_schema: "public".to_owned(),
@@ -40,6 +40,11 @@ impl ScriptSettings {
             server_version: None,
             open_cluster: None,
         }
+    }
+
+    /// Whether the file was UTF-16, which `pg_dump` never writes itself.
+    pub(crate) fn is_from_utf16(&self) -> bool {
+        self.encoding.is_some_and(|encoding| encoding.name().starts_with("UTF-16"))
     }
 
     pub(crate) fn read_comment(&mut self, comment: &[u8], line: u64) {
@@ -90,8 +95,7 @@ impl ScriptSettings {
         match name.trim() {
             "client_encoding" => {
                 let named = DumpEncoding::named(value.trim_matches('\''))?.0;
-                let is_decoded = self.encoding == named
-                    || [Some(UTF_16LE), Some(UTF_16BE)].contains(&self.encoding);
+                let is_decoded = self.encoding == named || self.is_from_utf16();
                 if named.is_some() && !is_decoded {
                     return Err(SourceError::new("the encoding changes in the middle of the file")
                         .advise("dump each database separately with `pg_dump --encoding=UTF8`"));

@@ -16,13 +16,14 @@ use serde_json::Value;
 
 use super::file_names::file_name;
 use super::read::{
-    DIRECTORY, FoundFile, TOOL_FILES, choose_ending, decode_script, entries, files_of, is_foreign,
-    misplaced, parsed, unreadable,
+    DIRECTORY, FoundFile, TOOL_FILES, choose_ending, entries, files_of, is_foreign,
+    misplaced, read_json, unreadable,
 };
 use crate::shared::dev_project::{CONFIG_FILES, PROJECT_MARKER as MARKER, ProjectLayout};
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::list_function_directories;
 use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bundling};
+use crate::tools::commands::text;
 use crate::tools::commands::sql::has_statements;
 
 /// Files as the API has them: `KIND/NAME` and the value.
@@ -178,7 +179,7 @@ impl ProjectFolder {
     /// The folder of a project.
     pub(super) fn open(path: &Path) -> Result<Self, UserError> {
         let marker = path.join(MARKER);
-        let text = fs::read(&marker).map_err(|error| {
+        fs::metadata(&marker).map_err(|error| {
             UserError::usage(format!("{} is not a project directory", path.display()))
                 .why(format!("{}: {error}", marker.display()))
                 .remedy(
@@ -186,7 +187,7 @@ impl ProjectFolder {
                      project pull`",
                 )
         })?;
-        let format = parsed(&marker, &text)?["format"].as_u64();
+        let format = read_json(&marker)?["format"].as_u64();
         if format != Some(FORMAT) {
             return Err(UserError::usage(format!(
                 "{} has an unsupported format",
@@ -241,8 +242,7 @@ impl ProjectFolder {
     /// Refuses definitions in `sql/` next to migrations: a push would undo what they have added.
     fn check_sql_source(&self) -> Result<(), UserError> {
         for file in self.found.iter().filter(|file| self.has_migrations && file.kind == SQL) {
-            let bytes = fs::read(&file.path).map_err(|error| unreadable(&file.path, &error))?;
-            if has_statements(&decode_script(&file.path, &bytes)?) {
+            if has_statements(&text::read(&file.path)?) {
                 return Err(UserError::usage("a project cannot use both sql/ and migrations/")
                     .why(format!("pushing {} would undo the migrations", file.path.display()))
                     .remedy(
@@ -316,11 +316,10 @@ impl ProjectFolder {
         let definitions = self.found.iter().filter(|file| file.ending == choose_ending(file.kind));
         definitions
             .map(|file| {
-                let text = fs::read(&file.path).map_err(|error| unreadable(&file.path, &error))?;
                 let content = if file.kind == SQL {
-                    decode_script(&file.path, &text)?.into()
+                    text::read(&file.path)?.into()
                 } else {
-                    let mut content = parsed(&file.path, &text)?;
+                    let mut content = read_json(&file.path)?;
                     if let Some(members) = content.as_object_mut() {
                         members.remove(SCHEMA_LINK);
                     }
@@ -424,7 +423,7 @@ pub(super) fn is_sql_file(file: &str) -> bool {
 }
 
 fn read_schema_link(path: &Path) -> Option<Value> {
-    parsed(path, &fs::read(path).ok()?).ok()?.get(SCHEMA_LINK).cloned()
+    read_json(path).ok()?.get(SCHEMA_LINK).cloned()
 }
 
 /// Writes a file unless it has this content. Returns whether it did.

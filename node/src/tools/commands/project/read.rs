@@ -12,6 +12,7 @@ use super::file_names::thing_name;
 use super::folder::{FUNCTIONS, SQL};
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::source::INDEX;
+use crate::tools::commands::text;
 
 /// The extensions of function code.
 const SOURCES: [&str; 7] = ["ts", "js", "wasm", "tsx", "jsx", "mts", "mjs"];
@@ -106,33 +107,13 @@ fn find_entry_point(directory: &Path, name: &str) -> Option<FoundFile> {
     Some(FoundFile { kind: FUNCTIONS, name: thing_name(name)?, ending: DIRECTORY, path })
 }
 
-/// Reads a file strictly, and says in which line it is wrong.
-pub(super) fn parsed(path: &Path, text: &[u8]) -> Result<Value, UserError> {
-    // Editors on Windows begin a file with a mark.
-    let text = text.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(text);
+/// Reads a JSON file strictly, and says in which line it is wrong.
+pub(super) fn read_json(path: &Path) -> Result<Value, UserError> {
+    let text = text::read(path)?;
     let wrong =
         |why: String| UserError::usage(format!("{} is not valid JSON", path.display())).why(why);
-    json::parse(text, &json::STORED).map_err(|error| wrong(error.to_string()))?;
-    serde_json::from_slice(text).map_err(|error| wrong(error.to_string()))
-}
-
-/// Decodes a SQL file: UTF-8, or UTF-16 with a byte order mark, as Windows PowerShell writes it.
-pub(super) fn decode_script(path: &Path, bytes: &[u8]) -> Result<String, UserError> {
-    let decode_utf16 = |bytes: &[u8], convert: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().copied().map(convert).collect();
-        String::from_utf16(&units).ok().filter(|_| rest.is_empty())
-    };
-    let script = match bytes {
-        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    };
-    // UTF-16 without a byte order mark can be valid UTF-8 with null characters.
-    script.filter(|script| !script.contains('\0')).ok_or_else(|| {
-        UserError::usage(format!("{} has an unsupported encoding", path.display()))
-            .remedy("save it as UTF-8")
-    })
+    json::parse(text.as_bytes(), &json::STORED).map_err(|error| wrong(error.to_string()))?;
+    serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))
 }
 
 /// An error for a file that belongs to nothing. `names` are those that it could have.
@@ -153,29 +134,4 @@ pub(super) fn misplaced<'a>(
 
 pub(super) fn unreadable(path: &Path, error: &io::Error) -> UserError {
     UserError::usage(format!("cannot read {}", path.display())).why(error.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sql_files_are_decoded_or_refused() {
-        let script = "select 'é';\r\n";
-        let marked = format!("\u{feff}{script}");
-        let encode = |text: &str, convert: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            text.encode_utf16().flat_map(convert).collect()
-        };
-        let decode = |bytes: &[u8]| decode_script(Path::new("a.sql"), bytes).ok();
-        for bytes in [
-            script.as_bytes().to_vec(),
-            marked.as_bytes().to_vec(),
-            encode(&marked, u16::to_le_bytes),
-            encode(&marked, u16::to_be_bytes),
-        ] {
-            assert_eq!(decode(&bytes).as_deref(), Some(script));
-        }
-        assert_eq!(decode(b"select '\xE9'"), None);
-        assert_eq!(decode(&encode("select 1", u16::to_le_bytes)), None);
-    }
 }

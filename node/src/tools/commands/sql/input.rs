@@ -11,8 +11,7 @@ use aerodb_ddl::StatementScanner;
 use aerodb_file_formats::{TempFileReader, Utf8Reader};
 
 use crate::shared::exit::UserError;
-use crate::shared::units;
-use crate::tools::commands::text::{BYTES_MAX, name_of};
+use crate::tools::commands::text::{self, name_of};
 
 /// The bytes that are read at once. The first chunk shows the line endings.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -55,9 +54,9 @@ impl ScriptFile {
         decode_script(TempFileReader::new(self.file.clone())).map_err(|error| self.refuse(&error))
     }
 
-    pub(crate) fn read_chunks(&self) -> io::Result<ScriptChunks> {
-        let input = Utf8Reader::new(TempFileReader::new(self.file.clone()), None)?;
-        Ok(ScriptChunks { input, has_crlf: None, pending: None })
+    pub(crate) fn read_chunks(&self) -> ScriptChunks {
+        let input = Utf8Reader::new(TempFileReader::new(self.file.clone()), None);
+        ScriptChunks { input, has_crlf: None, pending: None }
     }
 
     pub(crate) fn refuse(&self, cause: &io::Error) -> UserError {
@@ -131,23 +130,7 @@ pub(crate) fn normalize_line_endings(script: &str) -> Cow<'_, str> {
 }
 
 fn decode_script(input: impl Read) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    Utf8Reader::new(input, None)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > BYTES_MAX {
-        let limit = units::bytes(BYTES_MAX);
-        return Err(io::Error::other(format!("it exceeds the size limit of {limit}")));
-    }
-    if bytes.contains(&0) {
-        return Err(io::Error::other(
-            "it contains NUL bytes, so it is binary or UTF-16 without a byte order mark; save it \
-             as UTF-8",
-        ));
-    }
-    let script = std::str::from_utf8(&bytes).map_err(|error| {
-        let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-        io::Error::other(format!("line {line} is not valid UTF-8; save the file as UTF-8"))
-    })?;
-    Ok(normalize_line_endings(script).into_owned())
+    Ok(normalize_line_endings(&text::decode(input)?).into_owned())
 }
 
 #[cfg(test)]

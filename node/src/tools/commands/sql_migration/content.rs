@@ -71,7 +71,7 @@ impl ScriptContent {
 impl StreamedScript {
     /// Reads the whole file to count its parts and compute its checksum.
     fn examine(file: &ScriptFile) -> io::Result<Self> {
-        let mut parts = PartReader::open(file, ScriptSplitter::default())?;
+        let mut parts = PartReader::open(file, ScriptSplitter::default());
         while parts.read_next()?.is_some() {}
         Ok(Self {
             file: file.clone(),
@@ -81,20 +81,20 @@ impl StreamedScript {
         })
     }
 
-    pub(super) fn read_parts(&self) -> io::Result<PartReader> {
+    pub(super) fn read_parts(&self) -> PartReader {
         PartReader::open(&self.file, ScriptSplitter::with_summary(&self.summary))
     }
 }
 
 impl PartReader {
-    fn open(file: &ScriptFile, splitter: ScriptSplitter) -> io::Result<Self> {
-        Ok(Self {
-            chunks: file.read_chunks()?,
+    fn open(file: &ScriptFile, splitter: ScriptSplitter) -> Self {
+        Self {
+            chunks: file.read_chunks(),
             splitter: Some(splitter),
             ready: VecDeque::new(),
             digest: Sha256::new(),
             summary: ScriptSummary::default(),
-        })
+        }
     }
 
     pub(super) fn read_next(&mut self) -> io::Result<Option<ScriptPart>> {

@@ -80,7 +80,7 @@ impl MigrationSession<'_> {
             file.label()
         );
         let mut status = self.read().await?;
-        let mut parts = script.read_parts()?;
+        let mut parts = script.read_parts();
         let mut checksum = file.name.clone();
         // The last part that an earlier run applied, until this run has reached it.
         let mut resume_after = status.list_records().iter().rev().find_map(|[version, name, _]| {

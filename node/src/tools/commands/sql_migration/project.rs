@@ -318,7 +318,7 @@ impl MigrationProject {
             && let Some(file) = self.files.first_mut()
         {
             let grants = render_default_grants(config.as_ref());
-            file.sql = format!("{grants};{}", file.sql.trim_start_matches('\u{feff}'));
+            file.sql = format!("{grants};{}", file.sql);
         }
         Ok(self.files)
     }
@@ -339,7 +339,7 @@ impl MigrationProject {
 
     /// Whether the last `SET` or `RESET` of `setting` in the files is a `SET`.
     fn sets(&self, setting: &str) -> bool {
-        let scripts = self.files.iter().rev().map(|file| file.sql.trim_start_matches('\u{feff}'));
+        let scripts = self.files.iter().rev().map(|file| &file.sql);
         // Parsing a whole history would be slow.
         let mut candidates = scripts.filter(|sql| sql.to_ascii_lowercase().contains(setting));
         candidates.find_map(|sql| CodeFacts::of_script(sql).role_settings.remove(setting))

@@ -54,7 +54,7 @@ fn build_body(
     failure: Arc<OnceLock<io::Error>>,
 ) -> Body {
     let report = move |error: io::Error| drop(failure.set(error));
-    let Ok(parts) = script.read_parts().map_err(&report) else { return Body::from("") };
+    let parts = script.read_parts();
     let record = Some(json!(file.to_record()));
     let mut lines = UploadLines { parts, checksum: script.checksum.clone(), record };
     let chunks = std::iter::from_fn(move || {

@@ -42,18 +42,6 @@ async fn a_diff_reproduces_the_changes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_advisors_find_what_an_upgrade_affects() -> Result<()> {
-    let node = ProjectNode::start().await?;
-    let schema = "create table offers (id int primary key, ends date, terms json);
-        create policy unexpired on offers using (ends > current_date);";
-    node.cluster.define_sql(schema).await?;
-    let output = node.run("db advisors --upgrade-from 0.2.0", 0).await?;
-    let policy = "(policy_time_zone): policy unexpired on offers";
-    assert_contains(&output, &[policy, "(json_column): table offers"]);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_diff_deploys_changed_buckets() -> Result<()> {
     let (node, other) = tokio::try_join!(ProjectNode::start(), ProjectNode::start())?;
     let buckets = "insert into storage.buckets (id, name) values ('kept', 'kept'), ('old', 'old');";

@@ -4,7 +4,6 @@
 mod dormant_access;
 mod open_objects;
 mod policies;
-mod upgrade;
 mod usage;
 mod views;
 
@@ -13,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{FullName, PlanFacts, SqlFunction, SqlResult};
 
-pub use upgrade::{UpgradeAdvice, list_upgrade_advice};
 pub use usage::NativePredicate;
 pub use views::ViewExposure;
 

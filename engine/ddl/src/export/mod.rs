@@ -29,7 +29,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
 pub use advice::{
-    NativePredicate, SchemaAdvisor, SchemaFinding, UpgradeAdvice, ViewExposure, list_upgrade_advice,
+    NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure,
 };
 pub use declarations::{DeclaredTable, list_storage_policies};
 pub use diff::{SchemaDiff, diff_catalogs};

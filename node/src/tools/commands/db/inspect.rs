@@ -1,9 +1,8 @@
 //! `aerodb db advisors` and `aerodb db slow-queries`.
 
-use aerodb_ddl::list_upgrade_advice;
 use clap::Args;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde::Deserialize;
+use serde_json::Value;
 
 use crate::shared::client::{ApiRequest, ConnectArgs, decode};
 use crate::shared::exit::UserError;
@@ -17,9 +16,6 @@ pub(crate) struct AdvisorsCommand {
     /// Report indexes that have been unused for this long [default: 168]
     #[arg(long, value_name = "HOURS")]
     unused_hours: Option<u64>,
-    /// List the SQL definitions to review for an upgrade from this version, instead of problems
-    #[arg(long, value_name = "VERSION", value_parser = ["0.2.0"], conflicts_with = "unused_hours")]
-    upgrade_from: Option<String>,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -41,11 +37,6 @@ struct ClusterReport<T> {
 }
 
 #[derive(Deserialize)]
-struct ExportedProject {
-    files: Map<String, Value>,
-}
-
-#[derive(Deserialize, Serialize)]
 struct ListedFinding {
     kind: String,
     severity: String,
@@ -72,9 +63,6 @@ pub(super) async fn list_findings(
     command: AdvisorsCommand,
     output: CommandOutput,
 ) -> anyhow::Result<()> {
-    if command.upgrade_from.is_some() {
-        return list_upgrade_findings(&command.connect, output).await;
-    }
     let hours = command.unused_hours.map(|hours| hours.to_string());
     let request = ApiRequest::get("/admin/advisors").maybe_query("unused_hours", hours);
     let report: Value = command.connect.client()?.send(&request).await?.json()?;
@@ -83,30 +71,6 @@ pub(super) async fn list_findings(
         let readiness: ReadinessReport = decode(&report)?;
         Ok(format!("{findings}\n\n{}", readiness.render()))
     })
-}
-
-/// Runs the advisor in the CLI, because a cluster that awaits its upgrade does not have it.
-async fn list_upgrade_findings(connect: &ConnectArgs, output: CommandOutput) -> anyhow::Result<()> {
-    let request = ApiRequest::get("/admin/project");
-    let project: ExportedProject = connect.client()?.send(&request).await?.json()?;
-    let sql_files = project.files.iter().filter(|(path, _)| path.starts_with("sql/"));
-    let scripts: Vec<&str> = sql_files.filter_map(|(_, script)| script.as_str()).collect();
-    let advice = list_upgrade_advice(&scripts).map_err(|error| {
-        UserError::failed("cannot read the cluster's SQL definitions").why(error.to_string())
-    })?;
-    let items: Vec<_> = advice
-        .into_iter()
-        .map(|advice| ListedFinding {
-            kind: advice.kind.to_owned(),
-            severity: "warning".to_owned(),
-            object: advice.object,
-            detail: advice.detail.to_owned(),
-            sql: None,
-        })
-        .collect();
-    let report = json!({ "items": items, "unanswered": [] });
-    output.hint("This covers stored definitions only. The changelog has the other upgrade steps.");
-    output.try_result(&report, || render_report(&report, render_finding, "no findings"))
 }
 
 pub(super) async fn list_slow_queries(
@@ -154,6 +118,8 @@ fn render_query(query: ListedQuery) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

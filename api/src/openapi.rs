@@ -5,8 +5,7 @@ use std::sync::{Arc, OnceLock};
 use axum::Extension;
 use axum::response::Response;
 use bytes::Bytes;
-use http::{StatusCode, Uri};
-use serde_json::{Value, json};
+use http::StatusCode;
 use utoipa::ToSchema;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, SchemaType, Type};
@@ -121,76 +120,38 @@ pub fn openapi(version: &str) -> OpenApi {
 pub(crate) struct OpenApiDocument {
     version: Arc<str>,
     text: Arc<OnceLock<Bytes>>,
-    outline: Arc<OnceLock<Bytes>>,
 }
 
 impl OpenApiDocument {
     /// The description of this version.
     pub(crate) fn of(version: &str) -> Self {
-        Self { version: version.into(), text: Arc::default(), outline: Arc::default() }
+        Self { version: version.into(), text: Arc::default() }
     }
 
     fn text(&self) -> Bytes {
         let render = || openapi(&self.version).to_json().unwrap_or_default().into();
         self.text.get_or_init(render).clone()
     }
-
-    fn outline(&self) -> Bytes {
-        let render = || {
-            let document = serde_json::to_value(openapi(&self.version)).unwrap_or_default();
-            outline_of(&document).to_string().into()
-        };
-        self.outline.get_or_init(render).clone()
-    }
-}
-
-/// The names in a description, each in its place: of operations, their parameters, and the fields
-/// of schemas.
-fn outline_of(document: &Value) -> Value {
-    let each = |members: &Value, shorten: &dyn Fn(&Value) -> Value| -> Value {
-        let members = members.as_object().into_iter().flatten();
-        members.map(|(name, value)| (name.clone(), shorten(value))).collect()
-    };
-    let operation = |operation: &Value| {
-        let parameters = operation["parameters"].as_array().into_iter().flatten();
-        let names = parameters.map(|parameter| json!({ "name": parameter["name"] }));
-        json!({ "parameters": names.collect::<Value>() })
-    };
-    let schema =
-        |schema: &Value| json!({ "properties": each(&schema["properties"], &|_| json!({})) });
-    json!({
-        "paths": each(&document["paths"], &|path| each(path, &operation)),
-        "components": { "schemas": each(&document["components"]["schemas"], &schema) },
-    })
 }
 
 /// Returns the OpenAPI 3.1 description of this API.
 #[utoipa::path(
     get, path = "/openapi.json", tag = "operations", operation_id = "readDescription", security(()),
-    params(("outline" = Option<bool>, Query, description = "Return only the names of operations, parameters and fields")),
     responses((status = 200, description = "The OpenAPI document", body = Object))
 )]
-pub(crate) async fn show(Extension(document): Extension<OpenApiDocument>, uri: Uri) -> Response {
-    let is_outline = uri.query().unwrap_or_default().split('&').any(|pair| pair == "outline=true");
-    json(StatusCode::OK, if is_outline { document.outline() } else { document.text() })
+pub(crate) async fn show(Extension(document): Extension<OpenApiDocument>) -> Response {
+    json(StatusCode::OK, document.text())
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
     use aerodb_api_http::error::Code;
 
     fn document() -> Value {
         serde_json::from_str(&openapi("1.2.3").to_json().unwrap()).unwrap()
-    }
-
-    #[test]
-    fn outline_has_the_names_in_a_fifth_of_the_bytes() {
-        let (whole, outline) = (document(), outline_of(&document()));
-        let parameters = &outline["paths"]["/openapi.json"]["get"]["parameters"];
-        assert_eq!(*parameters, json!([{ "name": "outline" }]));
-        assert_eq!(outline["components"]["schemas"]["Problem"]["properties"]["code"], json!({}));
-        assert!(outline.to_string().len() * 5 < whole.to_string().len());
     }
 
     #[test]

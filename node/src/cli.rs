@@ -145,9 +145,6 @@ enum AerodbCommand {
     /// Generate type definitions from collection schemas and SQL definitions
     #[command(subcommand)]
     Gen(types::GenCommand),
-    /// Generate type definitions, as `gen types` does
-    #[command(subcommand)]
-    Types(types::LanguageCommand),
     /// Run a Model Context Protocol (MCP) server for coding agents
     Mcp(mcp::McpCommand),
     /// Manage admin accounts and rotate keys
@@ -348,8 +345,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Migration(command) => on_one_core(sql_migration::run(command, output)),
         AerodbCommand::Db(command) => on_one_core(db::run(command, output)),
         AerodbCommand::Test(command) => on_one_core(test_db::run(command, output)),
-        AerodbCommand::Gen(types::GenCommand::Types(command))
-        | AerodbCommand::Types(types::LanguageCommand::Typescript(command)) => {
+        AerodbCommand::Gen(types::GenCommand::Types(command)) => {
             on_one_core(types::run(command, output))
         }
         AerodbCommand::Mcp(command) => on_one_core(mcp::run(command)),

@@ -52,7 +52,6 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(put_rule, delete_rule))
         .routes(routes!(put_receiver, delete_receiver))
         .routes(routes!(test_receiver))
-        .routes(routes!(test_receiver_alias))
         .routes(routes!(put_silence, delete_silence))
 }
 
@@ -388,20 +387,6 @@ async fn test_receiver(
     }
     delivery::retry_failed(&state, &name).await;
     Ok(StatusCode::NO_CONTENT.into_response())
-}
-
-/// An alias of `POST /admin/alerts/receivers/{name}/test`, kept for existing clients.
-#[utoipa::path(
-    post, path = "/admin/alerts/receivers/{name}/trial", tag = "operations", operation_id = "tryAlertReceiver",
-    params(("name" = String, Path, description = "The receiver's name")),
-    responses((status = 204, description = "The receiver accepted the notification"), ProblemResponses)
-)]
-async fn test_receiver_alias(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(name): Path<String>,
-) -> Result<Response, Problem> {
-    test_receiver(State(state), caller, Path(name)).await
 }
 
 /// Silences a rule for a period of time. Alerts that are still firing afterwards are sent then.

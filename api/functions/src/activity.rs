@@ -50,9 +50,6 @@ pub(crate) struct Invocation {
     /// The memory image that a JavaScript function started from: `evaluated` if its top-level code
     /// had already run, or `compiled` if only its bytecode was ready. Null without an image.
     pub(super) image: Option<String>,
-    /// Always false: every invocation gets a new instance.
-    #[serde(default)]
-    pub(super) reused: bool,
 }
 
 impl Invocation {
@@ -341,7 +338,6 @@ mod tests {
             memory_bytes: 0,
             cold: false,
             image: None,
-            reused: false,
         };
         let journal = CallJournal {
             activity: activity.clone(),

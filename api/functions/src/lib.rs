@@ -113,7 +113,6 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(webhooks::put, webhooks::delete))
         .routes(routes!(webhook_deliveries::list))
         .routes(routes!(webhook_deliveries::send_test))
-        .routes(routes!(webhook_deliveries::send_test_alias))
         .routes(routes!(webhook_deliveries::resend))
         .routes(routes!(sql_requests::list, sql_requests::discard))
         .routes(routes!(sql_requests::resend))

@@ -56,8 +56,6 @@ pub(crate) struct FunctionInfo {
     limits: BTreeMap<&'static str, u64>,
     /// The hosts that the function can connect to. Null allows all public hosts.
     allowed_hosts: Option<Vec<String>>,
-    /// Has no effect: every invocation gets a new instance.
-    reuse_instances: bool,
     triggers: Vec<TriggerInfo>,
     /// The versions, newest first.
     versions: Vec<VersionInfo>,
@@ -111,9 +109,6 @@ pub(crate) struct FunctionChange {
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<Vec<String>>)]
     allowed_hosts: Option<Option<Vec<String>>>,
-    /// Has no effect: every invocation gets a new instance.
-    #[serde(default)]
-    reuse_instances: Option<bool>,
     /// The complete list of triggers. Unchanged triggers keep their position.
     #[serde(default)]
     triggers: Option<Vec<Trigger>>,
@@ -161,7 +156,6 @@ fn shown(
         env: function.settings.env.into_keys().collect(),
         limits: function.settings.limits.effective_limits(),
         allowed_hosts: function.settings.allowed_hosts,
-        reuse_instances: function.settings.reuse_instances,
         triggers,
         versions: versions.collect(),
         created_at: function.created_at,
@@ -253,9 +247,6 @@ pub(crate) async fn change(
         };
         settings.allowed_hosts = allowed_hosts.map(lower);
     }
-    if let Some(is_enabled) = change.reuse_instances {
-        settings.reuse_instances = is_enabled;
-    }
     if let Some(wanted) = change.triggers {
         triggers::check(&view, &wanted)?;
         write = triggers::replace_triggers(write, &view, &name, &wanted, state.now_ms())?;
@@ -291,7 +282,6 @@ impl FunctionChange {
             ("env", self.env.is_some()),
             ("limits", self.limits.is_some()),
             ("allowed_hosts", self.allowed_hosts.is_some()),
-            ("reuse_instances", self.reuse_instances.is_some()),
             ("triggers", self.triggers.is_some()),
         ];
         all.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect()

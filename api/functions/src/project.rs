@@ -43,9 +43,6 @@ struct FunctionFile {
     /// Allowed hosts, such as `api.example.com` or `*.example.com`. Null allows all public hosts.
     #[serde(default)]
     allowed_hosts: Option<Vec<String>>,
-    /// Has no effect: every invocation gets a new instance.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    reuse_instances: bool,
     #[serde(default)]
     triggers: Vec<Trigger>,
     code: FunctionCode,
@@ -104,7 +101,7 @@ impl ProjectPart for FunctionsProject {
     ) -> Result<PlannedFile, Problem> {
         check_name(name)?;
         match kind {
-            FUNCTION_FILES => plan_function(context, name, read_file(wanted)?, secrets),
+            FUNCTION_FILES => plan_function(context, name, read_function_file(wanted)?, secrets),
             _ => plan_webhook(context, name, read_file(wanted)?, secrets),
         }
     }
@@ -132,6 +129,14 @@ impl ProjectPart for FunctionsProject {
     }
 }
 
+/// Ignores `reuse_instances`, which files of earlier releases can have.
+fn read_function_file(mut file: Value) -> Result<FunctionFile, Problem> {
+    if let Some(members) = file.as_object_mut() {
+        members.remove("reuse_instances");
+    }
+    read_file(file)
+}
+
 /// Two underscores part the names: `KEY` of `mail_api` is not `API_KEY` of `mail`.
 fn variable_name(function: &str, variable: &str) -> String {
     secret_name(&["function", &thing_part(function), "", &variable_part(variable)])
@@ -150,7 +155,6 @@ fn function_file(function: &FunctionDocument) -> Result<Value, Problem> {
         env: env.map(|name| (name.clone(), variable_name(&function.name, name))).collect(),
         limits: settings.limits,
         allowed_hosts: settings.allowed_hosts.clone(),
-        reuse_instances: settings.reuse_instances,
         triggers: settings.triggers.clone(),
         code: FunctionCode { kind: active.kind, digest: active.digest.clone() },
     })
@@ -190,7 +194,6 @@ fn plan_function(
     function.settings.access = wanted.access;
     function.settings.limits = wanted.limits;
     function.settings.triggers = wanted.triggers;
-    function.settings.reuse_instances = wanted.reuse_instances;
     let lower = |host: String| host.trim().to_ascii_lowercase();
     function.settings.allowed_hosts =
         wanted.allowed_hosts.map(|hosts| hosts.into_iter().map(lower).collect());
@@ -311,7 +314,13 @@ mod tests {
         assert_eq!(function_file(&function).unwrap(), expected);
         assert_ne!(variable_name("mail_api", "KEY"), variable_name("mail", "API_KEY"));
         assert_ne!(webhook_secret_name("new-orders"), webhook_secret_name("new_orders"));
-        assert!(read_file::<FunctionFile>(expected).is_ok());
-        assert!(read_file::<FunctionFile>(json!({ "code": {}, "acess": "key" })).is_err());
+
+        let mut earlier = expected.clone();
+        earlier["reuse_instances"] = true.into();
+        assert_eq!(file_of(&read_function_file(earlier.clone()).unwrap()).unwrap(), expected);
+        let stored: super::super::record::FunctionSettings =
+            serde_json::from_value(earlier).unwrap();
+        assert_eq!(stored.env.len(), 1);
+        assert!(read_function_file(json!({ "code": {}, "acess": "key" })).is_err());
     }
 }

@@ -131,21 +131,17 @@ pub(super) struct FunctionSettings {
     pub(super) allowed_hosts: Option<Vec<String>>,
     #[serde(default)]
     pub(super) triggers: Vec<Trigger>,
-    /// It has no effect.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub(super) reuse_instances: bool,
 }
 
 impl FunctionSettings {
     /// Whether both give the code the same callers, events, variables, hosts and state. Limits can
     /// only stop an invocation, so they are not compared.
     pub(super) fn has_same_inputs(&self, other: &Self) -> bool {
-        let Self { access, env, limits: _, allowed_hosts, triggers, reuse_instances } = self;
+        let Self { access, env, limits: _, allowed_hosts, triggers } = self;
         *access == other.access
             && *env == other.env
             && *allowed_hosts == other.allowed_hosts
             && *triggers == other.triggers
-            && *reuse_instances == other.reuse_instances
     }
 }
 

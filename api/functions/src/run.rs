@@ -92,7 +92,6 @@ pub(super) async fn run(
             memory_bytes: 0,
             cold: ready.cold,
             image: image.as_ref().map(|image| stage_name(image.stage).to_owned()),
-            reused: false,
         },
         secrets: secrets.chain(header_secrets(request.headers())).collect(),
         log_bytes_max: settings.limits.log_bytes_max(),

@@ -15,6 +15,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::queue::DeliveredChanges;
+use super::trigger_filter::{FuzzyName, rename_in_filter};
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -190,7 +191,12 @@ impl Trigger {
 
     /// Names its place: another trigger has another one.
     pub(super) fn place_id(&self, function: &str) -> String {
-        let text = serde_json::to_string(self).unwrap_or_default();
+        // The IDs of positions are stored, so the text that they are computed from cannot change.
+        let mut trigger = self.clone();
+        if let Self::Database { filter: Some(filter), .. } = &mut trigger {
+            rename_in_filter(filter, FuzzyName::Former);
+        }
+        let text = serde_json::to_string(&trigger).unwrap_or_default();
         format!("{function}.{}", &blake3::hash(text.as_bytes()).to_hex()[..32])
     }
 }

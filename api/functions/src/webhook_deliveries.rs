@@ -126,20 +126,6 @@ pub(crate) async fn send_test(
     serialized(StatusCode::OK, &WebhookTrial { duration_ms, ..trial })
 }
 
-/// An alias of `POST /admin/webhooks/{name}/test`, kept for existing clients.
-#[utoipa::path(
-    post, path = "/admin/webhooks/{name}/trial", tag = "functions", operation_id = "tryWebhook",
-    params(("name" = String, Path, description = "The webhook name")),
-    responses((status = 200, description = "The result, even if the delivery failed", body = WebhookTrial), ProblemResponses)
-)]
-pub(crate) async fn send_test_alias(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(name): Path<String>,
-) -> Result<Response, Problem> {
-    send_test(State(state), caller, Path(name)).await
-}
-
 /// The body of a trial: as the trigger's own, about a document or user that does not exist.
 fn trial_body(trigger: Option<&Trigger>, time: &str) -> Value {
     let insert = |schema: &str, table: &str| {

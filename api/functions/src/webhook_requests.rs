@@ -77,7 +77,6 @@ pub(super) async fn deliver(state: &ApiState, event: &CallEvent) -> Option<JobOu
         memory_bytes: 0,
         cold: false,
         image: None,
-        reused: false,
     });
     Some(outcome)
 }

@@ -87,7 +87,6 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("PUT", "/admin/alerts/receivers/{name}", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/alerts/receivers/{name}", [401, 403, 403, IN, IN]),
     ("POST", "/admin/alerts/receivers/{name}/test", [401, 403, 403, IN, IN]),
-    ("POST", "/admin/alerts/receivers/{name}/trial", [401, 403, 403, IN, IN]),
     ("PUT", "/admin/alerts/silences/{name}", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/alerts/silences/{name}", [401, 403, 403, IN, IN]),
     ("POST", "/admin/metrics", [401, 403, 403, IN, IN]),
@@ -174,7 +173,6 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("DELETE", "/admin/webhooks/{name}", [401, 403, 403, IN, IN]),
     ("GET", "/admin/webhooks/{name}/deliveries", [401, 403, 403, IN, IN]),
     ("POST", "/admin/webhooks/{name}/test", [401, 403, 403, IN, IN]),
-    ("POST", "/admin/webhooks/{name}/trial", [401, 403, 403, IN, IN]),
     ("POST", "/admin/webhooks/{name}/resend", [401, 403, 403, IN, IN]),
     // A code is the credential.
     ("POST", "/admin/sign-in-codes/exchange", [OPEN; 5]),

@@ -166,7 +166,6 @@ async fn changes_by_a_developer_lower_the_rights_of_a_function() {
         ("PATCH", FUNCTION, json!({ "access": "public" })),
         ("PATCH", FUNCTION, json!({ "allowed_hosts": ["api.example.com"] })),
         ("PATCH", FUNCTION, json!({ "env": { "A": "2" } })),
-        ("PATCH", FUNCTION, json!({ "reuse_instances": true })),
     ] {
         deploy().await;
         assert_eq!(invoke().await, 200, "{path} {change}");

@@ -2,7 +2,6 @@
 
 use aerodb_api_functions as functions;
 use axum::routing::post;
-use serde_json::json;
 
 use super::functions::with_functions;
 use super::*;
@@ -43,23 +42,15 @@ async fn echo(body: Bytes) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reuse_instances_round_trips_and_has_no_effect() {
+async fn every_invocation_gets_a_new_instance() {
     let dir = TempDir::new().unwrap();
     let api = start_with_probe(&dir).await;
-    for is_set in [true, false] {
-        api.done("PATCH", SETTINGS, Some(KEY), &json!({ "reuse_instances": is_set })).await;
-        assert_eq!(api.get(SETTINGS).await.json()["reuse_instances"], is_set);
-        let project = api.get("/admin/project").await.json();
-        let in_file = project["files"]["functions/probe"]["reuse_instances"].as_bool();
-        assert_eq!(in_file, is_set.then_some(true));
-
         let first = api.get("/functions/v1/probe/random").await.json();
         let second = api.get("/functions/v1/probe/random").await.json();
         assert!(first["calls"] == 1 && second["calls"] == 1, "{first} {second}");
         for index in 0..3_usize {
             assert_ne!(first["result"][index], second["result"][index]);
         }
-    }
     api.end().await;
 }
 

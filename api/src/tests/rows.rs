@@ -302,7 +302,7 @@ async fn text_searches_select_rows_beside_other_filters() {
         ("GET c?body=wfts.laeders", "200"),
         ("GET c?body=wfts(fuzzy).laeders", "200 a"),
         ("GET c?body=wfts(forgiving).laeders", "200 a"),
-        ("GET c?fts=wfts(forgiving).laeders&order=_relevance", "200 a"),
+        ("GET c?fts=wfts(fuzzy).laeders&order=_relevance", "200 a"),
         ("GET c?body=wfts.raft&n=gt.1", "200 b"),
         ("GET c?body=wfts.raft&n=gt.1&order=_relevance.desc", "200 b"),
     ] {

@@ -70,10 +70,8 @@ async fn trigger_that_lost_changes_says_so_and_goes_on_behind_them() {
     let webhook =
         json!({ "url": url, "triggers": [{ "kind": "database", "collection": "notes" }] });
     api.done("PUT", "/admin/webhooks/notes", Some(KEY), &webhook).await;
-    for path in ["/admin/webhooks/notes/test", "/admin/webhooks/notes/trial"] {
-        let sent = api.done("POST", path, Some(KEY), &Value::Null).await;
-        assert_eq!((&sent["delivered"], &sent["status"]), (&json!(false), &json!(500)), "{sent}");
-    }
+    let sent = api.done("POST", "/admin/webhooks/notes/test", Some(KEY), &Value::Null).await;
+    assert_eq!((&sent["delivered"], &sent["status"]), (&json!(false), &json!(500)), "{sent}");
     let notes: Vec<_> = (0..READ_AHEAD).map(|n| json!({ "id": format!("n{n}") })).collect();
     api.done("POST", "/api/notes", Some(KEY), &json!(notes)).await;
     let waiting = format!(

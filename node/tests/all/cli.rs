@@ -165,16 +165,6 @@ fn secrets_are_not_shown() {
 }
 
 #[test]
-fn geospatial_index_flag_has_an_alias() {
-    for flag in ["--geo", "--place"] {
-        // The conflict shows that both spellings are the same argument.
-        let args = ["index", "create", "c", flag, "at", "--unique"];
-        check(&[], &args, 2, &["--place", "cannot be used with"], &[]);
-    }
-    check(&[], &["index", "create", "--help"], 0, &["--geo", "--place"], &[]);
-}
-
-#[test]
 fn a_wrong_configuration_is_exit_code_2() {
     check(&[], &["server"], 2, &["--node-id", "do:"], &[]);
     check(&[], &[&NODE[..], &["--config=none.toml"]].concat(), 2, &["none.toml"], &[]);

@@ -137,11 +137,9 @@ fn selection(state: &ApiState, parts: &Parts) -> Result<BulkSelection, Problem> 
             "not supported for bulk writes; put the condition in the filter",
         ));
     }
-    // The leader may be an older node, which knows the `fuzzy` search option only by its old name.
-    let forwarded = if filter.has_search() { filter.to_value() } else { value };
     Ok(BulkSelection {
         filter,
-        text: forwarded.to_bytes().into(),
+        text: value.to_bytes().into(),
         max_affected,
         part,
         listed: None,

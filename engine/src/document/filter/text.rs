@@ -62,6 +62,7 @@ impl TextTest {
                         ("language", Value::String(name)) => {
                             language = Some(read_language(name)?);
                         }
+                        // Stored filters can have the former name.
                         ("fuzzy" | "forgiving", Value::Bool(fuzzy)) => is_forgiving = *fuzzy,
                         _ => return Err(SHAPE.to_owned()),
                     }
@@ -90,8 +91,7 @@ impl TextTest {
         let language = self.language.as_deref().map(Value::from);
         members.extend(language.map(|language| ("language".to_owned(), language)));
         if self.is_forgiving {
-            // Older nodes do not know the name `fuzzy`.
-            members.push(("forgiving".to_owned(), Value::Bool(true)));
+            members.push(("fuzzy".to_owned(), Value::Bool(true)));
         }
         Value::Object(members)
     }

@@ -62,7 +62,6 @@ enum ApiKeyKindArg {
     /// Restricted to specific collections and operations
     Scoped,
     /// Reads all documents, schemas, policies and logs, as for `aerodb mcp`
-    #[value(alias = "read_only")]
     ReadOnly,
     /// Full access
     Service,

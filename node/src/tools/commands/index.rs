@@ -45,17 +45,17 @@ pub(crate) struct IndexCreateCommand {
     /// Collection name
     collection: String,
     /// Field to index, ascending by default: age, address.city:desc (repeatable; order matters)
-    #[arg(long = "field", short = 'F', value_name = "PATH[:asc|desc]", required_unless_present_any = ["text", "place", "vector"], value_parser = field)]
+    #[arg(long = "field", short = 'F', value_name = "PATH[:asc|desc]", required_unless_present_any = ["text", "geo", "vector"], value_parser = field)]
     fields: Vec<IndexFieldArg>,
     /// Fields to index for full-text search with `$text`, with optional weights, such as
     /// title:3,body
     #[arg(long, value_name = "PATH[:WEIGHT]", value_delimiter = ',', value_parser = text_field, conflicts_with_all = ["fields", "unique", "ttl"])]
     text: Vec<TextFieldArg>,
     /// Field to index for geospatial queries with $near and $within
-    #[arg(long, visible_alias = "geo", value_name = "PATH", conflicts_with_all = ["fields", "text", "unique", "ttl"])]
-    place: Option<String>,
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["fields", "text", "unique", "ttl"])]
+    geo: Option<String>,
     /// Field and number of dimensions to index for vector search with $near, such as embedding:384
-    #[arg(long, value_name = "PATH:DIMENSIONS", value_parser = vector_field, conflicts_with_all = ["fields", "text", "place", "unique", "ttl"])]
+    #[arg(long, value_name = "PATH:DIMENSIONS", value_parser = vector_field, conflicts_with_all = ["fields", "text", "geo", "unique", "ttl"])]
     vector: Option<VectorFieldArg>,
     /// Vector distance metric: cosine, product or euclidean [default: cosine]
     #[arg(long, requires = "vector")]
@@ -237,7 +237,7 @@ async fn create(command: IndexCreateCommand, output: CommandOutput) -> anyhow::R
         fields: &command.text,
         language: command.language.as_deref().unwrap_or("english"),
     });
-    let place = command.place.as_deref();
+    let place = command.geo.as_deref();
     let vector = command.vector.as_ref().map(|field| VectorIndexBody {
         path: &field.path,
         dimensions: field.dimensions,

@@ -21,13 +21,6 @@ pub(crate) enum GenCommand {
     Types(TypesCommand),
 }
 
-/// The languages of `aerodb types`.
-#[derive(Debug, Subcommand)]
-pub(crate) enum LanguageCommand {
-    /// Print the `Database` type for `createClient<Database>(…)`
-    Typescript(TypesCommand),
-}
-
 /// The flags of `aerodb gen types`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:

@@ -208,9 +208,10 @@ fn a_wrong_letter_is_forgiven_where_asked() {
         list(&leader, "c", &search).unwrap().items.len()
     };
     assert_eq!(found(r#""electoins""#), 0);
-    assert_eq!(found(r#"{"search":"electoins","forgiving":true}"#), 2);
+    assert_eq!(found(r#"{"search":"electoins","fuzzy":true}"#), 2);
+    // The name in filters that earlier releases stored.
     assert_eq!(found(r#"{"search":"selection","forgiving":true}"#), 1);
-    assert_eq!(found(r#"{"search":"nothing","forgiving":true}"#), 0);
+    assert_eq!(found(r#"{"search":"nothing","fuzzy":true}"#), 0);
     assert_eq!(found(r#"{"search":"electoins","fuzzy":true}"#), 2);
     assert_eq!(found(r#"{"search":"electoins","fuzzy":false}"#), 0);
     for (typed, expected) in [
@@ -225,7 +226,7 @@ fn a_wrong_letter_is_forgiven_where_asked() {
     }
     // Filters are forwarded with the name that older nodes know.
     let forwarded = filter(r#"{"$text":{"search":"a","fuzzy":true}}"#).unwrap().to_string();
-    assert!(forwarded.contains(r#""forgiving":true"#), "{forwarded}");
+    assert!(forwarded.contains(r#""fuzzy":true"#), "{forwarded}");
 }
 
 /// Candidates that exceed a query's memory are processed in batches.
@@ -259,7 +260,7 @@ fn pages_have_the_words_of_the_first_one() {
     leader.submit(&put("c", "b", r#"{"title":"Elections now"}"#));
     for order in ["", "_relevance"] {
         let first = ListQuery {
-            filter: filter(r#"{"$text":{"search":"electoins","forgiving":true}}"#),
+            filter: filter(r#"{"$text":{"search":"electoins","fuzzy":true}}"#),
             order: SortOrder::parse(order).unwrap(),
             ..query(1)
         };
@@ -313,7 +314,7 @@ fn corrections_tell_nothing_of_hidden_documents() {
         leader.submit(&put("c", id, r#"{"title":"A table","of":"you"}"#));
     }
     let search =
-        ListQuery { filter: filter(r#"{"$text":{"search":"tble","forgiving":true}}"#), ..query(9) };
+        ListQuery { filter: filter(r#"{"$text":{"search":"tble","fuzzy":true}}"#), ..query(9) };
     let access = crate::catalog::policy::DocumentAccess::Where(filter(r#"{"of":"me"}"#).unwrap());
     let mine = search.clone().within(&access);
     let found = |leader: &TestLeader, query| list(leader, "c", query).unwrap().items.len();

@@ -59,10 +59,6 @@ pub(super) struct FunctionSettingsArgs {
     /// A .env file of environment variables. Use this for secrets
     #[arg(long, value_name = "FILE")]
     env_file: Option<PathBuf>,
-    /// Has no effect: every invocation gets a new instance
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true")]
-    reuse_instances: Option<bool>,
     /// Invoke the function when this collection changes: orders, or orders:insert,update,delete
     /// (repeatable)
     #[arg(long, value_name = "COLLECTION[:EVENTS]")]
@@ -176,9 +172,6 @@ impl FunctionSettingsArgs {
         if !env.is_empty() {
             change.insert("env".to_owned(), env.into());
         }
-        if let Some(is_enabled) = self.reuse_instances {
-            change.insert("reuse_instances".to_owned(), is_enabled.into());
-        }
         let changes = self.on_change.iter().map(|wanted| match wanted.split_once(':') {
             Some((collection, events)) => {
                 let events: Vec<_> = events.split(',').map(str::trim).collect();
@@ -263,8 +256,6 @@ mod tests {
             json!({"access": "public", "env": {"A": "b c"}})
         );
         assert_eq!(check(&["--access=editor,admin"]), json!({"access": ["editor", "admin"]}));
-        assert_eq!(check(&["--reuse-instances"]), json!({"reuse_instances": true}));
-        assert_eq!(check(&["--reuse-instances=false"]), json!({"reuse_instances": false}));
         let triggers = json!([
             {"kind": "database", "collection": "orders", "events": ["insert"]},
             {"kind": "signup"},

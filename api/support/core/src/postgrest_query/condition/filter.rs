@@ -150,7 +150,7 @@ fn compare(
             ];
             let language = postgres_analysis.as_deref().or(language.map(|it| it.name()));
             search.extend(language.map(|language| ("language".to_owned(), text(language))));
-            search.extend(is_forgiving.then(|| ("forgiving".to_owned(), Value::Bool(true))));
+            search.extend(is_forgiving.then(|| ("fuzzy".to_owned(), Value::Bool(true))));
             test("$text", Value::Object(search))
         }
         ColumnOperator::Overlaps => {

@@ -129,7 +129,7 @@ impl RowCondition {
 }
 
 /// Parses the option of a full-text operator: a language, as in `fts(english)`, or fuzzy matching,
-/// as in `wfts(fuzzy)`. `forgiving` is an alias of `fuzzy`.
+/// as in `wfts(fuzzy)`. Stored queries can have its former name, `forgiving`.
 fn search_by(name: &str, rules: &str) -> Result<Option<ColumnOperator>, QuerySyntaxError> {
     let Some(ColumnOperator::Text { syntax, .. }) = ColumnOperator::from_name(name) else {
         return Ok(None);

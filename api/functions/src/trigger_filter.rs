@@ -25,8 +25,8 @@ pub(crate) fn rename_in_filter(filter: &mut Value, to: FuzzyName) {
         match name.as_str() {
             "$and" | "$or" | "$nor" => {
                 for part in value.as_array_mut().into_iter().flatten() {
-rename_in_filter(part, to);
-}
+                    rename_in_filter(part, to);
+                }
             }
             "$not" => rename_in_filter(value, to),
             "$text" => rename_in_search(value, to),

@@ -75,12 +75,6 @@ impl SqlBackupScripts {
         Self { copy: Some(name.to_owned()), ..Self::for_checking(layouts) }
     }
 
-    /// This request for a node that does not know layouts.
-    #[must_use]
-    pub fn without_layouts(self) -> Self {
-        Self::new(self.tables, self.definitions)
-    }
-
     /// The definitions of `collections` in the backup `view`, or `None` if they have none.
     pub fn read(view: &StateView, collections: &[&str]) -> Option<Self> {
         let mut catalog = stored::read_catalog(view);

@@ -45,12 +45,12 @@ async fn echo(body: Bytes) -> Bytes {
 async fn every_invocation_gets_a_new_instance() {
     let dir = TempDir::new().unwrap();
     let api = start_with_probe(&dir).await;
-        let first = api.get("/functions/v1/probe/random").await.json();
-        let second = api.get("/functions/v1/probe/random").await.json();
-        assert!(first["calls"] == 1 && second["calls"] == 1, "{first} {second}");
-        for index in 0..3_usize {
-            assert_ne!(first["result"][index], second["result"][index]);
-        }
+    let first = api.get("/functions/v1/probe/random").await.json();
+    let second = api.get("/functions/v1/probe/random").await.json();
+    assert!(first["calls"] == 1 && second["calls"] == 1, "{first} {second}");
+    for index in 0..3_usize {
+        assert_ne!(first["result"][index], second["result"][index]);
+    }
     api.end().await;
 }
 

@@ -47,9 +47,9 @@ pub use derivation::codec::{decode_translation, encode_translation};
 pub use export::partial_restore::{list_spelled_names, select_definitions};
 pub use export::{
     DeclaredTable, DumpPlan, DumpedSequence, DumpedTable, NativePredicate, NativeRestriction,
-    SchemaAdvisor, SchemaDiff, SchemaFinding, TableRelationship, ViewExposure,
-    describe_remainder, diff_catalogs, list_relationships, list_storage_policies,
-    plan_dump, render_attempt, suspend_custom_defaults,
+    SchemaAdvisor, SchemaDiff, SchemaFinding, TableRelationship, ViewExposure, describe_remainder,
+    diff_catalogs, list_relationships, list_storage_policies, plan_dump, render_attempt,
+    suspend_custom_defaults,
 };
 pub use migration::row_selections::{GeneratedColumn, render_reindex};
 pub use migration::script_parts::{ScriptPart, ScriptSplitter, ScriptSummary};

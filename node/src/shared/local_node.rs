@@ -51,8 +51,6 @@ pub(crate) struct LocalNodeSpec {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RunningProject {
     pub(crate) url: String,
-    /// Empty if an earlier version started the project.
-    #[serde(default)]
     pub(crate) database_url: String,
     pub(crate) service_key: String,
     pub(crate) keys: LocalKeys,

@@ -15,10 +15,10 @@ pub(crate) async fn read_json(client: &ClusterClient, path: &str) -> Result<Valu
     client.send(&ApiRequest::get(path)).await?.json()
 }
 
-/// Returns null if the caller lacks the permission, or an older cluster lacks the route.
+/// Returns null if the caller lacks the permission.
 pub(crate) async fn read_optional(client: &ClusterClient, path: &str) -> Result<Value, Error> {
     match read_json(client, path).await {
-        Err(Error::Problem(problem)) if matches!(problem.status, 403 | 404) => Ok(Value::Null),
+        Err(Error::Problem(problem)) if problem.status == 403 => Ok(Value::Null),
         result => result,
     }
 }

@@ -15,10 +15,9 @@ pub(crate) struct ReadinessIssue {
 }
 
 /// The parts of the advisors' response that tell whether a cluster is ready.
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 pub(crate) struct ReadinessReport {
-    /// Older nodes omit it.
-    readiness: Option<Vec<ReadinessIssue>>,
+    readiness: Vec<ReadinessIssue>,
     items: Vec<FindingSummary>,
 }
 
@@ -30,14 +29,11 @@ struct FindingSummary {
 impl ReadinessReport {
     /// Formats the readiness list.
     pub(crate) fn render(&self) -> String {
-        let Some(issues) = &self.readiness else {
-            return "Production readiness: unknown, because the node runs an older version".into();
-        };
-        if issues.is_empty() {
+        if self.readiness.is_empty() {
             return "Production readiness: nothing is missing".to_owned();
         }
         let mut text = "Still missing for production:".to_owned();
-        for issue in issues {
+        for issue in &self.readiness {
             text += &format!("\n- {}\n  {}", join_lines(&issue.title), join_lines(&issue.detail));
         }
         text
@@ -51,10 +47,7 @@ pub(crate) fn join_lines(text: &str) -> String {
 }
 
 async fn fetch_report(client: &ClusterClient) -> Result<ReadinessReport, Error> {
-    match client.send(&ApiRequest::get("/admin/advisors")).await {
-        Err(Error::Problem(problem)) if problem.status == 404 => Ok(ReadinessReport::default()),
-        response => response?.json(),
-    }
+    client.send(&ApiRequest::get("/admin/advisors")).await?.json()
 }
 
 /// Prints the list to standard error, and returns it for JSON output. A failure is only printed,
@@ -76,5 +69,5 @@ pub(crate) async fn print_readiness(
         let problems = units::plural(problems as u64, "security or performance problem");
         output.note(format!("The advisors found {problems}; run `aerodb db advisors`."));
     }
-    report.readiness
+    Some(report.readiness)
 }

@@ -137,13 +137,7 @@ fn selection(state: &ApiState, parts: &Parts) -> Result<BulkSelection, Problem> 
             "not supported for bulk writes; put the condition in the filter",
         ));
     }
-    Ok(BulkSelection {
-        filter,
-        text: value.to_bytes().into(),
-        max_affected,
-        part,
-        listed: None,
-    })
+    Ok(BulkSelection { filter, text: value.to_bytes().into(), max_affected, part, listed: None })
 }
 
 /// Takes `?limit=` and `?cursor=`; none where all documents are meant.

@@ -232,11 +232,9 @@ mod tests {
 
     #[test]
     fn csv_columns_need_names() {
-        for (text, says) in [
-            (&b""[..], "empty"),
-            (b"a,,b\n", "column 2"),
-            (b"a,a\n", "two columns"),
-        ] {
+        for (text, says) in
+            [(&b""[..], "empty"), (b"a,,b\n", "column 2"), (b"a,a\n", "two columns")]
+        {
             assert!(open_with(text, ValueConversion::Inferred, None).unwrap_err().contains(says));
         }
         assert!(

@@ -51,8 +51,8 @@ fn count_names(row: &CsvRow, options: &TableOptions) -> usize {
     let columns = &options.sql_columns;
     let mut cells = row.fields.iter().filter(|field| !field.bytes.is_empty());
     let count = cells.clone().count();
-    let are_names = count <= columns.len()
-        && cells.all(|cell| find_column(columns, &cell.text()).is_some());
+    let are_names =
+        count <= columns.len() && cells.all(|cell| find_column(columns, &cell.text()).is_some());
     if are_names { count } else { 0 }
 }
 

@@ -28,9 +28,7 @@ mod stand_ins;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
-pub use advice::{
-    NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure,
-};
+pub use advice::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure};
 pub use declarations::{DeclaredTable, list_storage_policies};
 pub use diff::{SchemaDiff, diff_catalogs};
 pub use dump::{DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, plan_dump};

@@ -137,7 +137,6 @@ async fn attempt(
     let mut call = ApiRequest::get("/admin/backups/stream")
         .maybe_query("consistency", request.is_stale.then_some("stale"));
     if let Some(purpose) = request.purpose {
-        // A header, because older nodes refuse unknown parameters.
         call = call.header("aerodb-backup-purpose", purpose);
     }
     let response = match &begun {

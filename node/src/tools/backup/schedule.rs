@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn schedule_shows_a_recovery_window_only_if_a_backup_can_be_restored() {
-        let check = |recovery: Option<&str>, backups: Value, expected: &str| {
+        let check = |recovery: &str, backups: Value, expected: &str| {
             let text = describe(&json!({
                 "schedule": { "from": "/enc" }, "backups": backups, "recovery": recovery,
                 "archived_until": "2026-01-01T09:41:00Z",
@@ -291,18 +291,11 @@ mod tests {
             assert!(text.contains(&format!("\nrestores   {expected}")), "{text}");
         };
         let completed = || json!([{ "state": "done", "time_ms": 1 }]);
-        check(Some("available"), completed(), "until 2026-01-01T09:41:00Z: ");
-        check(Some("no_backup"), json!([]), "nothing: no backup has completed");
-        check(
-            Some("missing"),
-            completed(),
-            "nothing: the backups are no longer in the destination",
-        );
-        check(Some("damaged"), completed(), "nothing: all backups");
-        check(Some("unknown"), completed(), "unknown: the destination cannot be read; ");
-        // Nodes of earlier versions do not report `recovery`.
-        check(None, json!([{ "state": "running" }]), "nothing: no backup has completed");
-        check(None, completed(), "until 2026-01-01T09:41:00Z: ");
+        check("available", completed(), "until 2026-01-01T09:41:00Z: ");
+        check("no_backup", json!([]), "nothing: no backup has completed");
+        check("missing", completed(), "nothing: the backups are no longer in the destination");
+        check("damaged", completed(), "nothing: all backups");
+        check("unknown", completed(), "unknown: the destination cannot be read; ");
         let current = json!({ "schedule": {}, "backups": completed(), "recovery": "available" });
         assert!(!describe(&current).unwrap().contains("restores"));
     }

@@ -179,10 +179,6 @@ impl ScriptRunner<'_> {
 
     fn explain_error(&self, error: Error, script: &str) -> anyhow::Error {
         match error.problem().filter(|_| !self.output.is_json()) {
-            Some(problem) if problem.code() == "route_not_found" => {
-                let error = UserError::failed("the cluster does not support SQL");
-                error.remedy("upgrade all of its nodes").into()
-            }
             Some(problem) if problem.body["sql"].is_object() => {
                 UserError::failed(render_error(problem, script)).into()
             }

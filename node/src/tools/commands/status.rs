@@ -25,7 +25,7 @@ pub(crate) fn render(response: &Value) -> Result<String, UserError> {
     // Without TLS there is nothing to renew.
     let has_tls = cluster.nodes.iter().any(|node| node.certificate_expires_ms.is_some());
     let has_https = cluster.nodes.iter().any(|node| node.https_certificate_expires_ms.is_some());
-    // Nodes of earlier versions do not report scrubs.
+    // Unreachable nodes report no scrubs.
     let has_scrubs = raw_nodes.iter().any(|node| node["integrity"].is_object());
     let has_zones = cluster.nodes.iter().any(|node| !node.zone.is_empty());
     let columns = [

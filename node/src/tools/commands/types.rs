@@ -79,7 +79,7 @@ async fn generate_module(
     Ok(typescript::database(items(&collections, "collections"), &sql, &calls))
 }
 
-/// Returns null if the node lacks the route, or the token cannot use it.
+/// Returns null if the token cannot use the route.
 async fn read_optional(
     client: &ClusterClient,
     path: &str,
@@ -90,12 +90,9 @@ async fn read_optional(
         Ok(response) => return Ok(response.json()?),
         Err(error) => error,
     };
-    match error.problem().map(|problem| problem.status) {
-        Some(404) => {}
-        Some(403) => {
-            output.note(format!("warning: {description} are omitted: this token cannot read them"))
-        }
-        _ => return Err(error.into()),
+    if error.problem().is_none_or(|problem| problem.status != 403) {
+        return Err(error.into());
     }
+    output.note(format!("warning: {description} are omitted: this token cannot read them"));
     Ok(Value::Null)
 }

@@ -78,7 +78,7 @@ pub(super) async fn target(
     })
 }
 
-/// There are none for a schemaless collection, or if the node is too old to convert rows.
+/// There are none for a schemaless collection.
 async fn read_sql_columns(
     client: &ClusterClient,
     collection: &str,

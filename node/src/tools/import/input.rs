@@ -86,8 +86,9 @@ impl ImportInput {
                     )
             })?),
             ImportFormat::Json | ImportFormat::Jsonl => {
-                let text: Box<dyn Read + Send> =
-                    Box::new(Utf8Reader::for_import(pipe, command.encoding, 0).map_err(unreadable)?);
+                let text: Box<dyn Read + Send> = Box::new(
+                    Utf8Reader::for_import(pipe, command.encoding, 0).map_err(unreadable)?,
+                );
                 PipedInput::Once(Mutex::new(Some(BufReader::new(text))))
             }
         };
@@ -105,9 +106,11 @@ impl ImportInput {
             (Some(facts), _) => {
                 Box::new(Utf8Reader::for_import(File::open(&facts.path)?, self.encoding, offset)?)
             }
-            (None, Some(PipedInput::Kept(file))) => {
-                Box::new(Utf8Reader::for_import(TempFileReader::new(file.clone()), self.encoding, offset)?)
-            }
+            (None, Some(PipedInput::Kept(file))) => Box::new(Utf8Reader::for_import(
+                TempFileReader::new(file.clone()),
+                self.encoding,
+                offset,
+            )?),
             (None, Some(PipedInput::Once(text))) => {
                 let text = text.lock().unwrap_or_else(PoisonError::into_inner).take();
                 Box::new(text.ok_or_else(|| {

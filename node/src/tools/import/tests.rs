@@ -35,8 +35,6 @@ struct FakeStore {
     writes_left: Option<u32>,
     /// It takes no more documents at once.
     documents_max: Option<usize>,
-    /// It is of a version that knows no `upsert`.
-    is_old: bool,
     /// The fields of the collection that refer to others.
     references: &'static [&'static str],
     /// Its schema.
@@ -73,13 +71,6 @@ impl FakeStore {
             return Some(ScriptedReply::Say(201, first.clone().leak(), "{}".into()));
         }
         let replaces = path.ends_with("?upsert=true");
-        if replaces && self.is_old {
-            return Some(ScriptedReply::Say(
-                400,
-                "",
-                r#"{"title":"Unknown","code":"unknown_parameter"}"#.into(),
-            ));
-        }
         if body.contains("\"bad\"") {
             return Some(ScriptedReply::Say(
                 422,
@@ -342,7 +333,6 @@ async fn import_on_conflict_skips_or_replaces_documents() {
         [&["--on-conflict", "replace"][..], &["--upsert"]].into_iter().enumerate()
     {
         let newer = world.file("newer.csv", &format!("id,v\nb,{version}\nd,{version}\n"));
-        world.store.lock().unwrap().is_old = version == 0;
         assert_eq!(world.import(&newer, flags).await, "");
         for id in ["b", "d"] {
             let expected = format!(r#"{{"id":"{id}","v":{version}}}"#);

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use aerodb_migration::{SourceError, SourceProject, mongodb, pocketbase, postgres};
 use aerodb_file_formats::TextEncoding;
+use aerodb_migration::{SourceError, SourceProject, mongodb, pocketbase, postgres};
 use flate2::read::GzDecoder;
 
 use crate::shared::exit::UserError;

@@ -38,9 +38,6 @@ pub(super) struct SqlMigration {
 /// The reason why the cluster refuses a request, or the error if repeating the request can help.
 fn explain_refusal(error: Error) -> anyhow::Result<String> {
     let reason = error.problem().and_then(|problem| {
-        if [404, 405].contains(&problem.status) || problem.code() == "upgrade_unfinished" {
-            return Some("the cluster does not support SQL until it is upgraded".to_owned());
-        }
         [400, 403, 409, 413, 422].contains(&problem.status).then(|| problem.reason())
     });
     reason.ok_or_else(|| error.into())

@@ -239,10 +239,7 @@ impl<'a> ConfigChanges<'a> {
     pub(crate) async fn set_connection_exposure(&mut self) -> anyhow::Result<()> {
         let key = "api.auto_expose_new_tables";
         let definitions = self.read(DEFINITIONS).await?;
-        // Below feature level 11, the setting does not exist.
-        let Some(current) = definitions["expose_connection_objects"].as_str() else {
-            return Ok(());
-        };
+        let current = definitions["expose_connection_objects"].as_str().unwrap_or("default");
         let wanted = match (self.config.exposes_new_tables, current) {
             (Some(true), "on") | (Some(false), "off") | (None, "off" | "default") => return Ok(()),
             (Some(true), "off") if !self.config.is_remote(key) => {

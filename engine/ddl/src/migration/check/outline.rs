@@ -62,8 +62,7 @@ pub(super) enum StatementRole {
 impl FileOutline {
     /// Fails if the file cannot be split.
     pub fn read(name: &str, content: &str) -> SqlResult<Self> {
-        let ExpandedCopies { script, originals } =
-            expand_copies(content)?;
+        let ExpandedCopies { script, originals } = expand_copies(content)?;
         let mut statements = Vec::new();
         for statement in classify_script(&script)? {
             let role = match (statement.kind, statement.command.as_str()) {

@@ -165,7 +165,11 @@ fn kind_of(start: &[u8]) -> Result<FileKind, SourceError> {
         });
     }
     // A backup of a running server's files is no dump, and neither is anything else in binary.
-    if start.contains(&0) { Err(no_dump("a binary file, or UTF-16 without a byte order mark")) } else { Ok(FileKind::Script) }
+    if start.contains(&0) {
+        Err(no_dump("a binary file, or UTF-16 without a byte order mark"))
+    } else {
+        Ok(FileKind::Script)
+    }
 }
 
 pub(super) fn no_dump(what: &str) -> SourceError {

@@ -13,7 +13,8 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
-use super::document_sender::{DocumentSender, check_support};
+use super::constraint_checks::list_violations;
+use super::document_sender::{DocumentSender, check_permission};
 use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::later_rows::{LaterRowPolicy, LaterRows};
 use super::reference_order::RestoredCollection;
@@ -47,7 +48,7 @@ pub(in crate::tools::backup) async fn restore_collections(
     }
     command.connect.url = command.into.iter().cloned().collect();
     let client = command.connect.patient_client()?;
-    check_support(&client).await?;
+    check_permission(&client).await?;
     let policy = if command.at.is_some() { LaterRowPolicy::Remove } else { LaterRowPolicy::Keep };
     let scratch = command.scratch.clone().unwrap_or_else(std::env::temp_dir);
     let folder = tempfile::Builder::new().prefix("aerodb-restore-").tempdir_in(&scratch)?;
@@ -55,7 +56,7 @@ pub(in crate::tools::backup) async fn restore_collections(
     let mut collections = select_collections(&view, &names, new_name.as_deref())?;
     let targets: Vec<String> = collections.iter().map(|found| found.name.clone()).collect();
     let mut warnings = list_renaming_warnings(&collections);
-    warnings.extend(check_existing_tables(&client, &view, &collections).await?);
+    check_existing_tables(&client, &view, &collections).await?;
     let later_rows = LaterRows::find(&client, &view, &collections, policy).await?;
     let undo = later_rows.take_snapshot().await?;
     if let Some(name) = &undo {

@@ -30,18 +30,11 @@ const PARTIAL_ERROR_CODES: [&str; 8] = [
     "unique_violation",
 ];
 
-/// Fails if the cluster or the caller cannot restore documents. Writes nothing.
-pub(super) async fn check_support(client: &ClusterClient) -> anyhow::Result<()> {
+/// Fails if the caller cannot restore documents. Writes nothing.
+pub(super) async fn check_permission(client: &ClusterClient) -> anyhow::Result<()> {
     let request = ApiRequest::read_with_body(ROUTE).json(&json!({ "documents": [] }))?;
-    match client.send(&request).await {
-        Ok(_) => Ok(()),
-        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {
-            Err(UserError::failed("this cluster cannot restore documents with their timestamps")
-                .remedy("upgrade the cluster, or run the `aerodb` binary of the cluster's version")
-                .into())
-        }
-        Err(error) => Err(error.into()),
-    }
+    client.send(&request).await?;
+    Ok(())
 }
 
 /// Restores the documents of some collections.

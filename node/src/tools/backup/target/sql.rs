@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 
 use super::reference_order::RestoredCollection;
 use crate::shared::client::{ApiRequest, ClusterClient};
-use crate::shared::exit::UserError;
 
 const RESTORE_PATH: &str = "/admin/sql/restore";
 
@@ -26,35 +25,25 @@ pub(super) fn is_sql_table(collection: &Collection) -> bool {
     collection.is_sql_table()
 }
 
-/// Sends `scripts`. Returns false if the node is too old to check their layouts, and did nothing.
-async fn send_scripts(client: &ClusterClient, scripts: &SqlBackupScripts) -> anyhow::Result<bool> {
-    match client.send(&ApiRequest::post(RESTORE_PATH).json(scripts)?).await {
-        Ok(_) => Ok(true),
-        // Such a node cannot parse the body.
-        Err(error) if error.problem().is_some_and(|it| it.code() == "invalid_parameter") => {
-            Ok(false)
-        }
-        Err(error) => Err(error.into()),
-    }
+async fn send_scripts(client: &ClusterClient, scripts: &SqlBackupScripts) -> anyhow::Result<()> {
+    client.send(&ApiRequest::post(RESTORE_PATH).json(scripts)?).await?;
+    Ok(())
 }
 
-/// Fails if the backup's rows do not fit a table that the cluster already has. Returns a warning if
-/// the cluster cannot tell.
+/// Fails if the backup's rows do not fit a table that the cluster already has.
 pub(super) async fn check_existing_tables(
     client: &ClusterClient,
     backup: &StateView,
     collections: &[RestoredCollection],
-) -> anyhow::Result<Option<String>> {
+) -> anyhow::Result<()> {
     let layouts = collections.iter().filter_map(|found| {
         Some((found.name.clone(), RowLayout::of_backup(&found.source, backup.revision())?))
     });
     let layouts: BTreeMap<_, _> = layouts.collect();
-    if layouts.is_empty() || send_scripts(client, &SqlBackupScripts::for_checking(layouts)).await? {
-        return Ok(None);
+    if layouts.is_empty() {
+        return Ok(());
     }
-    let warning = "this node's version cannot check whether the tables have changed since the \
-                   backup: compare their columns with the backup's";
-    Ok(Some(warning.to_owned()))
+    send_scripts(client, &SqlBackupScripts::for_checking(layouts)).await
 }
 
 /// Creates the tables and triggers of `collections`, with the definitions that they use.
@@ -63,10 +52,8 @@ pub(super) async fn restore_definitions(
     backup: &StateView,
     collections: &[&str],
 ) -> anyhow::Result<()> {
-    if let Some(scripts) = SqlBackupScripts::read(backup, collections)
-        && !send_scripts(client, &scripts).await?
-    {
-        client.send(&ApiRequest::post(RESTORE_PATH).json(&scripts.without_layouts())?).await?;
+    if let Some(scripts) = SqlBackupScripts::read(backup, collections) {
+        send_scripts(client, &scripts).await?;
     }
     Ok(())
 }
@@ -78,11 +65,7 @@ pub(super) async fn create_table_copy(
     name: &str,
 ) -> anyhow::Result<()> {
     let layout = RowLayout::for_copy(source).unwrap_or_default();
-    if send_scripts(client, &SqlBackupScripts::for_copy(name, layout)).await? {
-        return Ok(());
-    }
-    let error = UserError::failed("this node cannot restore a table under a new name");
-    Err(error.remedy("upgrade the cluster").into())
+    send_scripts(client, &SqlBackupScripts::for_copy(name, layout)).await
 }
 
 /// Advances the sequences that `collections` use to their values in the backup, so that new rows do

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use serde_json::{Map, Value, json};
 
 use super::deploy::read_variables;
-use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, Error};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, CommandOutput, TextTable, cell};
 use crate::tools::commands::items;
@@ -105,14 +105,7 @@ async fn change_secrets(
 }
 
 async fn send(client: &ClusterClient, request: ApiRequest) -> anyhow::Result<Value> {
-    match client.send(&request).await {
-        Err(Error::Problem(problem)) if problem.status == 404 => {
-            Err(UserError::failed("this cluster's version does not support secrets")
-                .remedy("upgrade it, or use `aerodb function deploy --env-file`")
-                .into())
-        }
-        response => Ok(response?.json()?),
-    }
+    Ok(client.send(&request).await?.json()?)
 }
 
 /// Rotating a secret has no effect on a function that has its own variable of that name.

@@ -16,15 +16,15 @@ use serde_json::Value;
 
 use super::file_names::file_name;
 use super::read::{
-    DIRECTORY, FoundFile, TOOL_FILES, choose_ending, entries, files_of, is_foreign,
-    misplaced, read_json, unreadable,
+    DIRECTORY, FoundFile, TOOL_FILES, choose_ending, entries, files_of, is_foreign, misplaced,
+    read_json, unreadable,
 };
 use crate::shared::dev_project::{CONFIG_FILES, PROJECT_MARKER as MARKER, ProjectLayout};
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::list_function_directories;
 use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bundling};
-use crate::tools::commands::text;
 use crate::tools::commands::sql::has_statements;
+use crate::tools::commands::text;
 
 /// Files as the API has them: `KIND/NAME` and the value.
 pub(super) type SetupFiles = BTreeMap<String, Value>;

@@ -19,8 +19,6 @@ pub(super) struct SetupDifferences {
     #[serde(default)]
     pub(super) snapshots: Vec<String>,
     pub(super) missing_secrets: Vec<String>,
-    /// Older nodes send none.
-    #[serde(default)]
     pub(super) warnings: Vec<SetupWarning>,
 }
 
@@ -120,7 +118,7 @@ mod tests {
     #[test]
     fn differences_are_rows() {
         let differences: SetupDifferences = serde_json::from_value(json!({
-            "missing_secrets": [], "revision": 7,
+            "missing_secrets": [], "warnings": [], "revision": 7,
             "changes": [
                 { "file": "collections/a", "action": "create", "members": [], "new_secret": false },
                 { "file": "collections/b", "action": "delete", "members": [], "new_secret": false,

@@ -64,8 +64,8 @@ pub(super) async fn guard_exposure(
     mut files: Vec<MigrationFile>,
     checked: &mut MigrationStatus,
 ) -> anyhow::Result<Option<String>> {
-    // `unprotected` lists the grants on objects that no policy protects. Older clusters omit it.
-    if guard == ExposureGuard::Allow || checked.unprotected.as_ref().is_some_and(Vec::is_empty) {
+    // `unprotected` lists the grants on objects that no policy protects.
+    if guard == ExposureGuard::Allow || checked.unprotected.is_empty() {
         return Ok(None);
     }
     let Some(first) = files.iter().position(|file| file.is_dated_from(REVOCATION_DAY)) else {
@@ -91,11 +91,9 @@ pub(super) async fn guard_exposure(
 /// Describes the unprotected objects that are accessible in the dry run `granted` but not in
 /// `revoked`. Returns `None` if there are none.
 fn describe_exposure(granted: &MigrationStatus, revoked: &MigrationStatus) -> Option<String> {
-    let Some(mut opened) = granted.unprotected.clone() else {
-        return Some("the cluster is too old to report what default grants open".to_owned());
-    };
+    let mut opened = granted.unprotected.clone();
     // The overloads of a function have equal entries, so each entry cancels only one.
-    for grant in revoked.unprotected.iter().flatten() {
+    for grant in &revoked.unprotected {
         if let Some(position) = opened.iter().position(|it| it == grant) {
             opened.swap_remove(position);
         }
@@ -120,7 +118,7 @@ pub(super) async fn are_revoked_elsewhere(
         return Ok(false);
     }
     let current = session.send(&json!({ "action": "check", "files": [] }), &[]).await?;
-    Ok(current.has_default_grants == Some(false))
+    Ok(!current.has_default_grants)
 }
 
 /// Whether a script has `ALTER DEFAULT PRIVILEGES`.

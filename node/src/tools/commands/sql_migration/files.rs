@@ -60,12 +60,10 @@ pub(super) struct MigrationStatus {
     pub(super) buckets: Vec<Value>,
     pub(super) restores: Vec<String>,
     pub(super) script: String,
-    /// Nodes of version 0.2.0 omit this and the next field.
-    pub(super) has_default_grants: Option<bool>,
-    pub(super) unprotected: Option<Vec<String>>,
+    pub(super) has_default_grants: bool,
+    pub(super) unprotected: Vec<String>,
     /// Only a development node has one.
     pub(super) directory: Option<String>,
-    pub(super) accepts_large_files: bool,
 }
 
 #[derive(Deserialize)]

@@ -111,10 +111,6 @@ impl MigrationSession<'_> {
         file: &MigrationFile,
         script: &StreamedScript,
     ) -> anyhow::Result<UploadOutcome> {
-        if !self.read().await?.accepts_large_files {
-            let reason = "the cluster is below feature level 11";
-            return Ok(UploadOutcome::NeedsParts(reason.to_owned()));
-        }
         let request = ApiRequest::repeatable_put(MIGRATIONS)
             .header("content-type", "application/x-ndjson")
             .with_script_timeout();

@@ -53,8 +53,8 @@ struct SqlTable {
     schema: String,
     name: String,
     collection: String,
-    /// The keys that are not references. `None` if the server is too old to list them.
-    foreign_keys: Option<Vec<SqlForeignKey>>,
+    /// The keys that are not references.
+    foreign_keys: Vec<SqlForeignKey>,
 }
 
 #[derive(Deserialize)]
@@ -100,12 +100,7 @@ impl ReferenceSchema {
     /// Refuses to delete from `collection` if a foreign key that is not a reference leads to it.
     pub(super) fn check_foreign_keys(&self, collection: &str) -> Result<(), UserError> {
         for table in &self.tables {
-            let Some(keys) = &table.foreign_keys else {
-                return Err(UserError::failed("nothing was deleted")
-                    .why("this server version does not list the foreign keys of SQL tables")
-                    .remedy("upgrade the cluster to use --cascade"));
-            };
-            if let Some(key) = keys.iter().find(|key| key.collection == collection) {
+            if let Some(key) = table.foreign_keys.iter().find(|key| key.collection == collection) {
                 return Err(UserError::failed("nothing was deleted")
                     .why(format!(
                         "--cascade cannot follow the foreign key {} from {} to {collection}, \

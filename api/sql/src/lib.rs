@@ -301,7 +301,7 @@ async fn run_script(
         Ok((script, parameters, notices, inspection))
     };
     let (script, parameters, notices, inspection) = run_planner(&state, &caller, check).await?;
-    if key.is_some() && !script.accepts_key(state.feature_level()) {
+    if key.is_some() && !script.accepts_key() {
         return Err(Problem::header(
             "Idempotency-Key",
             "supported only for a script that is one transaction of data statements or one BEGIN \

@@ -53,7 +53,7 @@ impl KeyedScript {
     /// a kind that supports an idempotency key.
     fn split(sql: &str, key: proto::IdempotencyKey) -> Option<Self> {
         let statements = split_statements(sql).ok()?;
-        let mut transactions = group_statements(&statements, proto::FEATURE_LEVEL_11).ok()?;
+        let mut transactions = group_statements(&statements).ok()?;
         let last = transactions.pop()?;
         if !transactions.is_empty()
             || !matches!(last.kind, TransactionKind::Data | TransactionKind::Steps)

@@ -153,8 +153,8 @@ impl CheckedScript {
     ) -> Result<(Self, Vec<proto::SqlNotice>), Problem> {
         let statements = split_statements(sql)
             .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
-        let transactions = group_statements(&statements, view.feature_level())
-            .map_err(|failure| failure.into_problem(&statements))?;
+        let transactions =
+            group_statements(&statements).map_err(|failure| failure.into_problem(&statements))?;
         let closing = BTreeMap::new();
         let reopening = BTreeMap::new();
         let is_role_setup = statements.iter().all(|it| ROLE_SETUP.contains(&it.command.as_str()));
@@ -190,10 +190,10 @@ impl CheckedScript {
     }
 
     /// Whether one idempotency key can cover the script.
-    pub(super) fn accepts_key(&self, feature_level: u32) -> bool {
+    pub(super) fn accepts_key(&self) -> bool {
         let is_one_block =
             matches!(&self.transactions[..], [only] if only.kind == TransactionKind::Steps);
-        self.is_one_data_transaction() || (is_one_block && feature_level >= proto::FEATURE_LEVEL_11)
+        self.is_one_data_transaction() || is_one_block
     }
 
     pub(super) fn is_one_data_transaction(&self) -> bool {
@@ -320,8 +320,7 @@ impl CheckedScript {
         let mut starts = Vec::new();
         let mut snapshots = Vec::new();
         let mut has_changed_rows = false;
-        let can_merge = view.feature_level() >= proto::FEATURE_LEVEL_11
-            && self.transactions.len() > 1
+        let can_merge = self.transactions.len() > 1
             && !self.transactions.iter().any(|it| matches!(it.kind, TransactionKind::Vacuum(_)));
         // A setting lasts only as long as its transaction.
         if can_merge && !stored::read_zone(view).is_utc() && self.sets_utc_outside_blocks() {
@@ -371,9 +370,7 @@ impl CheckedScript {
                 if (has_changed_rows || (can_merge && range.start == 0)) && checked.is_ok() {
                     checked = changes::check_all_empty(view, &plan);
                 }
-                if view.feature_level() >= proto::FEATURE_LEVEL_11
-                    && checked.as_ref().is_err_and(needs_rewrite)
-                {
+                if checked.as_ref().is_err_and(needs_rewrite) {
                     if can_merge {
                         self.merge_transactions();
                         return self.plan_all_definitions(state, caller, view);
@@ -432,10 +429,7 @@ pub(super) fn split_statements(sql: &str) -> Result<Vec<OwnedStatement>, Problem
 }
 
 /// The data statement after the leading `LOCK` statements of `rest`, whose transaction they join.
-fn find_locked_statement(rest: &[OwnedStatement], feature_level: u32) -> Option<&OwnedStatement> {
-    if feature_level < proto::FEATURE_LEVEL_10 {
-        return None;
-    }
+fn find_locked_statement(rest: &[OwnedStatement]) -> Option<&OwnedStatement> {
     let next = rest.iter().find(|statement| statement.command != "LOCK")?;
     (next.kind == StatementKind::Data).then_some(next)
 }
@@ -443,7 +437,6 @@ fn find_locked_statement(rest: &[OwnedStatement], feature_level: u32) -> Option<
 /// Groups consecutive statements of one kind, and all statements of a `BEGIN` block.
 pub(super) fn group_statements(
     statements: &[OwnedStatement],
-    feature_level: u32,
 ) -> Result<Vec<ScriptTransaction>, ScriptFailure> {
     let mut transactions: Vec<ScriptTransaction> = Vec::new();
     let mut open_block = None;
@@ -480,7 +473,7 @@ pub(super) fn group_statements(
                 );
             }
             (StatementKind::Definition | StatementKind::Data, _) => {
-                let kind = find_locked_statement(&statements[index..], feature_level)
+                let kind = find_locked_statement(&statements[index..])
                     .unwrap_or(statement)
                     .choose_transaction_kind()
                     .map_err(|error| ScriptFailure::before_start(convert_error(&error), index))?;
@@ -521,22 +514,12 @@ pub(super) fn group_statements(
     for transaction in &mut transactions {
         let statements = &statements[transaction.statements.clone()];
         transaction.audit_detail = describe_for_audit(statements);
-        let start = transaction.statements.start;
         let has_locks = statements.iter().any(OwnedStatement::locks_tables);
         let is_planned = statements.iter().any(OwnedStatement::is_planned);
         let has_data = statements.iter().any(OwnedStatement::has_data);
-        if feature_level >= proto::FEATURE_LEVEL_10 {
-            let rewrites_rows = feature_level >= proto::FEATURE_LEVEL_11
-                && statements.iter().any(|it| it.as_borrowed().renames_label());
-            if is_planned && (transaction.is_block() || has_data || has_locks || rewrites_rows) {
-                transaction.kind = TransactionKind::Steps;
-            }
-        } else if is_planned && has_data {
-            let message = "TRUNCATE, RESTART, and a transaction with both definitions and data \
-                           statements, need feature level 10: upgrade all nodes, or use a \
-                           migration";
-            let problem = sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message);
-            return Err(ScriptFailure::before_start(problem, start));
+        let rewrites_rows = statements.iter().any(|it| it.as_borrowed().renames_label());
+        if is_planned && (transaction.is_block() || has_data || has_locks || rewrites_rows) {
+            transaction.kind = TransactionKind::Steps;
         }
     }
     Ok(transactions)

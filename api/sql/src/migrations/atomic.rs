@@ -67,7 +67,7 @@ pub(super) enum AtomicOutcome {
 
 /// Checks that the file's contents allow it to run as one transaction. The error is the reason why
 /// it must run in steps.
-pub(super) fn check_contents(_: &StateView, plan: &MigrationPlan) -> Result<(), String> {
+pub(super) fn check_contents(plan: &MigrationPlan) -> Result<(), String> {
     if let Some(request) = plan.online_request {
         return Err(request.describe());
     }
@@ -132,7 +132,7 @@ pub(super) fn describe_atomicity(
     plan: &MigrationPlan,
     view: &StateView,
 ) -> MigrationAtomicity {
-    let contents = check_contents(view, plan);
+    let contents = check_contents(plan);
     let (is_atomic, remark) = match check_settled(view, plan).and(contents) {
         Ok(()) => (true, None),
         Err(reason) if plan.script.locks_tables => {
@@ -151,7 +151,7 @@ impl MigrationRunner<'_> {
         plan: &Arc<MigrationPlan>,
         progress: &MigrationProgress,
     ) -> Result<AtomicOutcome, Problem> {
-        if check_contents(view, plan).is_err() {
+        if check_contents(plan).is_err() {
             return Ok(AtomicOutcome::NeedsSteps);
         }
         if let Err(reason) = check_settled(view, plan) {

@@ -142,7 +142,7 @@ fn plan_parts(
             return Err(LargeFileFailure::NeedsParts(reason.to_owned()));
         }
         let mut plan = planned.map_err(|problem| locate_in_file(problem, line_offset))?;
-        check_contents(view, &plan).map_err(LargeFileFailure::NeedsParts)?;
+        check_contents(&plan).map_err(LargeFileFailure::NeedsParts)?;
         check_settled(view, &plan).map_err(LargeFileFailure::NeedsParts)?;
         for step in &mut plan.script.steps {
             step.line = step.line.saturating_add_signed(line_offset).max(1);

@@ -15,7 +15,7 @@ use aerodb_engine::sql::interpreter::{
 };
 use serde_json::Value;
 
-use super::super::errors::{convert_error, sql_problem};
+use super::super::errors::convert_error;
 use super::super::online::undo::DefinitionUndo;
 use super::super::{builds, changes, stored};
 use super::atomic::{check_allows_steps, check_contents, describe_atomicity};
@@ -353,18 +353,11 @@ impl<'a> SimulatedCluster<'a> {
             notices
                 .extend(remaining.difference(&known).map(|it| format!("{}: {it}", file.version)));
         }
-        if script.steps.iter().any(|step| matches!(step.action, StepAction::Load(_)))
-            && view.feature_level() < aerodb_proto::FEATURE_LEVEL_9
-        {
-            let message = "session_replication_role = replica needs feature level 9; finish the \
-                           upgrade of the cluster first";
-            return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
-        }
         planned.script = script;
         planned.file_policies = file_policies.unwrap_or_default();
         let rows_max = state.limits().large_documents_max;
         planned.online_request = OnlineRequest::find(view, catalog, &planned, sql, rows_max)?;
-        if let Err(reason) = check_contents(view, &planned) {
+        if let Err(reason) = check_contents(&planned) {
             check_allows_steps(&planned, &reason)
                 .map_err(|problem| problem.with("version", file.version.as_str()))?;
         }

@@ -40,19 +40,6 @@ pub(in crate::postgrest_query) fn resolve_times(
     }
 }
 
-/// A leader of an older version has no infinity in `numeric`, so substitute a number
-/// outside the storable range, which compares the same way.
-fn bound_infinity(literal: &str, column_type: &SqlType) -> String {
-    if !matches!(column_type, SqlType::Numeric(_)) {
-        return literal.to_owned();
-    }
-    match literal.trim_ascii().to_ascii_lowercase().as_str() {
-        "infinity" | "+infinity" | "inf" | "+inf" => "1e999".to_owned(),
-        "-infinity" | "-inf" => "-1e999".to_owned(),
-        _ => literal.to_owned(),
-    }
-}
-
 impl RowCondition {
     /// Whether it has a text search of a JSON value in a row of this type, which needs SQL.
     pub fn has_json_search(&self, row_type: &RowType) -> bool {
@@ -246,7 +233,7 @@ impl ColumnCondition {
         };
         let operand = &self.operand;
         let mut literal = match operator {
-            "in" => format_array(split_list(operand)?.map(|it| bound_infinity(&it, column_type))),
+            "in" => format_array(split_list(operand)?),
             "like" | "ilike" => operand.replace('*', "%") + &self.padding,
             "is" => match operand.to_ascii_lowercase().as_str() {
                 word @ ("null" | "not_null" | "true" | "false" | "unknown") => {
@@ -261,7 +248,7 @@ impl ColumnCondition {
                 Some(json) if *column_type == SqlType::Jsonb || self.path.contains('.') => {
                     json.clone()
                 }
-                _ => bound_infinity(operand, column_type) + &self.padding,
+                _ => operand.clone() + &self.padding,
             },
         };
         let steps = self.list_steps();

@@ -20,6 +20,9 @@ pub use v1::*;
 /// The highest feature level that this binary can read in log entries and stored records. A node
 /// that encounters a higher one stops (A9).
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_12;
+/// The lowest level at which a cluster serves, and that its members must support. Stored data and
+/// log entries can have any earlier level.
+pub const FEATURE_LEVEL_MIN: u32 = 11;
 /// The level of a cluster that has never raised it: that of the first release.
 pub const FEATURE_LEVEL_FIRST: u32 = 5;
 /// From this level on, entries may have parts that the first release cannot apply identically.

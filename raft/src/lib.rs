@@ -21,7 +21,6 @@
 //! - `planted!` guards a deliberate bug that checks the tests. It is false in normal builds.
 
 mod base;
-mod below_level_11;
 mod checkpoint;
 mod connections;
 #[doc(hidden)]

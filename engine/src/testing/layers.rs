@@ -90,7 +90,7 @@ const RAFT: LayeredModule = LayeredModule {
     layers: &[
         "base",
         "storage",
-        "network below_level_11",
+        "network",
         "leadership messages",
         "read",
         "propose",

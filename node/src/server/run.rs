@@ -447,6 +447,11 @@ fn not_started(error: StartError, mode: NodeMode) -> anyhow::Error {
             "install the version that last used this data directory, or a newer one; the data \
              is unchanged",
         ),
+        StartError::OlderMembers(_) => advice.with_exit(Exit::Usage).remedy(
+            "start this node with its previous binary again, which can still use its data. Then \
+             upgrade one node at a time to 0.4.0 first, or stop all nodes and start them with \
+             this version",
+        ),
         StartError::Refused(_) => advice.with_exit(Exit::Usage),
         StartError::Options(_) | StartError::Raft(_) => advice,
     }

@@ -45,6 +45,9 @@ pub enum Error {
     /// This node is stopping.
     #[error("this node is stopping: retry on another node")]
     ShuttingDown,
+    /// This node's state is an earlier version's, below the lowest supported feature level.
+    #[error("this node is still upgrading the data of an earlier version: retry on another node")]
+    UpgradeUnfinished,
     /// The command exceeds the size limit.
     #[error("{0}")]
     TooLarge(String),
@@ -63,6 +66,7 @@ impl Error {
             Self::TooStale { .. } => "too_stale",
             Self::Fenced(_) => "fenced",
             Self::ShuttingDown => "shutting_down",
+            Self::UpgradeUnfinished => aerodb_engine::levels::UPGRADE_UNFINISHED,
             Self::TooLarge(_) => "too_large",
         }
     }

@@ -55,6 +55,12 @@ impl NodeIdentity {
         Self { feature_level, ..self }
     }
 
+    /// The lowest feature level at which this node serves, and that its peers must support. It is
+    /// lower only for a node that stands in for an older binary in a test.
+    pub(crate) fn feature_level_min(&self) -> u32 {
+        self.feature_level.min(proto::FEATURE_LEVEL_MIN)
+    }
+
     /// Adopts the generation and the address overrides of the node's record.
     pub(crate) fn with_record(self, record: &proto::NodeRecord) -> Self {
         self.set_generation(record.generation);
@@ -177,17 +183,14 @@ impl NodeIdentity {
     }
 
     fn check_feature_level(&self, target: &proto::Target) -> Result<(), Status> {
-        // Binaries of the first release send no level.
-        let (theirs, needed) = (
-            target.feature_level.max(proto::FEATURE_LEVEL_FIRST),
-            self.cluster_level.load(Ordering::Acquire),
-        );
+        let theirs = target.feature_level.max(proto::FEATURE_LEVEL_FIRST);
+        let needed = self.cluster_level.load(Ordering::Acquire).max(self.feature_level_min());
         if theirs >= needed {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "node {} runs an older version that supports feature level {theirs}, but the cluster \
-             is at level {needed}: upgrade that node",
+            "node {} runs an older version that supports feature level {theirs}, but level \
+             {needed} is required: upgrade that node",
             target.from
         )))
     }

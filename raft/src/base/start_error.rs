@@ -35,6 +35,10 @@ pub enum StartError {
     /// This binary is too old for the node's data or its cluster.
     #[error("{0}")]
     BinaryTooOld(String),
+    /// The node's data is below the lowest supported feature level, and these members still run a
+    /// binary that cannot reach it.
+    #[error("this version cannot run beside members with a version before 0.4.0: {0}")]
+    OlderMembers(String),
     /// The cluster rejected this node.
     #[error("{0}")]
     Refused(String),

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use aerodb_engine::decide::{Decider, LockTable, PreparedCommit};
 use aerodb_proto::{
-    ConnectionLock, ConnectionResponse, EarlierLocks, FEATURE_LEVEL_10, LeaseHolders,
+    ConnectionLock, ConnectionResponse, EarlierLocks,  LeaseHolders,
     LockDescription,
 };
 use futures::future::maybe_done;
@@ -77,10 +77,7 @@ impl ConnectionHost {
     /// Accepts connections until [`ConnectionHost::end_epoch`].
     pub(crate) fn begin_epoch(&self, decider: &Decider) -> Arc<ConnectionRegistry> {
         let locks = decider.locks().clone();
-        // Lower levels have no connections.
-        if decider.feature_level() >= FEATURE_LEVEL_10 {
-            locks.set_earlier_locks(EarlierLocks::Revoking);
-        }
+        locks.set_earlier_locks(EarlierLocks::Revoking);
         let registry = Arc::new(ConnectionRegistry {
             term: decider.term(),
             locks,

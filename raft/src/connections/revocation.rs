@@ -103,7 +103,7 @@ async fn collect_confirmations(node: &RaftNode, term: u64) {
     std::future::pending().await
 }
 
-/// Repeats the request until the node responds. A node of version 0.3.0 never does.
+/// Repeats the request until the node responds.
 async fn ask_node(node: &RaftNode, id: u64, term: u64) -> LockRevocationResponse {
     loop {
         let body = LockRevocation { term }.encode_to_vec();

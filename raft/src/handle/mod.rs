@@ -169,9 +169,9 @@ impl Handle {
         Ok(self.write_with_stages(Arc::new(command), timeout).await?.0)
     }
 
-    /// Like [`Handle::write`], but also returns the leader's stage timings, unless the leader runs
-    /// an older version. `command` is a pointer, because each nested future would otherwise hold
-    /// copies of its kilobyte.
+    /// Like [`Handle::write`], but also returns the leader's stage timings, if it has measured any.
+    /// `command` is a pointer, because each nested future would otherwise hold copies of its
+    /// kilobyte.
     ///
     /// # Errors
     /// As for [`Handle::write`].
@@ -255,7 +255,13 @@ impl Handle {
         consistency: ReadConsistency,
         timeout: Duration,
     ) -> Result<FreshView, Error> {
-        self.node.read(consistency, timeout).await
+        let fresh = self.node.read(consistency, timeout).await?;
+        // A node that started without data passes through earlier levels as it replays a log.
+        let level_min = self.node.network.identity.feature_level_min();
+        if fresh.view.feature_level() < level_min && fresh.view.revision() > 0 {
+            return Err(Error::UpgradeUnfinished);
+        }
+        Ok(fresh)
     }
 
     /// A view of this node's current state, which may be stale.

@@ -15,7 +15,7 @@ impl Handle {
     /// Starts a scrub on a member. If one is running there, another follows it.
     ///
     /// # Errors
-    /// If there is no such member, it does not respond, or it runs an older version.
+    /// If there is no such member, or it does not respond.
     pub async fn start_scrub(&self, node: u64) -> Result<(), MessageError> {
         self.messages().ask(node, SCRUB_TOPIC, Bytes::new(), REQUEST_TIMEOUT).await.map(drop)
     }

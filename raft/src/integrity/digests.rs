@@ -29,7 +29,6 @@ const PAUSE_BYTES: f64 = (1 << 20) as f64;
 pub(super) fn request_comparison(node: &RaftNode) {
     let leader = node.consensus.leadership.borrow().leader;
     if let Some(leader) = leader
-        && node.storage.engine.meta().level_in_force() >= proto::FEATURE_LEVEL_8
         && let Err(error) = node.network.messages.send(leader, TOPIC, Vec::new())
     {
         tracing::debug!(%error, "the state digests are not compared after this scrub");

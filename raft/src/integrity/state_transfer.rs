@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_proto as proto;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -79,7 +78,6 @@ impl SnapshotRequest<'_> {
     /// resumes, and then the leader, which may be sending a snapshot anyway.
     async fn find_sender(&self, survey: &MemberSurvey, previous: Option<u64>) -> Option<u64> {
         let mut members: Vec<_> = survey.responses().collect();
-        members.retain(|status| status.feature_level >= proto::FEATURE_LEVEL_8);
         // `false` sorts first. Only a leader reports a quorum age.
         members.sort_by_key(|it| (Some(it.node_id) != previous, it.quorum_age_ms.is_none()));
         for id in members.into_iter().map(|status| status.node_id) {

@@ -28,20 +28,14 @@ impl RaftNode {
         let refused = |refused: String| {
             Ok(proto::JoinResponse { group: GROUP, refused, ..Default::default() })
         };
-        let (level, in_force) =
-            (request.feature_level, self.storage.engine.meta().level_in_force());
+        let level = request.feature_level;
+        let in_force = self.storage.engine.meta().level_in_force().max(proto::FEATURE_LEVEL_MIN);
         if level < in_force {
             return refused(format!(
                 "the joining node runs an older version that supports feature level {level}, but \
                  the cluster is at level {in_force}: upgrade it to the version of the other \
                  nodes"
             ));
-        }
-        if in_force < proto::FEATURE_LEVEL_6 {
-            return refused(
-                "a member of the cluster still runs an older version: finish the upgrade first"
-                    .to_owned(),
-            );
         }
         if let Some(other) = self.network.node_at(&request.peer_addr, request.incarnation).await? {
             return refused(format!(

@@ -43,11 +43,7 @@ impl RaftNode {
                 return self.can_lead();
             }
             self.upkeep.reachable_members().contains(&voter)
-                && self.upkeep.member_report(voter).is_some_and(|report| {
-                    // Earlier versions do not report whether they can lead.
-                    report.status.can_lead
-                        || report.status.feature_level < aerodb_proto::FEATURE_LEVEL_10
-                })
+                && self.upkeep.member_report(voter).is_some_and(|report| report.status.can_lead)
         };
         let mut voters = self.network.peers.voters();
         voters.retain(|voter| settings.rate_fitness(*voter) > fitness && is_available(*voter));

@@ -77,9 +77,6 @@ impl RaftNode {
             return Err(PauseError::UnknownNode(id));
         }
         match self.upkeep.member_report(id) {
-            Some(report) if !report.status.can_pause => Err(PauseError::Refused(format!(
-                "node {id} runs a version that cannot be paused: upgrade it first"
-            ))),
             Some(_) => Ok(()),
             None => Err(Error::DeadlineExceeded(format!(
                 "cannot pause or resume node {id} until it has reported its status: retry shortly"

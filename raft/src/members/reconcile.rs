@@ -169,7 +169,6 @@ impl RaftNode {
             changed.insert(id, MemberRecord { certificate, ..record });
         }
         if !changed.is_empty()
-            && self.storage.engine.meta().level_in_force() >= proto::FEATURE_LEVEL_6
         {
             self.consensus.write_records(revision, None, &changed).await?;
         }

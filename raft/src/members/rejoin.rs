@@ -106,7 +106,7 @@ impl RaftNode {
         other_records: &MemberRecords,
     ) -> Result<Option<String>, Status> {
         let level = self.storage.engine.meta().level_in_force();
-        if level < proto::FEATURE_LEVEL_10 || sender.feature_level < level {
+        if level < proto::FEATURE_LEVEL_MIN || sender.feature_level < level {
             return Ok(Some(format!(
                 "the cluster is at feature level {level}: upgrade all nodes at their former \
                  addresses first"
@@ -161,15 +161,9 @@ impl RaftNode {
         &self,
         stored: &StoredMembership,
     ) -> BTreeMap<u64, MemberAddresses> {
-        let has_generations =
-            self.storage.engine.meta().level_in_force() >= proto::FEATURE_LEVEL_10;
         let mut changed = BTreeMap::new();
         for (&id, listed) in stored.nodes() {
-            let mut current = if has_generations {
-                self.network.identity.locate_member(id, listed)
-            } else {
-                listed.clone()
-            };
+            let mut current = self.network.identity.locate_member(id, listed);
             if id == self.options.node_id && stored.voter_ids().eq([id]) {
                 current.peer_addr.clone_from(&self.options.peer_addr);
             }

@@ -121,9 +121,9 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         }
         let at = node.upkeep.clock.monotonic();
         // The member read its wall clock between the request and the response, which bounds its
-        // offset from this node's monotonic clock. Older versions report 0 instead.
+        // offset from this node's monotonic clock. A node that is still starting reports 0 instead.
         let clock = match status.clock_ms as i64 {
-            0 => VoterClock::Never,
+            0 => VoterClock::Silent,
             wall => VoterClock::Offset((
                 wall - at.as_millis() as i64,
                 wall - sent_at.as_millis() as i64,

@@ -124,15 +124,12 @@ impl RaftNode {
         let mut members = BTreeMap::from([(self.options.node_id, own)]);
         for (id, report) in self.upkeep.member_reports.lock().iter() {
             let status = &report.status;
-            // Earlier versions have no Vault and report no settings.
-            if status.feature_level >= proto::FEATURE_LEVEL_9 {
-                let settings = MemberSettings {
+            let settings = MemberSettings {
                     shared: status.shared_settings.clone(),
                     vault_fingerprint: status.vault_key_fingerprint.clone(),
                     decrypts_secrets: status.decrypts_secrets,
                 };
                 members.insert(*id, settings);
-            }
         }
         SettingsComparison { members, voters: self.network.peers.voters() }
     }

@@ -209,9 +209,7 @@ impl MemberSurvey {
 
 /// Whether a member is known to have lost log entries that it has not relearned yet.
 pub(crate) fn has_lost_entries(status: &proto::StatusResponse) -> bool {
-    // Older binaries do not say why they are recovering.
     status.log_loss() == proto::LogLoss::Entries
-        || (status.recovering && status.integrity.is_none())
 }
 
 /// For example, "node 1, node 3".

@@ -60,7 +60,7 @@ pub enum MessageError {
     /// The queue is full on the sender or the receiver.
     #[error("too many messages are queued for node {0}")]
     Busy(u64),
-    /// No service on the node handles the topic: the node is starting or runs an older version.
+    /// No service on the node handles the topic: the node is still starting.
     #[error("node {0} does not support this message type")]
     NotServed(u64),
     /// The response timed out. The request may have been delivered.
@@ -203,7 +203,7 @@ fn build_message(topic: &str, body: Bytes) -> Result<proto::PeerMessage, Message
 fn convert_status(node: u64, status: &Status) -> MessageError {
     match status.code() {
         Code::ResourceExhausted => MessageError::Busy(node),
-        Code::NotFound | Code::Unimplemented => MessageError::NotServed(node),
+        Code::NotFound => MessageError::NotServed(node),
         Code::OutOfRange => MessageError::UnknownNode(node),
         _ => MessageError::Failed { node, reason: status.message().to_owned() },
     }

@@ -31,7 +31,7 @@ pub(crate) enum Lane {
     Replication,
     /// Small, latency-sensitive calls: heartbeats, votes, leadership transfers, ReadIndex, status.
     Control,
-    /// Snapshots, and entries that are too large for the consensus thread.
+    /// Snapshots.
     Snapshot,
     /// Commands forwarded to the leader.
     Forward,

@@ -16,10 +16,9 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::below_level_11::{LargeAppend, STREAMED_APPEND_BYTES_MAX};
 use crate::storage::state_machine::effect_bytes;
 
-use super::channels::{Lane, PeerRpcClient};
+use super::channels::PeerRpcClient;
 use super::client::PeerLink;
 use super::commit_delay::CommitDelay;
 use super::errors::{self, RpcError};
@@ -57,7 +56,6 @@ where
         commit_delay: CommitDelay::default(),
         delayed_notice: None,
         sent_commit: 0,
-        large_append: LargeAppend::default(),
     };
     pipeline.send(first);
     Ok(stream::unfold(Some(pipeline), |pipeline| async move {
@@ -91,8 +89,6 @@ struct Pipeline<S> {
     delayed_notice: Option<(Append, Instant)>,
     /// The commit index in the latest request that was sent.
     sent_commit: u64,
-    /// The call for the last request of `in_flight`, if that is too large for the stream.
-    large_append: LargeAppend,
 }
 
 /// A request that awaits a response.
@@ -165,7 +161,6 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 _ => std::future::pending().await,
             }
         };
-        let large_response = self.large_append.wait_for_response(self.in_flight.len());
         let notice_due = self.delayed_notice.as_ref().map(|(_, due)| *due);
         let awaited_commit = &self.link.awaited_commit;
         let sent_commit = self.sent_commit;
@@ -184,7 +179,6 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         tokio::select! {
             biased;
             response = responses.message() => PipelineEvent::Response(response),
-            response = large_response => PipelineEvent::Response(response.map(Some)),
             request = request => PipelineEvent::Request(request),
             () = notice => PipelineEvent::NoticeDue,
             () = stall => PipelineEvent::Stalled,
@@ -210,8 +204,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     fn has_capacity(&self) -> bool {
         let options = self.link.options();
         self.in_flight.is_empty()
-            || (!self.large_append.is_pending()
-                && self.in_flight.len() < options.append_in_flight_max
+            || (self.in_flight.len() < options.append_in_flight_max
                 && self.in_flight_bytes < options.append_in_flight_bytes_max)
     }
 
@@ -244,12 +237,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     fn send(&mut self, request: Append) {
         self.sent_commit = request.leader_commit.map_or(0, |id| id.index());
         let bytes: usize = request.entries.iter().map(effect_bytes).sum();
-        if bytes > STREAMED_APPEND_BYTES_MAX {
-            let link = self.link.clone();
-            let encode = move || link.announce(&request);
-            let client = self.link.client(Lane::Snapshot);
-            self.large_append.prepare(client, self.link.spawner.clone(), encode);
-        } else if let Some(requests) = &self.requests {
+        if let Some(requests) = &self.requests {
             // The channel's capacity is the in-flight limit, so it is never full. If it is closed,
             // the stream has failed and its response side reports why.
             let _ = requests.try_send(self.link.announce(&request));

@@ -457,13 +457,6 @@ impl Peer for PeerService {
         Ok(Response::new(response))
     }
 
-    async fn read_index(
-        &self,
-        request: Request<proto::ReadIndexRequest>,
-    ) -> Result<Response<proto::ReadIndexResponse>, Status> {
-        let message = self.admit_read_index(&identify_sender(&request), request.into_inner())?;
-        Ok(Response::new(self.handler.read_index(message).await?))
-    }
 
     async fn second(
         &self,

@@ -67,8 +67,7 @@ pub struct Options {
     pub log_keep_bytes: u64,
     /// The limits of the log store.
     pub log: LogOptions,
-    /// The maximum size of a log entry. From feature level 11, a larger batch is split into parts.
-    /// Below that level, it exceeds this size.
+    /// The maximum size of a log entry. A larger batch is split into parts.
     pub entry_bytes_max: usize,
     /// The minimum pipeline depth: the number of entries that the leader can always have submitted
     /// but not yet applied (see `propose/pipeline_depth.rs`).

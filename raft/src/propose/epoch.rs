@@ -45,7 +45,6 @@ use super::lock_waiters::LockWaiters;
 use super::pipeline_depth::PipelineDepth;
 use super::{IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl};
 use crate::base::types::{EntryResult, TypeConfig};
-use crate::below_level_11::LargeCommit;
 use crate::connections::ConnectionRegistry;
 use crate::leadership::Leadership;
 use crate::read::read_index::LeaderReads;
@@ -98,8 +97,6 @@ pub(super) struct Epoch<'a> {
     hidden_seqs: [u64; 2],
     connections: Arc<ConnectionRegistry>,
     large_writes: VecDeque<LargeWrite>,
-    /// Below feature level 11, nothing is decided until this large write is applied.
-    large_commit: LargeCommit,
     /// Commands in the entry under construction.
     building: Vec<(PendingCommand, Outcome)>,
     /// The weight of the bulk commands among them.
@@ -143,7 +140,6 @@ impl<'a> Epoch<'a> {
             callers: CallerQueue::default(),
             blocked: Vec::new(),
             large_writes: VecDeque::new(),
-            large_commit: LargeCommit::default(),
             hidden_seqs: [0; 2],
             building: Vec::new(),
             building_bulk: 0,
@@ -240,7 +236,6 @@ impl<'a> Epoch<'a> {
         self.end.is_none()
             && !self.paused
             && self.stalled.is_empty()
-            && !self.large_commit.is_pending()
             && self.in_flight.len() < self.depth.allowed() + hidden_count
     }
 
@@ -286,8 +281,6 @@ impl<'a> Epoch<'a> {
             } else if let Some(to_retry) = self.decide(task)? {
                 self.submit_entry().await;
                 self.waiting.push_front(to_retry);
-            } else if self.large_commit.is_pending() {
-                self.submit_entry().await;
             }
         }
         if self.accepts_commands()

@@ -99,7 +99,7 @@ pub type CommandObserver = Arc<dyn Fn(&str, LeaderStages) + Send + Sync>;
 /// The leader's response to one attempt of a command.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ProposeResult {
-    /// It is decided, and the response can be sent. An older leader reports no timings.
+    /// It is decided, and the response can be sent.
     Outcome(Outcome, Option<Box<LeaderStages>>),
     /// This attempt was not submitted to the log, so it can be sent elsewhere.
     NotTaken {
@@ -231,8 +231,7 @@ fn stages_from_wire(stages: proto::LeaderStages) -> LeaderStages {
 }
 
 /// Omits the body of a document that the response already contains, because an upsert can name one
-/// a thousand times. The node that received the request copies it back, or on an older version
-/// reads it from its state.
+/// a thousand times. The node that received the request copies it back.
 fn omit_repeated_bodies(outcome: &mut Outcome) {
     let mut carried = HashSet::new();
     for (collection, document) in outcome.documents_mut() {
@@ -288,10 +287,5 @@ mod tests {
             assert_eq!(seen.lock().len(), told);
         }
         assert_eq!(*seen.lock(), [("00-1".to_owned(), stages)]);
-        // An older leader sends no timings.
-        let (responses, mut given) = mpsc::unbounded_channel();
-        ReplySender::stream(PLACE, responses).send(response);
-        let older = ForwardedAnswer { stages: None, ..given.try_recv().unwrap() };
-        assert!(matches!(ProposeResult::from_wire(older), ProposeResult::Outcome(_, None)));
     }
 }

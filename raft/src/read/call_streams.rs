@@ -6,22 +6,17 @@
 //! closes the stream, so that no later call can receive its response.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use aerodb_proto::{ReadIndexRequest, ReadIndexResponse, SecondRequest, SecondResponse};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use crate::network::peers::Peers;
 use crate::network::{Lane, PeerRpcClient};
 
-/// How long unary calls are used for a peer that does not support streams. A stream is then tried
-/// again, because the peer may have been upgraded.
-const UNARY_TIME: Duration = Duration::from_secs(10);
 
 /// A method of the peer service.
 type PeerMethod<Request, Response> =
@@ -41,19 +36,12 @@ struct IdleStream<Request, Response> {
     responses: Streaming<Response>,
 }
 
-/// How the next call reaches a peer.
-enum CallTransport<Request, Response> {
-    Stream(Box<IdleStream<Request, Response>>),
-    /// Use unary calls until this time, because the peer runs 0.3.0 or earlier.
-    UnaryUntil(Instant),
-}
 
 /// Makes one kind of call, which must be safe to repeat.
 pub(super) struct CallStreams<Request, Response> {
     peers: Peers,
     streaming: PeerMethod<UnboundedReceiverStream<Request>, Streaming<Response>>,
-    unary: PeerMethod<Request, Response>,
-    transports: Mutex<BTreeMap<PeerLocation, CallTransport<Request, Response>>>,
+    idle: Mutex<BTreeMap<PeerLocation, IdleStream<Request, Response>>>,
 }
 
 impl CallStreams<SecondRequest, SecondResponse> {
@@ -64,8 +52,7 @@ impl CallStreams<SecondRequest, SecondResponse> {
             streaming: |mut client, requests| {
                 Box::pin(async move { client.stream_second(requests).await })
             },
-            unary: |mut client, request| Box::pin(async move { client.second(request).await }),
-            transports: Mutex::default(),
+            idle: Mutex::default(),
         }
     }
 }
@@ -78,8 +65,7 @@ impl CallStreams<ReadIndexRequest, ReadIndexResponse> {
             streaming: |mut client, requests| {
                 Box::pin(async move { client.stream_read_index(requests).await })
             },
-            unary: |mut client, request| Box::pin(async move { client.read_index(request).await }),
-            transports: Mutex::default(),
+            idle: Mutex::default(),
         }
     }
 }
@@ -88,57 +74,30 @@ impl<Request: Clone, Response> CallStreams<Request, Response> {
     /// Calls member `id`. Returns `None` if it is unknown or unreachable, or rejects the request.
     pub(super) async fn call(&self, id: u64, request: Request) -> Option<Response> {
         let peer = PeerLocation { id, addr: self.peers.find_peer_addr(id)? };
-        let transport = self.transports.lock().remove(&peer);
-        match transport {
-            Some(CallTransport::Stream(mut stream)) => {
-                if stream.requests.send(request.clone()).is_ok()
-                    && let Ok(Some(response)) = stream.responses.message().await
-                {
-                    self.transports.lock().insert(peer, CallTransport::Stream(stream));
-                    return Some(response);
-                }
-                // Retry on a new stream, because this one may have broken long ago, while it was
-                // idle.
-            }
-            Some(CallTransport::UnaryUntil(until)) if Instant::now() < until => {
-                return self.call_unary(peer, request, until).await;
-            }
-            Some(CallTransport::UnaryUntil(_)) | None => {}
+        let idle = self.idle.lock().remove(&peer);
+        if let Some(mut stream) = idle
+            && stream.requests.send(request.clone()).is_ok()
+            && let Ok(Some(response)) = stream.responses.message().await
+        {
+            self.idle.lock().insert(peer, stream);
+            return Some(response);
         }
+        // A stream may have broken long ago, while it was idle, so its failure is not final.
         self.call_on_new_stream(peer, request).await
     }
 
-    /// Opens a stream for `request`, and keeps it for later calls. Falls back to a unary call if
-    /// the peer does not support streams.
+    /// Opens a stream for `request`, and keeps it for later calls.
     async fn call_on_new_stream(&self, peer: PeerLocation, request: Request) -> Option<Response> {
         let client = self.peers.client_at(peer.id, &peer.addr, Lane::Control);
         let (requests, queued) = mpsc::unbounded_channel();
         // The request follows the headers at once, so opening takes no additional round trip.
-        requests.send(request.clone()).ok()?;
-        let mut responses = match (self.streaming)(client, queued.into()).await {
-            Ok(opened) => opened.into_inner(),
-            Err(status) if status.code() == Code::Unimplemented => {
-                return self.call_unary(peer, request, Instant::now() + UNARY_TIME).await;
-            }
-            Err(_) => return None,
-        };
+        requests.send(request).ok()?;
+        let mut responses = (self.streaming)(client, queued.into()).await.ok()?.into_inner();
         let response = responses.message().await.ok()??;
-        let stream = Box::new(IdleStream { requests, responses });
-        self.transports.lock().insert(peer, CallTransport::Stream(stream));
+        self.idle.lock().insert(peer, IdleStream { requests, responses });
         Some(response)
     }
 
-    /// Makes a unary call, and records that `peer` gets unary calls until the time `until`.
-    async fn call_unary(
-        &self,
-        peer: PeerLocation,
-        request: Request,
-        until: Instant,
-    ) -> Option<Response> {
-        let client = self.peers.client_at(peer.id, &peer.addr, Lane::Control);
-        self.transports.lock().insert(peer, CallTransport::UnaryUntil(until));
-        (self.unary)(client, request).await.ok().map(tonic::Response::into_inner)
-    }
 }
 
 #[cfg(test)]
@@ -194,12 +153,4 @@ mod tests {
         assert_eq!(echo(&calls, true).await, None);
     }
 
-    #[tokio::test]
-    async fn peer_without_streams_gets_unary_calls() {
-        let (_server, mut calls) = start().await;
-        calls.streaming = |_, _| Box::pin(async { Err(Status::unimplemented("")) });
-        assert_eq!(echo(&calls, true).await, Some(true));
-        refuse_new_streams(&mut calls);
-        assert_eq!(echo(&calls, false).await, Some(false));
-    }
 }

@@ -254,12 +254,8 @@ impl BootstrapContext<'_> {
         if let Err(conflict) = self.adopt_cluster_id(survey)? {
             return Ok(Err(conflict));
         }
-        // The founder with the lowest node ID chooses the cluster ID, and the others adopt it. Skip
-        // this if one runs an older binary, which would generate its own ID as first leader.
-        let levels = survey.voters.values().map(|status| status.feature_level);
-        let can_agree =
-            levels.chain([self.options.feature_level]).all(|level| level >= proto::FEATURE_LEVEL_8);
-        if can_agree && self.identity.cluster_id().is_empty() {
+        // The founder with the lowest node ID chooses the cluster ID, and the others adopt it.
+        if self.identity.cluster_id().is_empty() {
             match survey.voters.keys().next().filter(|lowest| **lowest < self.options.node_id) {
                 Some(lowest) => {
                     return Ok(Err(format!("waiting for node {lowest} to choose the cluster ID")));

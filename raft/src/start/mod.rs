@@ -6,6 +6,7 @@ pub(crate) mod deferred;
 pub(crate) mod disaster_recovery;
 pub(crate) mod joining;
 mod moving;
+mod older_data;
 mod outdated_copy;
 pub(crate) mod readdress;
 mod relearn;
@@ -109,6 +110,7 @@ async fn start_node(options: Options, services: Services) -> Result<Handle, Star
     let mut starting = StartingNode::open(options, services).await?;
     joining::check_cluster(&starting.options, &starting.channels, &starting.identity).await?;
     starting.form_cluster_if_restored().await?;
+    let data_level = starting.check_data_level().await?;
     let pending_move = starting.detect_move()?;
     // The port opens before Raft runs: nodes of a new cluster ask each other for their status.
     let port = starting.open_peer_port(pending_move.as_ref()).await?;
@@ -131,8 +133,14 @@ async fn start_node(options: Options, services: Services) -> Result<Handle, Star
     bootstrap::start_participating(&node, mode, port.learned).await?;
     upkeep::start(&node);
     crate::connections::start(&node);
+    let handle = Handle::new(node.clone());
+    if let Err(error) = older_data::wait_for_supported_level(&node, data_level).await {
+        handle.shutdown().await;
+        return Err(error);
+    }
+    upkeep::start_data_tasks(&node);
     integrity::start(&node, env, snapshot_sender);
-    Ok(Handle::new(node))
+    Ok(handle)
 }
 
 /// The parts of a node that exist before Raft runs. Its methods are the steps of [`start`].

@@ -207,9 +207,6 @@ impl StartingNode {
             Ok(Ok(response)) => {
                 response.into_inner().result.ok_or_else(|| "unknown response".to_owned())
             }
-            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
-                Err("it runs an older version; upgrade all nodes before moving one".to_owned())
-            }
             Ok(Err(status)) => Err(describe_failure(&status, self.channels.has_certificate())),
             Err(_) => Err("no response".to_owned()),
         }

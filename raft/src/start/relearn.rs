@@ -17,7 +17,7 @@ use super::bootstrap::describe_loss;
 use crate::base::convert;
 use crate::base::runtime::spawn::run_blocking;
 use crate::base::types::MemberAddresses;
-use crate::members::survey::{LearnedMembership, MemberSurvey, has_lost_entries, name_nodes};
+use crate::members::survey::{LearnedMembership, MemberSurvey, has_lost_entries};
 use crate::node::RaftNode;
 use crate::storage::loss_marker;
 
@@ -90,7 +90,9 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
         } else {
             match election_floor(&status, &survey) {
                 Ok(floor) => {
-                    set_step(&describe_election(&survey));
+                    set_step(
+                        "waiting for the node with the most up-to-date log to be elected"
+                    );
                     node.consensus.gate.set_election_floor(floor);
                     let is_eligible = log_end(&status) >= floor && !node.upkeep.plans.is_leaving();
                     node.consensus.raft.runtime_config().elect(is_eligible);
@@ -109,17 +111,6 @@ fn is_outdated(node: &RaftNode, entry: &MemberAddresses) -> bool {
     identity.locate_member(node.options.node_id, entry).generation < identity.generation()
 }
 
-fn describe_election(survey: &MemberSurvey) -> String {
-    let step = "waiting for the node with the most up-to-date log to be elected";
-    // Only older binaries report no integrity status.
-    let older = survey.voters.iter().filter(|(_, status)| status.integrity.is_none());
-    match name_nodes(older.map(|(id, _)| *id)) {
-        older if older.is_empty() => step.to_owned(),
-        // The log end of an older binary can be overestimated (see `log_end`), so that no candidate
-        // reaches the floor.
-        older => format!("{step}; if no leader is elected, upgrade {older}"),
-    }
-}
 
 /// The end of the most up-to-date log of all voters, or why it cannot be trusted.
 fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<LogEnd, String> {
@@ -145,11 +136,7 @@ fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<
 fn log_end(status: &proto::StatusResponse) -> LogEnd {
     let last = status.last_log_id.unwrap_or_default();
     let applied = status.applied.unwrap_or_default();
-    // Older binaries report term 0 for their last entry. Use the term of their vote, which is an
-    // upper bound.
-    let is_term_unknown = last.term == 0 && last.index > applied.index;
-    let term = if is_term_unknown { status.vote.unwrap_or_default().term } else { last.term };
-    (term, last.index).max((applied.term, applied.index))
+    (last.term, last.index).max((applied.term, applied.index))
 }
 
 #[cfg(test)]
@@ -195,12 +182,4 @@ mod tests {
         assert_eq!(floor(&[lost, intact, status(LogLoss::TornTail, (1, 3))]), Ok((1, 4)));
     }
 
-    #[test]
-    fn log_of_an_older_binary_is_not_underrated() {
-        let vote = Some(proto::Vote { term: 4, node_id: 2, committed: true });
-        let older =
-            proto::StatusResponse { vote, integrity: None, ..status(LogLoss::None, (0, 8)) };
-        let torn = status(LogLoss::TornTail, (4, 7));
-        assert_eq!(floor(&[torn.clone(), older, torn]), Ok((4, 8)));
-    }
 }

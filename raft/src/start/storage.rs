@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aerodb_engine::Engine;
 use aerodb_engine::kv::{self, ErrorReportingEnv, KvStore};
 use aerodb_proto::{self as proto, LogLoss};
+use prost::Message;
 
 use super::Services;
 use super::joining::{DataDirContent, StoredNodeIdentity};
@@ -148,6 +149,15 @@ impl OpenStorage {
             return Ok(None);
         }
         self.find_newest_membership()
+    }
+
+    /// The feature level of the last batch that is logged but not in the state. The state has no
+    /// write-ahead log, so after a crash it can be far behind.
+    pub(super) fn find_logged_level(&self) -> Result<Option<u32>, StartError> {
+        let from = self.next_index_of_state().max(self.log.first_index());
+        let last = log::last_proposal(&*self.log_db, from).map_err(|e| self.data_error(e))?;
+        let batch = last.map(|proposal| proto::Batch::decode(proposal.0)).transpose();
+        Ok(batch.map_err(|e| self.data_error(e))?.map(|batch| batch.feature_level))
     }
 
     /// The newest membership in this node's data. Reads all log entries that are not applied.

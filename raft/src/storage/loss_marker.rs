@@ -13,9 +13,9 @@ use aerodb_proto::LogLoss;
 
 /// The `meta` family of the log store.
 const META: Cf = Cf(1);
-/// The key until the vote is restored. Binaries below feature level 8 ignore it.
+/// The key until the vote is restored.
 const WITHOUT_VOTE: &[u8] = b"lost_log";
-/// The key once the vote is restored. Older binaries read it with the same meaning.
+/// The key once the vote is restored.
 const WITH_VOTE: &[u8] = b"relearning";
 /// The value if only a torn (incomplete) last write was lost.
 const TORN: &[u8] = b"torn";

@@ -23,8 +23,6 @@ async fn start_group(nodes: u64, tweak: impl Fn(&mut Options)) -> RaftGroup {
     })
     .await;
     let member = group.node(1);
-    let has_level = || (member.handle.feature_level() >= proto::FEATURE_LEVEL_10).then_some(());
-    until("the feature level", has_level).await;
     member.write(create()).await;
     member.write(insert("a")).await;
     group

@@ -39,8 +39,7 @@ async fn forwarded_answers_have_repeated_documents_whole() {
     assert_eq!((bodies[2], bodies[3]), (bodies[0], bodies[0]));
 }
 
-/// An older node does not notice that its response stream has ended, so its request stream must be
-/// closed too.
+/// When the response stream ends, the request stream must be closed too.
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_commands_end_with_the_answers() {
     let group = RaftGroup::start(1, |_| ()).await;

@@ -142,6 +142,13 @@ impl RaftGroup {
         self.nodes.insert(id, member.unwrap());
     }
 
+    /// Starts a stopped node that must fail, and returns why.
+    pub(super) async fn fail_start(&self, id: u64) -> crate::StartError {
+        let start = GroupMember::try_start(self.options[&id].clone(), self.net.clone());
+        let started = tokio::time::timeout(PATIENCE, start).await.expect("the start ends");
+        started.err().expect("the node does not start")
+    }
+
     /// The options of a node's next start.
     pub(super) fn options_mut(&mut self, id: u64) -> &mut Options {
         self.options.get_mut(&id).expect("the node has options")
@@ -205,6 +212,13 @@ pub(super) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) ->
 
 impl GroupMember {
     pub(super) async fn start(options: Options, net: Arc<MemoryNetwork>) -> Self {
+        Self::try_start(options, net).await.unwrap()
+    }
+
+    pub(super) async fn try_start(
+        options: Options,
+        net: Arc<MemoryNetwork>,
+    ) -> Result<Self, crate::StartError> {
         let disk = Arc::new(FaultyDisk::default());
         let ahead_ms = Arc::<AtomicI64>::default();
         let (fence, threads) = (Fence::default(), ThreadSpawner::default());
@@ -219,9 +233,9 @@ impl GroupMember {
             limits: Limits::default(),
             fence: fence.clone(),
         };
-        let handle = start(options, services).await.unwrap();
+        let handle = start(options, services).await?;
         let node = handle.node().clone();
-        Self { handle, node, fence, disk, ahead_ms, threads }
+        Ok(Self { handle, node, fence, disk, ahead_ms, threads })
     }
 
     /// Stops the node and waits until its files are closed.

@@ -95,8 +95,11 @@ fn create() -> Op {
 }
 
 fn insert(id: &str) -> Op {
-    let document =
-        proto::NewDocument { id: id.to_owned(), fields: bytes::Bytes::from_static(br#"{"n":1}"#) };
+    insert_fields(id, r#"{"n":1}"#)
+}
+
+fn insert_fields(id: &str, fields: &str) -> Op {
+    let document = proto::NewDocument { id: id.to_owned(), fields: fields.to_owned().into() };
     Op::Insert(proto::InsertDocuments {
         collection: "notes".to_owned(),
         documents: vec![document],

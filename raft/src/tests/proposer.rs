@@ -80,8 +80,6 @@ async fn proposer_abandons_entries_in_flight_when_replication_stops() {
 async fn a_large_batch_is_replicated_in_small_entries() {
     let group = RaftGroup::start(3, |options| options.entry_bytes_max = 2_000).await;
     let member = group.node(group.leader().await.leader.unwrap());
-    let has_level = || (member.handle.feature_level() >= proto::FEATURE_LEVEL_11).then_some(());
-    until("feature level 11", has_level).await;
     member.write(create()).await;
 
     let applied_index = || member.handle.applied().applied.unwrap().index;

@@ -111,7 +111,7 @@ impl RaftGroup {
         fenced.expect("the node finds the damage");
     }
 
-    async fn wait_for_step(&mut self, id: u64, part: &str) {
+    pub(super) async fn wait_for_step(&mut self, id: u64, part: &str) {
         let starting = self.options_mut(id).starting.clone();
         until(part, || starting.text().contains(part).then_some(())).await;
     }

@@ -1,4 +1,5 @@
-//! A node's background tasks, which [`start`] spawns. This file has those that:
+//! A node's background tasks, which [`start`] and [`start_data_tasks`] spawn. This file has those
+//! that:
 //!
 //! - poll the other members and update metrics;
 //! - check the storage, take Raft snapshots and purge the log;
@@ -12,6 +13,7 @@
 mod build;
 mod expire;
 mod levels;
+mod oversized_entries;
 mod silence;
 mod snapshots;
 mod tombstones;
@@ -64,7 +66,7 @@ const RECOVERY_PAUSE: Duration = Duration::from_millis(20);
 /// The timeout of the node's internal commands.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts all background tasks.
+/// Starts the background tasks that also run below the lowest supported feature level.
 pub(crate) fn start(node: &Arc<RaftNode>) {
     tokio::spawn(wait_for_recovery(node.clone()));
     tokio::spawn(watch_raft_metrics(node.clone()));
@@ -75,22 +77,27 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     spawn_periodic(node, MAINTENANCE_INTERVAL, maintain_storage);
     spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
     spawn_periodic(node, STATUS_POLL_INTERVAL, members::leader_fitness::yield_to_fitter_voter);
-    spawn_periodic(node, GC_INTERVAL, collect_garbage);
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
-    spawn_periodic(node, GC_INTERVAL, vectors::train_index);
-    tombstones::start(node);
-    vacuum::start(node);
     tokio::spawn(initialize_cluster(node.clone()));
-    tokio::spawn(build::build_indexes(node.clone()));
-    tokio::spawn(expire::expire_documents(node.clone()));
-    tokio::spawn(snapshots::restore_collections(node.clone()));
     tokio::spawn(levels::raise_feature_level(node.clone()));
-    tokio::spawn(members::reconcile_members(node.clone()));
+    tokio::spawn(oversized_entries::purge_oversized_entries(node.clone()));
     tokio::spawn(silence::suspend_heartbeats_on_quorum_loss(node.clone()));
     tokio::spawn(members::leader_zone::return_leadership(node.clone()));
     if node.options.leader_leases {
         spawn_periodic(node, lease::RENEW_EVERY, lease::renew_lease);
     }
+}
+
+/// Starts the background tasks that change data, which needs a supported feature level.
+pub(crate) fn start_data_tasks(node: &Arc<RaftNode>) {
+    spawn_periodic(node, GC_INTERVAL, collect_garbage);
+    spawn_periodic(node, GC_INTERVAL, vectors::train_index);
+    tombstones::start(node);
+    vacuum::start(node);
+    tokio::spawn(build::build_indexes(node.clone()));
+    tokio::spawn(expire::expire_documents(node.clone()));
+    tokio::spawn(snapshots::restore_collections(node.clone()));
+    tokio::spawn(members::reconcile_members(node.clone()));
 }
 
 /// Waits until this node has applied what the cluster had committed. Until then, its state may be
@@ -428,11 +435,7 @@ async fn collect_garbage(node: Arc<RaftNode>) {
     let find = move || {
         let expired = view.idempotency_before(before_ms, KEYS_PER_ROUND)?;
         // Keys that were written while a clock was wrong would otherwise expire far too late.
-        let future_dated = if view.feature_level() >= proto::FEATURE_LEVEL_6 {
-            view.find_future_idempotency_keys(now_ms, KEYS_PER_ROUND)?
-        } else {
-            Vec::new()
-        };
+        let future_dated = view.find_future_idempotency_keys(now_ms, KEYS_PER_ROUND)?;
         Ok((expired, future_dated))
     };
     let found: Result<(Vec<_>, Vec<_>), QueryError> =
@@ -462,8 +465,8 @@ async fn initialize_cluster(node: Arc<RaftNode>) {
         match node.storage.engine.cluster_id() {
             Ok(id) if !id.is_empty() => {
                 // Persist the cluster ID before using it, or after a crash this node could follow
-                // another cluster. It is already stored unless this node was restored, or a
-                // founding member ran a binary below feature level 8.
+                // another cluster. It is already stored unless this node was restored, or the
+                // cluster was founded by an early release.
                 let (store, id_to_persist) = (node.storage.log_db.clone(), id.clone());
                 let write_id = move || write_cluster_id(&*store, &id_to_persist);
                 if *node.network.identity.cluster_id() != id
@@ -505,7 +508,8 @@ async fn propose_identity(node: &Arc<RaftNode>) {
             id: key_id,
             fields: bytes::Bytes::from_static(br#"{"name":"first service key","role":"service"}"#),
         }),
-        feature_level: levels::choose_initial_level(node).await,
+        // A new cluster has no older version to return to, so it need not ask its members.
+        feature_level: node.options.feature_level,
     };
     let command = Command { op: Some(Op::Bootstrap(bootstrap)), ..Command::default() };
     let decided =

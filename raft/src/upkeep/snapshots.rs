@@ -117,9 +117,6 @@ pub(super) async fn remove_unneeded(node: &Arc<RaftNode>) {
         let engine = node.storage.engine.clone();
         let find = move || {
             let view = engine.view()?;
-            if view.feature_level() < proto::FEATURE_LEVEL_7 {
-                return Ok((None, None));
-            }
             match view.unneeded_collection()? {
                 Some(collection) => Ok((Some(collection), None)),
                 None => Ok((None, view.surplus_snapshot(has_no_room)?)),

@@ -110,7 +110,7 @@ pub(crate) fn render(form: KeyForm, ordinal: i128) -> OrdinalText {
     match form {
         KeyForm::Plain | KeyForm::Integer => {}
         KeyForm::Uuid => {
-Uuid::from_bytes(to_uuid(ordinal)).hyphenated().encode_lower(&mut text.bytes);
+            Uuid::from_bytes(to_uuid(ordinal)).hyphenated().encode_lower(&mut text.bytes);
             text.length = UUID_PATTERN.len();
         }
         KeyForm::IntegerId if ordinal < LARGE_ID_MIN => text.push_digits(ordinal as u64, 16),

@@ -23,8 +23,6 @@ pub(crate) type ClockOffset = (i64, i64);
 pub(crate) enum VoterClock {
     /// The measured offset.
     Offset(ClockOffset),
-    /// The voter runs a version that does not report its clock.
-    Never,
     /// The voter has not responded recently.
     Silent,
 }
@@ -138,11 +136,10 @@ fn millis(duration: Duration) -> i64 {
     duration.as_millis() as i64
 }
 
-/// Compares the clock offset `own` with those of the other voters, ignoring versions that do not
-/// report a clock.
+/// Compares the clock offset `own` with those of the other voters.
 fn compare_clocks(own: i64, others: &[VoterClock]) -> ClockAgreement {
-    let reporting = 1 + others.iter().filter(|other| **other != VoterClock::Never).count();
-    let majority = reporting / 2 + 1;
+    let voter_count = 1 + others.len();
+    let majority = voter_count / 2 + 1;
     let known: Vec<ClockOffset> = others
         .iter()
         .filter_map(|other| match other {
@@ -192,7 +189,7 @@ mod tests {
 
     #[test]
     fn clock_agreement_follows_the_majority() {
-        use VoterClock::{Never, Silent};
+        use VoterClock::Silent;
         let at = |ms: i64| VoterClock::Offset((ms - 5, ms + 5));
         let check = |own: i64, others: &[VoterClock], expected: ClockAgreement| {
             assert_eq!(compare_clocks(own, others), expected, "{own} {others:?}");
@@ -212,9 +209,6 @@ mod tests {
         check(0, &[at(60_000), at(-60_000)], ClockAgreement::Unknown);
         // A slow response gives a wide interval, which is not a disagreement.
         check(5_000, &[VoterClock::Offset((-10_000, 10_000)), Silent], ClockAgreement::Right(0));
-        // Older versions are ignored.
-        check(0, &[Never, Never], ClockAgreement::Right(0));
-        check(0, &[Never, at(0)], ClockAgreement::Right(0));
     }
 
     #[derive(Default)]

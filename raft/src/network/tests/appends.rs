@@ -1,13 +1,11 @@
 //! Entries and heartbeats.
 
-use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use futures::stream::{self, Stream, StreamExt};
 use openraft::RaftNetworkFactory;
 use openraft::errors::RPCError;
@@ -16,13 +14,10 @@ use openraft::raft::StreamAppendError;
 use tokio::time::Instant;
 
 use crate::base::types::Vote;
-use crate::{BoxedIo, Connector, PeerListener, TcpConnector, Traffic};
 
 use super::super::wire::Append;
 use super::fake::*;
-use crate::below_level_11::STREAMED_APPEND_BYTES_MAX;
 
-const LARGE_BYTES: usize = STREAMED_APPEND_BYTES_MAX + 1;
 
 #[tokio::test]
 async fn append_stream_keeps_order_and_is_pipelined() {
@@ -128,70 +123,22 @@ async fn append_stream_carries_big_entries() {
     assert_eq!(server.raft.appended.lock()[3].entries, append(3, 20 << 20).entries);
 }
 
-/// Diverts the connections that the consensus thread does not serve to another server.
-struct SplitConnector {
-    other_addr: String,
-}
 
-impl Connector for SplitConnector {
-    fn connect(&self, addr: &str, traffic: Traffic) -> BoxFuture<'static, io::Result<BoxedIo>> {
-        match traffic {
-            Traffic::Raft => TcpConnector.connect(addr, traffic),
-            Traffic::Other => TcpConnector.connect(&self.other_addr, traffic),
-        }
-    }
 
-    fn listen(&self, addr: &str) -> BoxFuture<'static, io::Result<PeerListener>> {
-        TcpConnector.listen(addr)
-    }
-}
 
-/// Small entries at the indexes 0 and 3, and large ones at 1, 2 and 4.
-fn build_mixed_appends() -> Vec<Append> {
-    let sizes = [10, LARGE_BYTES, LARGE_BYTES, 10, LARGE_BYTES];
-    (0..).zip(sizes).map(|(index, bytes)| append(index, bytes)).collect()
-}
 
-fn list_received_indexes(server: &TestPeerServer) -> Vec<u64> {
-    server.raft.appended.lock().iter().map(|request| request.entries[0].log_id.index()).collect()
-}
-
+/// An earlier version's log can end with a large, uncommitted entry, which cannot be purged.
 #[tokio::test]
-async fn large_entries_bypass_the_connections_of_the_consensus_thread() {
-    let consensus = TestPeerServer::start(FakeRaft::default()).await;
-    let other = TestPeerServer::start(FakeRaft::default()).await;
-    let connector = Arc::new(SplitConnector { other_addr: other.addr.clone() });
-    let mut node = network_over(connector).new_client(NODE, &consensus.peer()).await;
-    let input = stream::iter(build_mixed_appends());
+async fn append_stream_carries_the_largest_entry_of_an_earlier_version() {
+    let server = TestPeerServer::start(FakeRaft::default()).await;
+    let mut node = client(&server).await;
+    let input = stream::iter([append(0, 10), append(1, 56 << 20), append(2, 10)]);
     let responses = node.stream_append(input, soft_ttl(5000)).await.unwrap();
     let matched = responses.map(|response| response.unwrap().unwrap().unwrap().index());
-    assert_eq!(matched.collect::<Vec<_>>().await, [0, 1, 2, 3, 4]);
-    assert_eq!(list_received_indexes(&consensus), [0, 3]);
-    assert_eq!(list_received_indexes(&other), [1, 2, 4]);
+    assert_eq!(matched.collect::<Vec<_>>().await, [0, 1, 2]);
 }
 
-#[tokio::test]
-async fn large_entry_does_not_overtake_an_unacknowledged_request() {
-    let server = TestPeerServer::start(FakeRaft::default()).await;
-    *server.raft.answer.lock() = None;
-    let mut node = client(&server).await;
-    let input = stream::iter(build_mixed_appends());
-    let mut responses = node.stream_append(input, soft_ttl(1000)).await.unwrap();
-    assert!(matches!(responses.next().await, Some(Err(RPCError::Timeout(_)))));
-    assert_eq!(list_received_indexes(&server), [0]);
-}
 
-#[tokio::test]
-async fn rejection_of_a_large_entry_ends_the_stream() {
-    let server = TestPeerServer::start(FakeRaft::default()).await;
-    *server.raft.answer.lock() = Some(Box::new(|_| Err(StreamAppendError::Conflict(log_id(0)))));
-    let mut node = client(&server).await;
-    let input = stream::iter([append(1, LARGE_BYTES), append(2, 10)]);
-    let responses = node.stream_append(input, soft_ttl(5000)).await.unwrap();
-    let responses: Vec<_> = responses.map(|response| response.unwrap()).collect().await;
-    assert_eq!(responses, [Err(StreamAppendError::Conflict(log_id(0)))]);
-    assert_eq!(list_received_indexes(&server), [1]);
-}
 
 #[tokio::test]
 async fn append_refusals_arrive_and_end_the_stream() {

@@ -52,17 +52,17 @@ fn peer_messages_for_another_node_are_refused_with_the_reason() {
     me.check(Some(&twin)).unwrap();
     assert_eq!(me.check(None).unwrap_err().code(), Code::InvalidArgument);
 
-    // Binaries of the first release send no level. They are accepted until the cluster's level is
-    // raised.
-    let released = proto::Target { feature_level: 0, ..target(2) };
-    me.check_raft(Some(&released)).unwrap();
-    me.set_cluster_level(proto::FEATURE_LEVEL_6);
-    me.check_raft(Some(&target(2))).unwrap();
+    // An older binary is rejected even while the cluster is still at its level.
+    let supporting = |feature_level: u32| proto::Target { feature_level, ..target(2) };
+    me.set_cluster_level(10);
     assert_eq!(
-        refused(released),
-        "node 1 runs an older version that supports feature level 5, but the cluster is at level \
-         6: upgrade that node"
+        refused(supporting(10)),
+        "node 1 runs an older version that supports feature level 10, but level 11 is required: \
+         upgrade that node"
     );
+    me.check_raft(Some(&supporting(11))).unwrap();
+    me.set_cluster_level(12);
+    assert!(refused(supporting(11)).contains("level 12 is required"));
 
     me.check_status(Some(&target(0))).unwrap();
     me.check_status(Some(&other)).unwrap();
@@ -118,7 +118,8 @@ async fn peer_calls_all_check_their_target() {
         manifest: None
     }));
     refused!(client.send_snapshot(stream::iter([chunk])));
-    refused!(client.read_index(proto::ReadIndexRequest { target: wrong(), seconds_term: TERM }));
+    let misaddressed = proto::ReadIndexRequest { target: wrong(), seconds_term: TERM };
+    refused!(read_index(&mut client, misaddressed));
     refused!(client.second(proto::SecondRequest { target: wrong(), asks_lease: false }));
     refused!(client.tell(proto::TellRequest { target: wrong(), messages: Vec::new() }));
     refused!(client.ask(proto::AskRequest { target: wrong(), message: None }));
@@ -143,8 +144,8 @@ async fn peer_calls_beside_those_of_raft_are_answered() {
     );
     let mut client = channels.client(NODE, &server.addr, Lane::Forward);
     let here = || Some(target(NODE));
-    let read_index = proto::ReadIndexRequest { target: here(), seconds_term: 0 };
-    assert_eq!(client.read_index(read_index).await.unwrap().into_inner().term, TERM);
+    let request = proto::ReadIndexRequest { target: here(), seconds_term: 0 };
+    assert_eq!(read_index(&mut client, request).await.unwrap().term, TERM);
     assert_eq!(
         client
             .second(proto::SecondRequest { target: here(), asks_lease: false })
@@ -244,4 +245,12 @@ fn append_requests_that_no_leader_would_send_are_refused() {
     check(&|message| message.entries[0] = b"rubbish"[..].into()).unwrap_err();
     check(&|message| message.prev_log_id = Some(proto::LogId { term: TERM, index: u64::MAX }))
         .unwrap_err();
+}
+
+async fn read_index(
+    client: &mut crate::network::PeerRpcClient,
+    request: proto::ReadIndexRequest,
+) -> Result<proto::ReadIndexResponse, tonic::Status> {
+    let responses = client.stream_read_index(futures::stream::iter([request])).await?;
+    Ok(responses.into_inner().message().await?.unwrap())
 }

@@ -46,14 +46,12 @@ impl Epoch<'_> {
             held_for: runs.map_or(Duration::ZERO, |it| it.held_for),
         });
         self.building_bulk += bytes;
-        self.large_commit.begin(&self.decider);
     }
 
     /// Charges and logs the large writes whose entries have been applied, and stops tracking them.
     pub(super) fn complete_large_writes(&mut self) {
         while self.large_writes.front().is_some_and(|it| it.seq <= self.applied_seq) {
             let Some(write) = self.large_writes.pop_front() else { break };
-            self.large_commit.end_if_applied(self.applied_seq);
             self.callers.charge_exclusive(write.began);
             let began = write.steps.map_or(write.began, |it| it.began);
             tracing::info!(

@@ -1,8 +1,8 @@
-//! Proposes batches of decided commands to Raft. A batch is normally one log entry. From feature
-//! level 11, a batch above the size limit is split into several entries, called *parts*.
+//! Proposes batches of decided commands to Raft. A batch is normally one log entry. A batch above
+//! the size limit is split into several entries, called *parts*.
 
 use aerodb_engine::apply::split_batch;
-use aerodb_proto::{Batch, FEATURE_LEVEL_11};
+use aerodb_proto::Batch;
 use bytes::Bytes;
 use openraft::impls::ProgressResponder;
 use prost::Message;
@@ -35,13 +35,11 @@ impl Epoch<'_> {
         let bytes_max = self.context.entry_bytes_max.max(SPLIT_BYTES_MIN);
         if last.len() > bytes_max {
             let meta = self.context.engine.meta();
-            if meta.level_in_force() >= FEATURE_LEVEL_11 {
-                // The applied index distinguishes these parts from any that an earlier leader has
+            // The applied index distinguishes these parts from any that an earlier leader has
                 // abandoned.
                 let batch_id = meta.applied.map_or(0, |id| id.index);
                 leading_parts = split_batch(batch, last, batch_id, bytes_max / 2);
                 last = leading_parts.pop().unwrap_or_default();
-            }
         }
         for entry in leading_parts.iter().chain([&last]) {
             self.context.metrics.entry_bytes.observe(entry.len() as f64);

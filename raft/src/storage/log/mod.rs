@@ -35,7 +35,7 @@ use std::sync::Arc;
 use aerodb_engine::kv::{self, StoreOptions, WalMode};
 
 use crate::base::time::clock::Clock;
-use crate::base::types::{Payload, ReplicatedEntry, StoredMembership};
+use crate::base::types::{Payload, Proposal, ReplicatedEntry, StoredMembership};
 
 pub(crate) use error::Error;
 pub(crate) use metrics::LogMetrics;
@@ -111,8 +111,27 @@ pub(crate) fn check(store: &dyn kv::KvStore, reads_all: bool) -> Result<LogExten
 /// The last membership among the entries from `from` on.
 pub(crate) fn last_membership(
     store: &dyn kv::KvStore,
-    mut from: u64,
+    from: u64,
 ) -> Result<Option<StoredMembership>, Error> {
+    find_last(store, from, |entry| match entry.payload {
+        Payload::Membership(members) => Some(StoredMembership::new(Some(entry.log_id), members)),
+        _ => None,
+    })
+}
+
+/// The last proposal among the entries from `from` on.
+pub(crate) fn last_proposal(store: &dyn kv::KvStore, from: u64) -> Result<Option<Proposal>, Error> {
+    find_last(store, from, |entry| match entry.payload {
+        Payload::Normal(proposal) => Some(proposal),
+        _ => None,
+    })
+}
+
+fn find_last<T>(
+    store: &dyn kv::KvStore,
+    mut from: u64,
+    select: impl Fn(ReplicatedEntry) -> Option<T>,
+) -> Result<Option<T>, Error> {
     let mut last = None;
     loop {
         let entries = read_from(store, from, SCAN_BYTES)?;
@@ -120,11 +139,7 @@ pub(crate) fn last_membership(
             return Ok(last);
         }
         from += entries.len() as u64;
-        for entry in entries {
-            if let Payload::Membership(membership) = entry.payload {
-                last = Some(StoredMembership::new(Some(entry.log_id), membership));
-            }
-        }
+        last = entries.into_iter().rev().find_map(&select).or(last);
     }
 }
 

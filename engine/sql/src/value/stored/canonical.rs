@@ -5,7 +5,6 @@ use crate::value::datetime::calendar::{count_days, count_month_days};
 use crate::value::datetime::time::DAY;
 use crate::value::{SqlType, SqlValue};
 
-
 pub(crate) fn parse_canonical(text: &[u8], target: &SqlType) -> Option<SqlValue> {
     match target {
         SqlType::Uuid => parse_uuid(text.try_into().ok()?).map(SqlValue::Uuid),

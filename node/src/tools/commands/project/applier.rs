@@ -57,7 +57,8 @@ impl ProjectApplier {
         }
     }
 
-    /// A new cluster raises its feature level shortly after it starts, and refuses SQL until then.
+    /// The data of an earlier version reaches the current feature level shortly after its node
+    /// starts, and project files can need that level.
     pub(crate) async fn wait_for_feature_level(client: &ClusterClient) -> anyhow::Result<()> {
         loop {
             let cluster: Value = client.send(&ApiRequest::get("/cluster")).await?.json()?;

@@ -28,28 +28,24 @@ use crate::storage::error::Error;
 /// swaps them in once all are ready. Returns the IDs of the removed indexes. It is idempotent.
 pub(crate) fn settle(
     collection: &mut Collection,
-    feature_level: u32,
+    
     revision: u64,
 ) -> Result<Vec<u32>, Error> {
-    let mut removed = settle_automatic(collection, feature_level, revision)?;
+    let mut removed = settle_automatic(collection, revision)?;
     removed.extend(key_conversions::drop_obsolete(collection));
     Ok(removed)
 }
 
 fn settle_automatic(
     collection: &mut Collection,
-    feature_level: u32,
+    
     revision: u64,
 ) -> Result<Vec<u32>, Error> {
-    // Older nodes would compare the fields as strings.
-    if feature_level < proto::FEATURE_LEVEL_7 {
-        return Ok(Vec::new());
-    }
     if has_current_indexes(collection) {
         return Ok(Vec::new());
     }
     let declared_fields = list_date_time_fields(collection);
-    let mut removed = drop_obsolete(collection, &declared_fields, feature_level)?;
+    let mut removed = drop_obsolete(collection, &declared_fields)?;
     removed.extend(rebuild_references(collection, revision));
     // Start a replacement for each outdated index that has none yet.
     let mut new_replacements = Vec::new();
@@ -57,7 +53,7 @@ fn settle_automatic(
         let read_fields = select_read_fields(index, &declared_fields)?;
         let is_replaced =
             collection.indexes.iter().any(|it| it.replaces == index.id && !it.is_conversion);
-        if (read_fields != index.date_time_fields || needs_rebuild(index, feature_level))
+        if (read_fields != index.date_time_fields || needs_rebuild(index))
             && !is_replaced
         {
             collection.next_index_id += 1;
@@ -70,7 +66,7 @@ fn settle_automatic(
                 // Use the current format: exact values, and timestamps compared as instants.
                 tells_values: true,
                 reads_times: true,
-                collates_whole_strings: needs_whole_collation(index, feature_level),
+                collates_whole_strings: needs_whole_collation(index),
                 date_time_fields: read_fields,
                 replaces: index.id,
                 lacks_entries: false,
@@ -102,11 +98,11 @@ fn settle_automatic(
     Ok(removed)
 }
 
-/// Whether no index is being replaced, or is outdated at the latest feature level.
+/// Whether no index is being replaced, or is outdated.
 pub(crate) fn has_current_indexes(collection: &Collection) -> bool {
     let mut indexes = collection.indexes.iter().filter(|index| !index.is_staged());
     // `replaces` is the ID of the index that a replacement will succeed, and 0 in other indexes.
-    indexes.all(|index| index.replaces == 0 && !needs_rebuild(index, proto::FEATURE_LEVEL))
+    indexes.all(|index| index.replaces == 0 && !needs_rebuild(index))
         && list_date_time_fields(collection) == collection.date_time_fields()
         && key_conversions::list_outdated(collection).next().is_none()
 }
@@ -134,10 +130,10 @@ fn is_automatic_replacement(index: &Index) -> bool {
 }
 
 /// Whether an index needs a rebuild regardless of its fields.
-fn needs_rebuild(index: &Index, feature_level: u32) -> bool {
+fn needs_rebuild(index: &Index) -> bool {
     index.lacks_entries
         || index.vector.as_ref().is_some_and(|vector| vector.next.is_some())
-        || (!index.collates_whole_strings && needs_whole_collation(index, feature_level))
+        || (!index.collates_whole_strings && needs_whole_collation(index))
 }
 
 /// Switches `vector` to its newly trained centroids, if it has any.
@@ -155,7 +151,7 @@ fn with_next_centers(vector: VectorIndex) -> VectorIndex {
 fn drop_obsolete(
     collection: &mut Collection,
     declared_fields: &[String],
-    feature_level: u32,
+    
 ) -> Result<Vec<u32>, Error> {
     let mut removed = Vec::new();
     for replacement in collection.indexes.iter().filter(|index| is_automatic_replacement(index)) {
@@ -167,7 +163,7 @@ fn drop_obsolete(
             Some(index) => {
                 let read_fields = select_read_fields(index, declared_fields)?;
                 // A text index may also be rebuilt on request.
-                let may_rebuild = needs_rebuild(index, feature_level) || index.text.is_some();
+                let may_rebuild = needs_rebuild(index) || index.text.is_some();
                 read_fields == replacement.date_time_fields
                     && (read_fields != index.date_time_fields || may_rebuild)
             }

@@ -173,7 +173,7 @@ impl Decider {
         }
         let revision = self.revision + 1;
         let Some(step) = self.locks().take_hidden_step(revision) else { return Ok(()) };
-        let time_ms = self.times.command_time_ms(now_ms, self.feature_level());
+        let time_ms = self.times.command_time_ms(now_ms);
         let action = match step.action {
             StepAction::Mark => {
                 self.overlay.marks_mut().mark(step.collection, self.revision);

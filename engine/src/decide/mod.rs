@@ -160,10 +160,6 @@ impl Decider {
         self.seq + 1
     }
 
-    /// The cluster's feature level (A9), as the next command finds it.
-    pub fn feature_level(&self) -> u32 {
-        self.overlay.feature_level()
-    }
 
     /// Bytes of the entry under construction.
     pub fn building_bytes(&self) -> usize {
@@ -222,8 +218,11 @@ impl Decider {
             Ok(principal) => principal,
             Err(refusal) => return Ok(Ok(self.refuse(refusal))),
         };
-        let (principal, level) = (principal.as_ref(), self.overlay.feature_level());
-        *holder = work_shares::find_charged_account(command, principal, level);
+        if let Err(refusal) = maintenance::levels::check_supported(&self.overlay, command) {
+            return Ok(Ok(self.refuse(refusal)));
+        }
+        let principal = principal.as_ref();
+        *holder = work_shares::find_charged_account(command, principal);
         let idempotency_key = match admission::idempotency::look_up(&self.overlay, command)? {
             admission::idempotency::IdempotencyState::Unused => None,
             admission::idempotency::IdempotencyState::New(key) => Some(key),
@@ -244,7 +243,7 @@ impl Decider {
                 journal.record_barrier(self.revision + 1);
             }
         }
-        let time_ms = self.times.command_time_ms(now_ms, level);
+        let time_ms = self.times.command_time_ms(now_ms);
         let steps_max = self.limits.command_steps_max;
         let steps = if holder.is_some() { grant.count_steps(steps_max) } else { steps_max };
         let may_defer = match grant {
@@ -289,8 +288,8 @@ impl Decider {
         // Defer a command that exceeded a reduced budget or the limits of an ordinary write, if it
         // can be retried later with larger limits.
         let is_expensive = (steps < steps_max && meter.spent() > steps)
-            || work_shares::exceeds_ordinary_limits(&decided, principal, level);
-        let is_deferred = is_expensive && may_defer && work_shares::can_defer(command, level);
+            || work_shares::exceeds_ordinary_limits(&decided, principal);
+        let is_deferred = is_expensive && may_defer && base::detachable::can_detach(command);
         if !is_deferred {
             self.report_sql(command, principal, &meter);
         }
@@ -412,12 +411,12 @@ impl Decider {
             Op::CollectGarbage(garbage) => {
                 maintenance::upkeep::collect_garbage(overlay, garbage, stamp)?
             }
-            Op::Release(_) => maintenance::backups::resume_side_effects(overlay)?,
+            Op::Release(_) => maintenance::backups::resume_side_effects(),
             Op::ChangePolicies(change) => {
                 definitions::policies::change(overlay, change, stamp, |_| false)?
             }
             Op::ChangeCatalog(change) => definitions::catalog_change::change(&mut writer, change)?,
-            Op::NoteBackup(backup) => maintenance::backups::record_backup(overlay, backup)?,
+            Op::NoteBackup(backup) => maintenance::backups::record_backup(backup),
             Op::RaiseFeatureLevel(raise) => {
                 maintenance::levels::raise(overlay, raise, self.revision)?
             }
@@ -436,13 +435,9 @@ impl Decider {
             Op::ApplyMigration(apply) => {
                 definitions::migration::apply(&mut writer, apply, command)?
             }
-            Op::ReserveRevision(_) => {
-                overlay.require_level(proto::FEATURE_LEVEL_10, "Reserving a revision")?;
-                xmin::reserve_revision()
-            }
+            Op::ReserveRevision(_) => xmin::reserve_revision(),
             Op::CommitTransaction(_) => return Err(base::error::refuse_lost_transaction().into()),
             Op::SqlTransaction(_) => {
-                overlay.require_level(proto::FEATURE_LEVEL_10, "A transaction with definitions")?;
                 // This code defers the command to the worker.
                 return Err(refusal("too_large", "the transaction needs a detached run").into());
             }

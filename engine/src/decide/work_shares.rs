@@ -11,7 +11,7 @@
 
 use aerodb_proto::bulk_write::Action;
 use aerodb_proto::command::Op;
-use aerodb_proto::{self as proto, Command, Refusal};
+use aerodb_proto::{Command, Refusal};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{RowOperation, SqlState};
 
@@ -188,11 +188,11 @@ pub(super) fn estimate_steps(catalog: &Catalog, command: &Command) -> u64 {
 pub(super) fn exceeds_ordinary_limits(
     decided: &Result<OperationDecision, DecideError>,
     principal: Option<&Principal>,
-    feature_level: u32,
+    
 ) -> bool {
     let Err(DecideError::Refused(refused)) = decided else { return false };
     match (refused.code.as_str(), &refused.sql) {
-        ("too_large", _) => may_write_large(principal, feature_level),
+        ("too_large", _) => may_write_large(principal),
         // The caller has used its share of the SQL steps on the decide task.
         ("rate_limited", _) => true,
         // `program_limit_exceeded` and `out_of_memory`.
@@ -202,11 +202,6 @@ pub(super) fn exceeds_ordinary_limits(
     }
 }
 
-/// Whether `command` can be deferred. This needs feature level 8, because a deferred command can be
-/// refused with `rate_limited`, which older nodes do not recognize.
-pub(super) fn can_defer(command: &Command, feature_level: u32) -> bool {
-    feature_level >= proto::FEATURE_LEVEL_8 && can_detach(command)
-}
 
 /// The account of a command: the name under which its caller's use of the leader's time is tracked.
 fn name_account(command: &Command, principal: Option<&Principal>) -> String {
@@ -227,10 +222,10 @@ pub(super) fn defer_as_expensive(
 pub(super) fn find_charged_account(
     command: &Command,
     principal: Option<&Principal>,
-    feature_level: u32,
+    
 ) -> Option<String> {
     let is_bound = principal.is_some_and(Principal::is_bound_by_policies);
-    (is_bound && can_defer(command, feature_level)).then(|| name_account(command, principal))
+    (is_bound && can_detach(command)).then(|| name_account(command, principal))
 }
 
 fn classify_caller(principal: Option<&Principal>) -> CallerKind {
@@ -258,7 +253,7 @@ impl Decider {
         now_ms: u64,
     ) -> Result<Option<String>, Error> {
         let principal = caller::check(&self.overlay, command, now_ms)?.ok().flatten();
-        Ok(find_charged_account(command, principal.as_ref(), self.feature_level()))
+        Ok(find_charged_account(command, principal.as_ref()))
     }
 
     /// Like [`Decider::decide`], but defers a command that exceeds `grant` or is held.

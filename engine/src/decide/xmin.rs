@@ -8,7 +8,7 @@
 //! An interactive transaction repeats its statement after the reservation. A detached run assumes
 //! that no other write commits first, and needs a reservation and another run only if one does.
 
-use aerodb_proto::{FEATURE_LEVEL_10, SqlResults, outcome};
+use aerodb_proto::{ SqlResults, outcome};
 
 use super::Decider;
 use super::base::OperationDecision;
@@ -55,10 +55,6 @@ impl OverlayWriter<'_> {
 impl Decider {
     /// Defers a detached run that has assumed the wrong `xmin`. `hold` is for its other conflicts.
     pub(super) fn defer_for_xmin(&mut self, hold: WriteHold, time_ms: u64) -> CommandDeferral {
-        if self.feature_level() < FEATURE_LEVEL_10 {
-            // Older nodes cannot store a reserved revision, so no other write may come first.
-            return CommandDeferral::Conflict(WriteHold::All);
-        }
         drop(self.accept_decision(None, None, reserve_revision(), time_ms));
         CommandDeferral::Reserved { xmin: self.revision, hold }
     }

@@ -35,7 +35,7 @@ fn pointer_advises_older_programs_from_level_7_on() {
     let pointer = || fs::read_to_string(dir.path().join("CURRENT")).unwrap();
     let folder = StateDir::open(dir.path()).unwrap();
     let first = folder.current().unwrap();
-    folder.lock_out_older_binaries(proto::FEATURE_LEVEL_6).unwrap();
+    folder.lock_out_older_binaries(proto::FEATURE_LEVEL_7 - 1).unwrap();
     assert_eq!(pointer(), "g-1");
     for _ in 0..2 {
         folder.lock_out_older_binaries(proto::FEATURE_LEVEL_7).unwrap();

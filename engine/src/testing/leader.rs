@@ -37,12 +37,9 @@ impl TestLeader {
         Self::with(Limits::default())
     }
 
-    /// The cluster of [`TestLeader::new`] at the feature level of the first release.
-    pub(crate) fn at_first_level() -> Self {
-        Self::begin(Limits::default(), 0)
-    }
 
-    /// The cluster of [`TestLeader::new`] at an earlier feature level.
+    /// The cluster of [`TestLeader::new`] at an earlier feature level. Below the lowest supported
+    /// one, it has no collection.
     pub(crate) fn at_level(feature_level: u32) -> Self {
         Self::begin(Limits::default(), feature_level)
     }
@@ -82,6 +79,31 @@ impl TestLeader {
         self.append();
         self.apply();
         outcome(verdict)
+    }
+
+    /// Stores what an earlier version would have for `command`: like [`Self::submit`], but `edit`
+    /// changes each collection record. Index builds then run to their end in the same way.
+    pub(crate) fn submit_as_earlier_version(
+        &mut self,
+        command: &Command,
+        edit: impl Fn(&mut proto::Collection),
+    ) {
+        let mut next = Some(command.clone());
+        while let Some(command) = next {
+            self.decide(&command);
+            let (_, mut batch) = self.decider.close().expect("the command has an effect");
+            for effect in batch.effects.iter_mut().flat_map(|it| &mut it.effects) {
+                if let Some(proto::effect::Kind::ChangeCollection(change)) = &mut effect.kind {
+                    edit(change.collection.as_mut().expect("the effect has a record"));
+                }
+            }
+            self.push(ApplyPayload::Batch(batch.encode_to_vec().into()));
+            self.apply();
+            // The decider still has the unedited record.
+            self.new_term();
+            let step = self.builder.prepare_next(&self.node.view(), 1_000).unwrap();
+            next = step.map(|step| super::command(proto::command::Op::BuildIndex(step)));
+        }
     }
 
     /// Begins a journal, applies all earlier commands, and runs `command` as the worker would.

@@ -16,7 +16,7 @@ fn random_leader(seed: u64) -> TestLeader {
     let mut dice = SeededRandom::new(seed);
     // Half of the clusters are upgraded during the run.
     let mut leader =
-        if seed.is_multiple_of(2) { TestLeader::new() } else { TestLeader::at_first_level() };
+        if seed.is_multiple_of(2) { TestLeader::new() } else { TestLeader::at_level(proto::FEATURE_LEVEL_MIN) };
     let mut session = None;
     for n in 0..150 {
         leader.clock_ms += dice.below(700);

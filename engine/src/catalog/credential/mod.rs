@@ -21,8 +21,8 @@ use crate::document::input::SystemCollection;
 use crate::document::json::{MemberNames, Value};
 use crate::storage::error::Error;
 
-/// Service keys. Restricted keys must not be stored here, because an older leader gives full access
-/// to every key in this collection.
+/// Service keys. Restricted keys must not be stored here, because every key in this collection
+/// has full access.
 pub const SERVICE_KEYS: SystemCollection =
     SystemCollection { name: API_KEYS_NAME, indexes: &[], history_seconds: 0 };
 

@@ -62,7 +62,7 @@ pub use trial::{
     principal_from_claims as assumed_caller,
 };
 pub(crate) use variables::{
-    PolicyValidation, PolicyVariables, check_variable_name, has_custom_claim,
+    PolicyValidation, PolicyVariables, check_variable_name, 
 };
 
 /// The role of anonymous callers.
@@ -75,10 +75,6 @@ pub const AUTHENTICATED_ONLY: &str = "authenticated-only";
 pub const BUILT_IN_ROLES: [&str; 3] = [ANON, AUTHENTICATED, AUTHENTICATED_ONLY];
 /// The maximum number of policies on a collection.
 pub const POLICIES_MAX: usize = 64;
-/// Names the feature that [`has_nested_lists`] detects, at the start of an error message.
-pub const NESTED_LISTS: &str = "A nested `$from` lookup";
-/// Names the feature that [`has_predicates`] detects, at the start of an error message.
-pub const SQL_PREDICATES: &str = "A policy with a `$sql` predicate";
 
 /// The name of the restrictive policy that makes a table outside `public` reachable only from SQL.
 pub const UNEXPOSED_POLICY: &str = "schema is not exposed";
@@ -646,15 +642,8 @@ impl EffectivePolicies<'_> {
     }
 }
 
-/// Whether a policy has nested `$from` lookups, which binaries below feature level 7 cannot read.
-///
-/// # Errors
-/// When it is damaged.
-pub fn has_nested_lists(policy: &proto::Policy) -> Result<bool, Error> {
-    Ok(memberships(policy)?.iter().any(|membership| membership.depth > 0))
-}
 
-/// Whether a policy has a SQL predicate, which binaries below feature level 8 cannot read.
+/// Whether a policy has a SQL predicate.
 ///
 /// # Errors
 /// When it is damaged.

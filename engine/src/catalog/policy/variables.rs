@@ -128,21 +128,6 @@ fn read(document: &[u8]) -> Value {
     json::parse(document, &json::STORED).unwrap_or(Value::Null)
 }
 
-/// Whether a filter or the defaults of a collection name a claim other than the standard ones.
-pub(crate) fn has_custom_claim(template: &Value) -> bool {
-    let is_custom = |name: &str| {
-        let top = name.strip_prefix("$auth.claims.").and_then(|path| path.split('.').next());
-        top.is_some_and(|top| !CLAIMS.contains(&top))
-    };
-    match template {
-        Value::String(name) => is_custom(name),
-        Value::Array(items) => items.iter().any(has_custom_claim),
-        Value::Object(entries) => {
-            entries.iter().any(|(name, value)| is_custom(name) || has_custom_claim(value))
-        }
-        _ => false,
-    }
-}
 
 /// Rejects an unknown variable name.
 pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {

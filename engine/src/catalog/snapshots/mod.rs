@@ -13,7 +13,7 @@ mod index;
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::{Collection, FEATURE_LEVEL_10, SnapshotSql};
+use aerodb_proto::{Collection,  SnapshotSql};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -76,7 +76,7 @@ pub struct NamedSnapshot {
     pub until: Option<String>,
     /// The collections that it covers.
     pub collections: Vec<SnapshotCollection>,
-    /// A [`SnapshotSql`], compressed with zstd and encoded in base64. Empty below feature level 9.
+    /// A [`SnapshotSql`], compressed with zstd and encoded in base64. Empty before version 0.2.0.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub sql: String,
 }
@@ -143,11 +143,7 @@ impl NamedSnapshot {
         &self,
         catalog: &Catalog,
         dropped: &Collection,
-        feature_level: u32,
     ) -> Option<Collection> {
-        if feature_level < FEATURE_LEVEL_10 {
-            return None;
-        }
         let saved = self.collections.iter().find(|it| it.id == dropped.id)?.settings()?;
         let saved_layout = RowLayout::of(saved.sql_table.as_deref())?;
         let last_layout = RowLayout::of(dropped.sql_table.as_deref())?;

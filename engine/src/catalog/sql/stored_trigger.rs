@@ -1,5 +1,4 @@
-//! Pairs each trigger's statement with its state. Catalog records keep the two in separate fields,
-//! because nodes below feature level 10 know only the statements.
+//! Pairs each trigger's statement with its state. Catalog records keep the two in separate fields.
 
 use std::collections::BTreeMap;
 

@@ -213,8 +213,7 @@ impl<'t> TypedColumn<'t> {
             },
             _ => write_value(value, self.column_type, self.form).ok()?,
         };
-        // Use a decimal only for a column that stores exact numbers. A filter on any other column
-        // may reach a leader of an older version, which would round it.
+        // Use a decimal only for a column that stores exact numbers.
         (self.is_exact || !matches!(stored, Value::Decimal(_))).then_some(stored)
     }
 

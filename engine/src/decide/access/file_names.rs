@@ -62,11 +62,6 @@ impl PolicyGuard<'_> {
         id: &str,
         body: BodyView<'_>,
     ) -> Result<(), DecideError> {
-        // Skip the check during a rolling upgrade, so that old and new leaders accept the same
-        // writes.
-        if overlay.feature_level() < aerodb_proto::FEATURE_LEVEL_7 {
-            return Ok(());
-        }
         let Some(schemas) = overlay.catalog().schemas(target.id) else { return Ok(()) };
         for field in &schemas.file_fields {
             let mut names = list_file_names(&body.to_json(), field)?;

@@ -31,11 +31,7 @@ pub(in crate::decide) fn can_detach(command: &Command) -> bool {
     )
 }
 
-/// Whether the caller gets the size limits of a large write on the worker. This needs feature level
-/// 9, because older nodes buffer whole revisions.
-pub(in crate::decide) fn may_write_large(
-    principal: Option<&Principal>,
-    feature_level: u32,
-) -> bool {
-    feature_level >= proto::FEATURE_LEVEL_9 && !matches!(principal, Some(Principal::Anonymous))
+/// Whether the caller gets the size limits of a large write on the worker.
+pub(in crate::decide) fn may_write_large(principal: Option<&Principal>) -> bool {
+    !matches!(principal, Some(Principal::Anonymous))
 }

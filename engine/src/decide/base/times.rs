@@ -15,8 +15,8 @@ pub(in crate::decide) fn is_far_ahead(time_ms: u64, now_ms: u64) -> bool {
 pub(in crate::decide) struct CommandClock {
     /// The last assigned time, which documents, idempotency keys and history use.
     pub(in crate::decide) clock_ms: u64,
-    /// The largest assigned time. It never decreases, because nodes of earlier releases stop if an
-    /// entry's time does.
+    /// The largest assigned time. It never decreases, because apply rejects an entry whose
+    /// time does.
     pub(in crate::decide) largest_ms: u64,
 }
 
@@ -26,10 +26,7 @@ impl CommandClock {
     }
 
     /// The time of a command that is decided when the leader's clock shows `now_ms`.
-    pub(in crate::decide) fn command_time_ms(&self, now_ms: u64, feature_level: u32) -> u64 {
-        if feature_level < proto::FEATURE_LEVEL_6 {
-            return now_ms.max(self.largest_ms);
-        }
+    pub(in crate::decide) fn command_time_ms(&self, now_ms: u64) -> u64 {
         if is_far_ahead(self.clock_ms, now_ms) { now_ms } else { now_ms.max(self.clock_ms) }
     }
 

@@ -17,7 +17,6 @@ pub(in crate::decide) fn write(
     writer: &mut OverlayWriter<'_>,
     write: &proto::SystemWrite,
 ) -> Result<OperationDecision, DecideError> {
-    writer.overlay.require_level(proto::FEATURE_LEVEL_6, "Writing to system collections")?;
     let mut effects = Vec::new();
     for declaration in &write.collections {
         effects.extend(ensure(writer.overlay, declaration, writer.stamp)?);

@@ -38,21 +38,7 @@ pub(in crate::decide) fn create(
     check_collection_limit(overlay, limits)?;
     let mut effects = Vec::new();
     if create.integer_ids {
-        overlay.require_level(proto::FEATURE_LEVEL_6, "A collection with integer IDs")?;
         effects.extend(system::ensure(overlay, &numbers::declare_sequences(), stamp)?);
-    }
-    if !create.defaults.is_empty() {
-        overlay.require_level(proto::FEATURE_LEVEL_6, "Defaults")?;
-        overlay.require_claims_level(&create.defaults)?;
-    }
-    if create.audit() != proto::AuditScope::None {
-        overlay.require_level(proto::FEATURE_LEVEL_7, "Auditing documents")?;
-    }
-    if !create.id_name.is_empty() {
-        overlay.require_level(proto::FEATURE_LEVEL_7, "A custom ID field")?;
-    }
-    if create.quota_bytes != 0 {
-        overlay.require_level(proto::FEATURE_LEVEL_8, "A size quota")?;
     }
     if create.client_history() == proto::ClientHistory::Off {
         overlay.require_level(proto::FEATURE_LEVEL_12, "A private history")?;
@@ -88,7 +74,7 @@ pub(in crate::decide) fn create(
         ..Collection::default()
     };
     references::create_references(overlay, &mut collection, &create.references, stamp, limits)?;
-    index_replacements::settle(&mut collection, overlay.feature_level(), stamp.revision)?;
+    index_replacements::settle(&mut collection, stamp.revision)?;
     overlay.take_collection_id();
     overlay.catalog_mut().insert(collection.clone())?;
     let info = proto::CollectionInfo { collection: Some(Box::new(collection.clone())) };

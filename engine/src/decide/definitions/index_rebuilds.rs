@@ -12,21 +12,15 @@ use crate::decide::base::error::DecideError;
 use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::overlay::Overlay;
 
-/// Sets the latest tokenizer version that `feature_level` supports. An index that uses the
-/// PostgreSQL-compatible tokenizer is returned unchanged.
-pub(in crate::decide) fn with_latest_tokenizer(text: TextIndex, feature_level: u32) -> TextIndex {
+/// Sets the latest tokenizer version, unless the index uses the PostgreSQL-compatible tokenizer.
+pub(in crate::decide) fn with_latest_tokenizer(text: TextIndex) -> TextIndex {
     if has_postgres_tokenizer(&text) {
         return text;
     }
-    let version = if feature_level >= proto::FEATURE_LEVEL_8 {
-        TokenizerVersion::V2
-    } else {
-        TokenizerVersion::V1
-    };
-    TextIndex { analysis_version: version.number(), ..text }
+    TextIndex { analysis_version: TokenizerVersion::V2.number(), ..text }
 }
 
-pub(in crate::decide) fn has_postgres_tokenizer(text: &TextIndex) -> bool {
+fn has_postgres_tokenizer(text: &TextIndex) -> bool {
     TokenizerVersion::from_number(text.analysis_version).is_some_and(TokenizerVersion::is_postgres)
 }
 
@@ -38,7 +32,6 @@ pub(in crate::decide) fn begin_rebuild(
     name: &str,
     stamp: CommitStamp,
 ) -> Result<OperationDecision, DecideError> {
-    overlay.require_level(proto::FEATURE_LEVEL_8, "Rebuilding an index")?;
     // `replaces` is the ID of the index that is being rebuilt, or 0 for an ordinary index.
     let is_requested = |index: &&Index| index.name == name && index.replaces == 0;
     let Some(original) = collection.indexes.iter().find(is_requested).cloned() else {
@@ -53,7 +46,7 @@ pub(in crate::decide) fn begin_rebuild(
         );
         return Err(refusal("invalid_index", detail).into());
     };
-    let text = Some(with_latest_tokenizer(text, overlay.feature_level()));
+    let text = Some(with_latest_tokenizer(text));
     let mut cleared = Vec::new();
     if let Some(earlier) = collection.indexes.iter().find(|index| index.replaces == original.id) {
         if earlier.text == text && earlier.state() != IndexState::Failed {

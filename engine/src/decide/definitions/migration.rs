@@ -2,7 +2,7 @@
 //! staged first, so that the data statements see it. That change also writes the entry in the
 //! migration history, so everything commits together.
 
-use aerodb_proto::{self as proto, ApplyMigration, Command, RunSql};
+use aerodb_proto::{ApplyMigration, Command, RunSql};
 
 use super::catalog_change;
 use crate::decide::base::error::DecideError;
@@ -16,7 +16,6 @@ pub(in crate::decide) fn apply(
     migration: &ApplyMigration,
     command: &Command,
 ) -> Result<OperationDecision, DecideError> {
-    writer.overlay.require_level(proto::FEATURE_LEVEL_9, "An atomic migration")?;
     for name in &migration.unchanged_collections {
         check_unchanged(writer.overlay, name, migration.checked_revision)?;
     }

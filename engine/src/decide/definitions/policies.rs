@@ -21,7 +21,6 @@ pub(in crate::decide) fn change(
     stamp: CommitStamp,
     is_created_later: impl Fn(&str) -> bool,
 ) -> Result<OperationDecision, DecideError> {
-    overlay.require_level(proto::FEATURE_LEVEL_6, "Policies")?;
     let (before, created) = resolve_collection(overlay, change, stamp)?;
     let mut after = before.clone();
     let find_position = |name: &str| before.policies.iter().position(|policy| policy.name == name);
@@ -70,21 +69,10 @@ pub(in crate::decide) fn change(
         (None, None) => return Err(refuse_unknown(name).into()),
     }
     if requested.is_some_and(|policy| !policy.fields.is_empty()) {
-        overlay.require_level(proto::FEATURE_LEVEL_8, "A field policy")?;
         if is_system(&before.name) {
             let detail = format!("the policies of {:?} cannot have `fields`", before.name);
             return Err(refusal("invalid_policy", detail).into());
         }
-    }
-    if requested.map(policy::has_nested_lists).transpose()?.unwrap_or_default() {
-        overlay.require_level(proto::FEATURE_LEVEL_7, policy::NESTED_LISTS)?;
-    }
-    if requested.map(policy::has_predicates).transpose()?.unwrap_or_default() {
-        overlay.require_level(proto::FEATURE_LEVEL_8, policy::SQL_PREDICATES)?;
-    }
-    if let Some(policy) = requested {
-        overlay.require_claims_level(&policy.using)?;
-        overlay.require_claims_level(&policy.check)?;
     }
     for membership in requested.map(policy::memberships).transpose()?.unwrap_or_default() {
         let name = &*membership.collection;

@@ -89,7 +89,6 @@ pub(in crate::decide) fn change_settings(
         // These changes rename and rebuild indexes. The leader starts the conversions again later.
         cleared = key_conversions::cancel(&mut after);
     } else if change.converts_keys {
-        overlay.require_level(proto::FEATURE_LEVEL_11, "Converting index keys")?;
         let (applied_revision, _) = overlay.applied();
         cleared = key_conversions::advance(&mut after, applied_revision, stamp.revision);
     }
@@ -115,18 +114,12 @@ pub(in crate::decide) fn change_settings(
         after.set_client_history(change.client_history().stored_at(overlay.feature_level()));
     }
     if let Some(bytes) = change.quota_bytes {
-        if bytes != 0 {
-            overlay.require_level(proto::FEATURE_LEVEL_8, "A size quota")?;
-        }
         after.quota_bytes = bytes;
     }
     if change.audit.is_some() {
-        overlay.require_level(proto::FEATURE_LEVEL_7, "Auditing documents")?;
         after.set_audit(change.audit());
     }
     if let Some(defaults) = &change.defaults {
-        overlay.require_level(proto::FEATURE_LEVEL_6, "Defaults")?;
-        overlay.require_claims_level(defaults)?;
         after.defaults = new_defaults(defaults);
     }
     if change.drop_schema {
@@ -166,7 +159,6 @@ pub(in crate::decide) fn change_settings(
     // version built.
     cleared.extend(index_replacements::settle(
         &mut after,
-        overlay.feature_level(),
         stamp.revision,
     )?);
     if after == before {
@@ -331,8 +323,7 @@ fn recheck_offender(
         return Ok(None);
     };
     let violation = match schema.first_violation_of(&document.body) {
-        // Omit `reason`: older nodes would drop that field when they store the violation, and the
-        // replicas would differ.
+        // Only the refusal of a write has a `reason`; it is not stored.
         Ok(violation) => violation.map(|it| proto::Violation { reason: None, ..it }),
         Err(message) => Some(proto::Violation { message, ..proto::Violation::default() }),
     };

@@ -2,7 +2,7 @@
 //! ID counter of the collection that a new primary key creates.
 
 use aerodb_proto::sql_sequence_location::Kind;
-use aerodb_proto::{FEATURE_LEVEL_10, SqlSequenceLocation, SqlSequenceMove};
+use aerodb_proto::{ SqlSequenceLocation, SqlSequenceMove};
 use aerodb_sql::SequenceRow;
 
 use crate::base::hash_maps::DocKey;
@@ -35,7 +35,6 @@ impl SequenceMoves {
     ) -> Result<Self, DecideError> {
         let mut pending = Vec::with_capacity(moves.len());
         for planned in moves {
-            overlay.require_level(FEATURE_LEVEL_10, "Keeping the state of a key's sequence")?;
             let destination = planned.destination.clone();
             if planned.source.is_none() {
                 pending.push(PendingMove { source: None, row: UNUSED_COUNTER, destination });

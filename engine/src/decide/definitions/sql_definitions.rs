@@ -9,7 +9,6 @@ use aerodb_sql::SqlError;
 use aerodb_sql::base::sqlstate;
 use prost::Message;
 
-use crate::base::levels;
 use crate::catalog::column_changes::{self, ColumnChangeError};
 use crate::catalog::field_access::name_field;
 use crate::catalog::is_system;
@@ -53,13 +52,6 @@ pub(in crate::decide) fn check_revision(
     overlay: &Overlay,
     change: &ChangeSql,
 ) -> Result<(), DecideError> {
-    overlay.require_level(proto::FEATURE_LEVEL_8, "Defining SQL")?;
-    levels::check_definitions(overlay.feature_level(), change.definitions.as_ref())
-        .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))?;
-    if has_current_access(change) {
-        // Older nodes would drop the field, and with it all grants and revocations.
-        overlay.require_level(proto::FEATURE_LEVEL_11, "Storing roles and grants in this form")?;
-    }
     if overlay.catalog().iter().any(|it| it.restore().is_some_and(|it| it.definitions.is_some())) {
         let detail = "a restore is changing the SQL definitions: retry when it has finished";
         return Err(refusal("restoring", detail).into());
@@ -74,12 +66,6 @@ pub(in crate::decide) fn check_revision(
     Ok(())
 }
 
-fn has_current_access(change: &ChangeSql) -> bool {
-    let tables = change.tables.iter().flat_map(|it| &it.table).flat_map(|it| &it.declaration);
-    let shared = change.definitions.iter().flat_map(|it| &it.declaration);
-    let mut forms = tables.map(|it| it.access_form()).chain(shared.map(|it| it.access_form()));
-    forms.any(|form| form == proto::AccessForm::Current)
-}
 
 /// Refuses a change that needs an empty table if the table has rows. It must run before the command
 /// changes the catalog, because a new primary key replaces the collection with an empty one.
@@ -109,7 +95,6 @@ pub(in crate::decide) fn change_columns(
     columns: &proto::ChangeColumns,
     stamp: CommitStamp,
 ) -> Result<Vec<u32>, DecideError> {
-    overlay.require_level(proto::FEATURE_LEVEL_9, "Changing columns without a rewrite")?;
     let latest = collection.column_changes.last().map_or(0, |change| change.revision);
     let mut pending = overlay.pending_since(collection.id, 0).filter_map(|(_, it)| it);
     // Refuse a revert while writes from before the latest column change are pending. The overlay
@@ -179,12 +164,9 @@ pub(in crate::decide) fn remove_typed_records(table: &mut proto::SqlTableSchema)
     table.translation = None;
 }
 
-/// Older nodes would drop these fields, so the replicas would diverge.
-fn check_typed_records(overlay: &Overlay, bytes: usize) -> Result<(), DecideError> {
-    if bytes > 0 {
-        overlay.require_level(proto::FEATURE_LEVEL_10, "Storing typed SQL definitions")?;
-    }
-    Ok(check_size("the SQL records and comments", bytes, TYPED_RECORDS_BYTES_MAX)?)
+
+fn check_typed_size(bytes: usize) -> Result<(), proto::Refusal> {
+    check_size("the SQL records and comments", bytes, TYPED_RECORDS_BYTES_MAX)
 }
 
 /// Stores `collection` without its staged indexes, which were planned for the earlier definition.
@@ -216,26 +198,14 @@ fn change_table(
         return Err(crate::decide::base::error::refuse_during_restore(name).into());
     }
     let mut untyped = change.table.clone().unwrap_or_default();
-    if untyped.columns.iter().any(|it| it.collation() != proto::SqlCollation::OfType) {
-        overlay.require_level(proto::FEATURE_LEVEL_10, "A column with its own collation")?;
-    }
     let total_bytes = untyped.encoded_len();
     remove_typed_records(&mut untyped);
     let bytes = untyped.encoded_len();
-    check_typed_records(overlay, total_bytes - bytes)?;
+    check_typed_size(total_bytes - bytes)?;
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
-    let mut sql_table = change.table.clone().map(Box::new);
-    if overlay.feature_level() < proto::FEATURE_LEVEL_9 {
-        // Older nodes would drop these fields.
-        sql_table.iter_mut().flat_map(|it| &mut it.columns).for_each(|it| it.is_exact = false);
-        if let Some(table) = &mut sql_table {
-            table.deferrable.clear();
-            table.implied_keys.clear();
-            table.domain_columns.clear();
-        }
-    }
+    let sql_table = change.table.clone().map(Box::new);
     let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
-    if overlay.feature_level() >= proto::FEATURE_LEVEL_9 && has_history(overlay, &collection)? {
+    if  has_history(overlay, &collection)? {
         track_dropped_fields(&collection, &mut changed, revision);
         // Hide earlier history from clients. A change that requires an empty table can drop a
         // column and add it again, which comparing the names does not detect.
@@ -303,7 +273,7 @@ fn replace_definitions(
     };
     let bytes = untyped.encoded_len();
     check_size("the SQL definitions", bytes, DEFINITIONS_BYTES_MAX)?;
-    check_typed_records(writer.overlay, definitions.encoded_len() - bytes)?;
+    check_typed_size( definitions.encoded_len() - bytes)?;
     let overlay = &mut *writer.overlay;
     let current = overlay.catalog().sql_definitions().cloned().unwrap_or_default();
     if current == *definitions && recreated_sequences.is_empty() {

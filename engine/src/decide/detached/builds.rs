@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Collection, Effect, FEATURE_LEVEL_11, IndexState, IndexStep, IndexedDocument};
+use aerodb_proto::{Collection, Effect,  IndexState, IndexStep, IndexedDocument};
 use aerodb_sql::SqlError;
 use aerodb_sql::base::sqlstate;
 use bytes::Bytes;
@@ -345,17 +345,13 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
                 }
             }
             if !documents.is_empty() {
-                let mut step = IndexStep {
+                let step = IndexStep {
                     collection_id: table,
                     index_id: index.definition.id,
                     id_form: index.id_form().into(),
-                    ..IndexStep::default()
-                };
-                if overlay.feature_level() >= FEATURE_LEVEL_11 {
-                    step.run = encode_run(&documents)?.into();
-                } else {
-                    step.documents = documents;
-                }
+                    run: encode_run(&documents)?.into(),
+..IndexStep::default()
+};
                 effects.push(Effect { kind: Some(Kind::IndexStep(step)) });
             }
         }

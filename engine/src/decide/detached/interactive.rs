@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aerodb_proto::savepoint_change::Change;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
-    FEATURE_LEVEL_10, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults,
+    FEATURE_LEVEL_MIN, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults,
     SqlTransactionMode, SystemWrite, TransactionStep, outcome,
 };
 use aerodb_sql::base::sqlstate;
@@ -151,7 +151,7 @@ impl OpenTransaction {
         {
             state.snapshot = Arc::new(state.snapshot.without_recording());
         }
-        let allowed = run.overlay().require_level(FEATURE_LEVEL_10, "An interactive transaction");
+        let allowed = run.overlay().require_level(FEATURE_LEVEL_MIN, "A transaction");
         let registered = allowed.and_then(|()| TransactionLocks::register(table, owner, isolation));
         Ok(registered.map(|locks| {
             run.overlay().locks = CommandLocks::for_transaction(&locks);

@@ -104,7 +104,7 @@ impl StepContext {
 
     /// Whether the caller gets the higher limits of large writes.
     fn may_be_large(&self) -> bool {
-        may_write_large(self.principal.as_ref(), self.decider.feature_level())
+        may_write_large(self.principal.as_ref())
     }
 
     /// Switches to the limits of large writes, which may return as much data as a read.
@@ -120,8 +120,7 @@ impl StepContext {
     /// Lifts the limits on the size of an interactive transaction while its caller has full rights.
     fn choose_transaction_limits(&mut self) {
         let overlay = &mut self.decider.overlay;
-        overlay.spill.is_allowed = overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
-            && self.principal.as_ref().is_some_and(Principal::can_run_transactions);
+        overlay.spill.is_allowed = self.principal.as_ref().is_some_and(Principal::can_run_transactions);
         if let Some(state) = &mut overlay.detached {
             state.sql_limits = if overlay.spill.is_allowed {
                 state.view.allow_spilling(SqlLimits::STREAMING)
@@ -155,7 +154,7 @@ impl OpenRun {
             is_inline: false,
         }));
         decider.overlay.locks.role = LockRole::Detached;
-        let time_ms = decider.times.command_time_ms(now_ms, decider.feature_level());
+        let time_ms = decider.times.command_time_ms(now_ms);
         let stamp = CommitStamp { revision: decider.revision + 1, time_ms };
         decider.overlay.spill = SpillState::new(meta, time_ms);
         Self {
@@ -207,7 +206,6 @@ impl OpenRun {
         let principal = principal.as_ref();
         // A scheduled job has no principal.
         decider.overlay.spill.can_plan_clears = matches!(command.op, Some(Op::RunSql(_)))
-            && decider.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
             && principal.is_none_or(Principal::can_run_transactions);
         let meter = WorkMeter::with_limit(decider.limits.command_steps_max);
         let evaluated = decider.evaluate(command, principal, &meter, (stamp.time_ms, *now_ms));
@@ -222,7 +220,6 @@ impl OpenRun {
         transaction: &SqlTransaction,
     ) -> Result<outcome::Result, DecideError> {
         let overlay = &mut self.context.decider.overlay;
-        overlay.require_level(aerodb_proto::FEATURE_LEVEL_10, "A transaction with definitions")?;
         if !self.context.view.has_definitions_of(transaction.catalog_revision) {
             let detail = "the catalog changed while the transaction was planned: retry the request";
             return Err(refusal("conflict", detail).into());
@@ -343,7 +340,6 @@ impl OpenRun {
         // An interactive transaction has written its steps already.
         let needs_steps = exceeds_entry
             && may_write_many_rows
-            && overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
             && !overlay.locks.is_transaction();
         let mut stepped =
             if needs_steps { overlay.choose_stepped_collections() } else { Vec::new() };

@@ -14,7 +14,7 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Command, EarlierLocks, Effect, FEATURE_LEVEL_10, Refusal, outcome};
+use aerodb_proto::{Command, EarlierLocks, Effect,  Refusal, outcome};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{LockMode, LockScope, SqlState};
 
@@ -138,7 +138,6 @@ impl Decider {
 
     /// Chooses whether `command` requests locks, and whether it uses the sequence allocator.
     pub(in crate::decide) fn begin_locking(&mut self, command: &Command) {
-        let has_level_10 = self.overlay.feature_level() >= FEATURE_LEVEL_10;
         let locks = &mut self.overlay.locks;
         let mut state = locks.table.state();
 
@@ -151,8 +150,7 @@ impl Decider {
         // Other operations, such as restores, do not store what they draw from the allocator.
         let writes_rows = can_detach(command)
             || matches!(command.op, Some(Op::Expire(_) | Op::ApplyMigration(_)));
-        // Older nodes send `RESTART` as an ordinary call of `setval`.
-        locks.sequences.is_shared = writes_rows && has_level_10;
+        locks.sequences.is_shared = writes_rows ;
         locks.sequences.shares_native_counters = is_tracked || !state.sequences.is_empty();
         locks.sequences.is_transactional = is_migration_step(command);
     }

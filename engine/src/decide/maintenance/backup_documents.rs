@@ -20,7 +20,7 @@ use crate::decide::write::numbers::IdOrigin;
 use crate::decide::write::references::ReferenceChecks;
 use crate::decide::write::target::{CREATE_ADVICE, TargetCollection};
 use crate::decide::write::writer::OverlayWriter;
-use crate::document::{body, json};
+use crate::document::body;
 use crate::prepare::fields_of;
 use crate::storage::state::body::RowStamp;
 
@@ -28,7 +28,6 @@ pub(in crate::decide) fn restore_documents(
     writer: &mut OverlayWriter<'_>,
     restore: &proto::RestoreDocuments,
 ) -> Result<OperationDecision, DecideError> {
-    writer.overlay.require_level(proto::FEATURE_LEVEL_8, "Restoring documents from a backup")?;
     let pending: usize = restore.documents.iter().map(|saved| saved.pending.len()).sum();
     let max = writer.limits.reference_lookups_max;
     if pending > max {
@@ -84,16 +83,6 @@ fn stage_backup_document(
 ) -> Result<u32, DecideError> {
     let target = TargetCollection::find(writer.overlay, &saved.collection, CREATE_ADVICE)?;
     let document = build_document(writer, saved)?;
-    if writer.overlay.feature_level() < proto::FEATURE_LEVEL_9
-        && json::parse(&saved.fields, &json::STORED).is_ok_and(|it| it.has_decimal(|_| true))
-    {
-        writer.overlay.require_level(proto::FEATURE_LEVEL_9, "An exact decimal")?;
-    }
-    if writer.overlay.feature_level() < proto::FEATURE_LEVEL_10
-        && json::parse_row(&saved.fields).is_ok_and(|it| it.has_verbatim())
-    {
-        writer.overlay.require_level(proto::FEATURE_LEVEL_10, "JSON null, or the text of json")?;
-    }
     let render =
         |revision: u64| body::render(&document, saved.created_ms, saved.updated_ms, revision);
     let existing = writer.overlay.document(target.id, &saved.id)?;

@@ -1,16 +1,13 @@
 //! The cluster's feature level (A9): raised by a command, never lowered.
 
 use aerodb_proto as proto;
-use aerodb_sql::SqlValue;
 use proto::command::Op;
 use proto::{Command, Refusal, outcome};
 
 use crate::base::levels;
-use crate::catalog::policy::has_custom_claim;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::{OperationDecision, refusal};
 use crate::decide::overlay::Overlay;
-use crate::document::json;
 
 /// Whether the command requests a higher feature level. Such a command starts a new log entry,
 /// which is applied at the new level.
@@ -21,6 +18,18 @@ pub(in crate::decide) fn may_raise(overlay: &Overlay, command: &Command) -> bool
         _ => 0,
     };
     level > overlay.feature_level()
+}
+
+/// Refuses `command` if the cluster has an earlier version's data, and has not reached the lowest
+/// supported level yet. Only the commands that lead there are decided until then.
+pub(in crate::decide) fn check_supported(
+    overlay: &Overlay,
+    command: &Command,
+) -> Result<(), Refusal> {
+    match command.op {
+        Some(Op::RaiseFeatureLevel(_) | Op::Bootstrap(_) | Op::OpenSession(_)) => Ok(()),
+        _ => overlay.require_level(proto::FEATURE_LEVEL_MIN, "Every request"),
+    }
 }
 
 pub(in crate::decide) fn raise(
@@ -52,26 +61,5 @@ impl Overlay {
             .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))
     }
 
-    /// Rejects a row with an infinite date or interval below feature level 10, or `NaN` below 11.
-    pub(in crate::decide) fn require_infinity_level(
-        &self,
-        row: &[SqlValue],
-    ) -> Result<(), Refusal> {
-        if self.feature_level() < proto::FEATURE_LEVEL_10 && row.iter().any(SqlValue::has_infinity)
-        {
-            self.require_level(proto::FEATURE_LEVEL_10, "Storing infinity")?;
-        }
-        if self.feature_level() < proto::FEATURE_LEVEL_11 && row.iter().any(SqlValue::has_nan) {
-            self.require_level(proto::FEATURE_LEVEL_11, "Storing NaN")?;
-        }
-        Ok(())
-    }
 
-    /// Rejects a policy filter or default value that uses a custom JWT claim below feature level 8.
-    pub(in crate::decide) fn require_claims_level(&self, template: &[u8]) -> Result<(), Refusal> {
-        if json::parse(template, &json::STORED).is_ok_and(|parsed| has_custom_claim(&parsed)) {
-            self.require_level(proto::FEATURE_LEVEL_8, "A custom claim")?;
-        }
-        Ok(())
-    }
 }

@@ -60,7 +60,6 @@ pub(in crate::decide) fn begin(
     writer: &mut OverlayWriter<'_>,
     begin: &proto::BeginRestore,
 ) -> Result<OperationDecision, DecideError> {
-    writer.overlay.require_level(proto::FEATURE_LEVEL_7, "A restore")?;
     if writer.overlay.catalog().iter().any(|found| found.restore().is_some()) {
         let detail = "another restore is in progress: retry when it has finished";
         return Err(refusal("restoring", detail).into());
@@ -240,7 +239,6 @@ fn plan_restore(
         && let Some(definition) = snapshot.find_earlier_definition(
             writer.overlay.catalog(),
             &source,
-            writer.overlay.feature_level(),
         )
     {
         return plan_copy(writer, definition, &requested.name);

@@ -48,7 +48,7 @@ pub(in crate::decide) fn save_sql(
 ) -> Result<String, DecideError> {
     let catalog = overlay.catalog();
     let mut covered = collections.iter().filter_map(|it| catalog.by_id(it.id));
-    if overlay.feature_level() < proto::FEATURE_LEVEL_9 || covered.all(|it| it.sql_table.is_none())
+    if  covered.all(|it| it.sql_table.is_none())
     {
         return Ok(String::new());
     }
@@ -113,9 +113,6 @@ pub(in crate::decide) fn relink_foreign_keys(
     job: &RestoreJob,
 ) -> Result<Vec<Effect>, DecideError> {
     let mut effects = Vec::new();
-    if overlay.feature_level() < proto::FEATURE_LEVEL_10 {
-        return Ok(effects);
-    }
     for target in &job.collections {
         let catalog = overlay.catalog();
         let Some(table) = catalog.by_id(target.id).cloned() else { continue };
@@ -156,7 +153,6 @@ pub(in crate::decide) fn check_plan(
     begin: &proto::BeginRestore,
 ) -> Result<(), DecideError> {
     let Some(change) = &begin.definitions else { return Ok(()) };
-    overlay.require_level(proto::FEATURE_LEVEL_9, "Restoring a table with its definitions")?;
     let missing = || refusal("invalid_request", "the change of SQL definitions must be the last");
     sql_definitions::check_revision(overlay, find_sql_change(change).ok_or_else(missing)?)
 }

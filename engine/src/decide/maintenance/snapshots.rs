@@ -51,7 +51,6 @@ pub(in crate::decide) fn create(
     writer: &mut OverlayWriter<'_>,
     create: &proto::CreateSnapshot,
 ) -> Result<OperationDecision, DecideError> {
-    writer.overlay.require_level(proto::FEATURE_LEVEL_7, "A snapshot")?;
     let (target, created) = ensure_collection(writer, &SNAPSHOTS)?;
     if writer.overlay.document(target.id, &create.name)?.is_some() {
         let detail =
@@ -262,10 +261,7 @@ fn stage_safety_snapshot(
     reason: &str,
     collections: &[u32],
 ) -> Result<Vec<Effect>, DecideError> {
-    let is_enabled = writer.snapshot_first
-        && writer.limits.automatic_snapshots_max > 0
-        && writer.overlay.feature_level() >= proto::FEATURE_LEVEL_7;
-    if !is_enabled {
+    if !writer.snapshot_first || writer.limits.automatic_snapshots_max == 0 {
         return Ok(Vec::new());
     }
     let catalog = writer.overlay.catalog();

@@ -62,8 +62,7 @@ pub(in crate::decide) fn collect_garbage(
     }
     let mut effects =
         vec![Effect { kind: Some(Kind::ForgetIdempotency(proto::ForgetIdempotency { keys })) }];
-    if overlay.feature_level() >= proto::FEATURE_LEVEL_6 {
-        let mut keys = Vec::new();
+    let mut keys = Vec::new();
         for digest in &garbage.ahead_keys {
             if read_idempotency_record(overlay, digest)?
                 .is_some_and(|(record, _)| times::is_far_ahead(record.time_ms, stamp.time_ms))
@@ -75,7 +74,6 @@ pub(in crate::decide) fn collect_garbage(
             let redate = proto::RedateIdempotency { keys, time_ms: stamp.time_ms };
             effects.push(Effect { kind: Some(Kind::RedateIdempotency(redate)) });
         }
-    }
     Ok(OperationDecision::Internal { effects, result: DONE })
 }
 

@@ -20,7 +20,6 @@ pub(in crate::decide) fn erase_dropped_values(
     step: &proto::EraseDroppedValues,
     stamp: CommitStamp,
 ) -> Result<OperationDecision, DecideError> {
-    overlay.require_level(proto::FEATURE_LEVEL_10, "VACUUM FULL")?;
     let collection_id = step.collection_id;
 
     // The pins are the revisions at which snapshots still read this collection.

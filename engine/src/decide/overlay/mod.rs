@@ -250,8 +250,7 @@ impl Overlay {
         let percent = self.limits().packed_rows_percent;
         // The seed lets the versions of one row differ in their formats.
         let draw = || crc32c::crc32c_append(self.staged.len() as u32, id.as_bytes()) % 100;
-        let is_packed = self.feature_level >= aerodb_proto::FEATURE_LEVEL_11
-            && (percent >= 100 || u64::from(draw()) < percent);
+        let is_packed = percent >= 100 || u64::from(draw()) < percent;
         if is_packed { RowFormat::Packed } else { RowFormat::Json }
     }
 

@@ -357,13 +357,6 @@ pub(super) fn run(
     request: &RunSql,
     command: &Command,
 ) -> Result<OperationDecision, DecideError> {
-    writer.overlay.require_level(proto::FEATURE_LEVEL_8, "SQL")?;
-    if request.connection.is_some() {
-        writer.overlay.require_level(proto::FEATURE_LEVEL_10, "A PostgreSQL connection")?;
-    }
-    if !request.parameters.is_empty() {
-        writer.overlay.require_level(proto::FEATURE_LEVEL_10, "A write with parameters")?;
-    }
     let mut effects = Vec::new();
     let principal = match (writer.principal, &command.cron_run) {
         (Some(principal), _) => principal,

@@ -83,8 +83,8 @@ impl OverlayHost<'_, '_> {
             }
             declared = declared.or(owned);
         }
-        // Below feature level 10, sequences have no declarations and thus no grants. `nextval` is
-        // then allowed, and `setval` is not.
+        // An earlier version's sequences have no declarations, and thus no grants, until they are
+        // converted. `nextval` is then allowed, and `setval` is not.
         if declared.map_or(is_nextval, |it| is_granted(it, operation)) {
             return true;
         }

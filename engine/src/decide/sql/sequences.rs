@@ -2,9 +2,8 @@
 //! document whose ID is `schema.name`.
 //!
 //! As in PostgreSQL, sequences do not roll back: all callers share the allocator in
-//! `locks/sequences.rs`. Below feature level 10, a command writes the documents instead.
+//! `locks/sequences.rs`.
 
-use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SequenceRow, SqlError};
 
@@ -106,9 +105,6 @@ impl OverlayHost<'_, '_> {
             let message = format!("permission denied for sequence {name}");
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message).into());
         }
-        self.writer
-            .overlay
-            .require_level(FEATURE_LEVEL_9, "Using the sequence of a primary key")?;
         let target =
             TargetCollection::find_any(self.writer.overlay, collection, "nothing was written")?;
         let maximum = self.schema.find_implied_maximum(name).unwrap_or(NUMBER_MAX.cast_signed());
@@ -177,7 +173,6 @@ impl OverlayHost<'_, '_> {
     /// Whether these arguments of `setval` set [`StoredSequence::restarted_at`].
     fn is_stored_as_restart(&self, restart: Option<(i64, bool)>) -> bool {
         restart.is_some_and(|(_, is_called)| !is_called)
-            && self.writer.overlay.feature_level() >= FEATURE_LEVEL_10
     }
 
     /// Reads a sequence, including the values that this run and open transactions have drawn.

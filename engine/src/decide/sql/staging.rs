@@ -200,7 +200,6 @@ impl OverlayHost<'_, '_> {
                 .into()
         };
         if table.kind == TableKind::Collection {
-            self.writer.overlay.require_infinity_level(values)?;
             // Encoding copies an array several times, so first refuse one that cannot fit.
             let bytes_min: usize = values.iter().map(SqlValue::count_nested_string_bytes).sum();
             if bytes_min > self.writer.limits.document_bytes_max {

@@ -38,7 +38,7 @@ impl Decider {
             // Migrations, restores and expiry are not queries of the application.
             _ => return,
         };
-        let may_be_large = may_write_large(principal, overlay.feature_level());
+        let may_be_large = may_write_large(principal);
         let limits = if may_be_large { SqlLimits::LARGE } else { SqlLimits::DETACHED };
         let written = overlay.staged_count() as u64;
         // Audit entries and other system documents are not rows of the query.

@@ -101,7 +101,6 @@ impl StatementSteps {
         writer: &mut OverlayWriter<'_>,
         truncation: &SqlTruncation,
     ) -> Result<(), DecideError> {
-        writer.overlay.require_level(aerodb_proto::FEATURE_LEVEL_11, "TRUNCATE")?;
         if writer.principal.is_none() {
             return Err(refusal("forbidden", "SQL cannot run without a caller").into());
         }

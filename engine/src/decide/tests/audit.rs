@@ -66,23 +66,6 @@ fn audit_chain_goes_on_over_pending_lost_and_new_terms() {
     assert_eq!(ids, ["a", "b", "d", "e"]);
 }
 
-/// Earlier releases have no chain, so a cluster starts it once its upgrade has finished.
-#[test]
-fn audit_chain_begins_after_an_upgrade() {
-    let mut leader = TestLeader::at_first_level();
-    let raise =
-        |feature_level| command(Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level }));
-    leader.submit(&raise(6));
-    leader.submit(&entry("a"));
-    let first: Value = serde_json::from_slice(&entries(&leader)[0]).unwrap();
-    assert!(first.get("sequence").is_none());
-    assert!(leader.node.view().system_collection(AUDIT_CHAIN).is_none());
-    leader.submit(&raise(7));
-    leader.submit(&entry("b"));
-    let second = entries(&leader);
-    let second = second.iter().map(|entry| serde_json::from_slice::<Value>(entry).unwrap());
-    assert_eq!(second.filter(|entry| entry["sequence"] == 1).count(), 1);
-}
 
 #[test]
 fn writes_of_documents_are_audited_where_the_collection_asks_for_it() {

@@ -83,9 +83,8 @@ fn constraints_hold_after_each_step_of_restoring_a_cycle() {
 }
 
 #[test]
-fn restoring_documents_needs_permission_and_feature_level_8() {
+fn restoring_documents_needs_permission() {
     let restore = restore_document("c", "a", r#""n":1"#, &[]);
-    assert_verdict(&mut TestLeader::at_first_level(), &restore, "upgrade_unfinished");
 
     let mut leader = TestLeader::new();
     leader.submit(&sign_in("ann", "authenticated", "{}"));

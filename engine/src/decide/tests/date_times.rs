@@ -1,7 +1,7 @@
 //! Tests of when `date-time` fields start to be compared as timestamps, and of their indexes.
 
 use super::*;
-use crate::testing::{command, index_upkeep, insert, set_schema};
+use crate::testing::{index_upkeep, insert, set_schema};
 
 const SCHEMA: &str = r#"{"properties":{"at":{"format":"date-time"}}}"#;
 
@@ -105,19 +105,15 @@ fn unique_index_with_two_texts_of_a_moment_goes_on_with_texts() {
 
 /// Older nodes compare strings, so the switch waits until all are upgraded.
 #[test]
-fn date_times_are_compared_as_texts_until_the_upgrade_is_finished() {
-    let mut leader = TestLeader::at_first_level();
+fn date_times_of_an_earlier_version_are_compared_as_strings_until_converted() {
+    let mut leader = TestLeader::new();
     leader.submit(&insert("c", r#"{"id":"a","at":"2026-03-01T13:00:00+02:00"}"#));
-    leader.submit(&set_schema("c", SCHEMA, proto::Validation::Off));
-    leader.apply();
+    let declare = set_schema("c", SCHEMA, proto::Validation::Off);
+    leader.submit_as_earlier_version(&declare, |collection| collection.date_times = None);
     let fields = |leader: &TestLeader| {
         leader.node.view().collection("c").unwrap().date_time_fields().to_vec()
     };
     let unsettled = |leader: &TestLeader| leader.node.view().find_due_rebuild().unwrap();
-    assert_eq!((fields(&leader), unsettled(&leader)), (Vec::new(), None));
-    let raise = proto::RaiseFeatureLevel { feature_level: proto::FEATURE_LEVEL };
-    leader.submit(&command(Op::RaiseFeatureLevel(raise)));
-    leader.apply();
     assert_eq!(fields(&leader), [""; 0]);
     let change = unsettled(&leader).expect("an older version has left it");
     leader.submit(&index_upkeep(change));

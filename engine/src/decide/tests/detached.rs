@@ -1,7 +1,6 @@
 //! Detached runs: their limits, their validation, and the holds that let them commit.
 
 use super::interactive::hidden::apply_hidden_steps;
-use super::levels::raise;
 use super::sql_host::{describe, script};
 use super::*;
 use crate::storage::state::keys;
@@ -196,24 +195,6 @@ fn a_reserved_xmin_survives_a_snapshot_install_and_a_crash() {
     assert_eq!(follower.digest(), leader.node.digest());
 }
 
-#[test]
-fn level_9_holds_other_writes_instead_of_reserving_an_xmin() {
-    let mut leader = TestLeader::at_first_level();
-    leader.submit(&raise(proto::FEATURE_LEVEL_9));
-    let before = leader.node.view().revision();
-    assert!(!leader.submit(&crate::testing::command(Op::ReserveRevision(true))).changed);
-
-    let write = script(&["insert into c (id) values ('x') returning xmin::text"]);
-    let overtaken = race(&mut leader, &write, &[put("c", "d", "{}")]);
-    assert_eq!(overtaken, Err(CommandDeferral::Conflict(WriteHold::All)));
-    let run = leader.run_detached(&write, WriteHold::All);
-    let written = outcome(decide_within(&mut leader, &write, WorkGrant::Detached(run)).unwrap());
-    leader.append();
-    leader.apply();
-    assert_eq!(written.revision, before + 2);
-    assert_eq!(describe(&written), format!(r#"[["{}"]]"#, written.revision));
-    assert_eq!(read_record(&leader.node, "x").encode()[0], 1, "older nodes read only format 1");
-}
 
 #[test]
 fn a_hold_defers_only_writes_to_its_collections() {

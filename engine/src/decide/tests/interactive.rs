@@ -298,7 +298,7 @@ fn a_transaction_needs_its_epoch_and_its_feature_level() {
     clients.leader.new_term();
     clients.play("a commit => error 40001");
     assert_eq!(clients.submit(command(Op::CommitTransaction(1)), WorkGrant::Whole), "error 40001");
-    clients.leader = TestLeader::at_first_level();
+    clients.leader = TestLeader::at_level(10);
     assert_eq!(clients.begin(1).err().unwrap().code, "upgrade_unfinished");
 }
 

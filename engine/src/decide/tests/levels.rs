@@ -1,10 +1,10 @@
-//! Tests of feature levels (A9), and of times that can go backwards from level 6 on.
+//! Tests of feature levels (A9), and of times that can go backwards.
 
 use super::*;
 use crate::apply::ApplyPayload;
 use crate::testing::{START_MS, command, insert, keyed};
 
-pub(super) fn raise(feature_level: u32) -> Command {
+fn raise(feature_level: u32) -> Command {
     command(Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level }))
 }
 
@@ -20,22 +20,22 @@ fn levels(leader: &TestLeader) -> Vec<u32> {
 /// Entries decided at the old level are applied at it. No leader ever lowers the level.
 #[test]
 fn feature_level_raise_begins_an_entry_and_stays() {
-    let mut leader = TestLeader::at_first_level();
-    assert_eq!(leader.decider.feature_level(), 5);
+    let mut leader = TestLeader::at_level(11);
+assert_eq!(leader.decider.overlay.feature_level(), 11);
     leader.decide(&put("c", "a", "{}"));
-    assert_eq!(leader.decide(&raise(6)), CommandVerdict::EntryFull);
-    assert_eq!(leader.decider.feature_level(), 5);
+    assert_eq!(leader.decide(&raise(12)), CommandVerdict::EntryFull);
+    assert_eq!(leader.decider.overlay.feature_level(), 11);
     leader.append();
-    assert!(matches!(leader.decide(&raise(6)), CommandVerdict::Proposed(_)));
+    assert!(matches!(leader.decide(&raise(12)), CommandVerdict::Proposed(_)));
     leader.decide(&put("c", "b", "{}"));
     // Lost with its entry, and proposed again.
     leader.lose();
     leader.new_epoch();
-    assert_eq!((leader.decider.feature_level(), leader.node.view().feature_level()), (5, 5));
-    leader.submit(&raise(6));
-    assert_eq!((leader.decider.feature_level(), leader.node.view().feature_level()), (6, 6));
+    assert_eq!((leader.decider.overlay.feature_level(), leader.node.view().feature_level()), (11, 11));
+    leader.submit(&raise(12));
+    assert_eq!((leader.decider.overlay.feature_level(), leader.node.view().feature_level()), (12, 12));
     assert!(
-        matches!(leader.decide(&raise(5)), CommandVerdict::Read { .. }),
+        matches!(leader.decide(&raise(11)), CommandVerdict::Read { .. }),
         "there is nothing to do"
     );
     assert!(
@@ -46,8 +46,8 @@ fn feature_level_raise_begins_an_entry_and_stays() {
     let mut replica = TestEngine::new();
     replica.apply(&leader.log, leader.log.len() as u64);
     replica.open().unwrap();
-    assert_eq!(replica.view().feature_level(), 6);
-    assert_eq!(levels(&leader), [5, 5, 5, 6, 6]);
+    assert_eq!(replica.view().feature_level(), 12);
+    assert_eq!(levels(&leader), [11, 11, 11, 12, 12]);
     assert_eq!(
         levels(&TestLeader::new()),
         [proto::FEATURE_LEVEL; 2],
@@ -55,14 +55,22 @@ fn feature_level_raise_begins_an_entry_and_stays() {
     );
 }
 
+#[test]
+fn nothing_but_a_raise_is_decided_below_the_lowest_supported_level() {
+    let mut leader = TestLeader::at_level(10);
+    let create = crate::testing::create("d");
+    assert!(show(&leader.decide(&create)).starts_with("upgrade_unfinished"));
+    leader.submit(&raise(proto::FEATURE_LEVEL_MIN));
+    assert!(leader.submit(&create).changed);
+}
+
 /// After a clock that was an hour ahead is corrected, document times follow it and keys expire on
-/// time. An earlier release would stop if `time_ms` decreased.
+/// time.
 #[test]
 fn clock_correction_reaches_document_times_and_idempotency_keys() {
     const HOUR: u64 = 3_600_000;
-    for (mut leader, follows) in [(TestLeader::new(), true), (TestLeader::at_first_level(), false)]
-    {
-        let created = |leader: &TestLeader, id: &str| {
+    let mut leader = TestLeader::new();
+let created = |leader: &TestLeader, id: &str| {
             let key = crate::storage::state::keys::doc(2, id.as_bytes());
             leader.node.engine().current().document(&key).unwrap().unwrap().created_ms - START_MS
         };
@@ -76,7 +84,7 @@ fn clock_correction_reaches_document_times_and_idempotency_keys() {
         leader.new_term();
         leader.clock_ms = START_MS + 2_000;
         use_key(&mut leader, "later");
-        let expected = if follows { [HOUR, 1_000, 2_000] } else { [HOUR; 3] };
+        let expected = [HOUR, 1_000, 2_000];
         assert_eq!(["ahead", "corrected", "later"].map(|id| created(&leader, id)), expected);
         let meta = leader.node.engine().meta();
         assert_eq!((meta.time_ms - START_MS, meta.last_clock_ms() - START_MS), (HOUR, expected[2]));
@@ -93,21 +101,20 @@ fn clock_correction_reaches_document_times_and_idempotency_keys() {
             leader.submit(&command(Op::CollectGarbage(garbage)));
             leader.node.view().idempotency_before(u64::MAX, 10).unwrap().len()
         };
-        assert_eq!(collect(&mut leader, START_MS + 10_000), if follows { 1 } else { 3 });
-        assert_eq!(collect(&mut leader, START_MS + 20_001), if follows { 0 } else { 3 });
-        assert_eq!(leader.node.engine().meta().idempotency_bytes == 0, follows);
+        assert_eq!(collect(&mut leader, START_MS + 10_000), 1);
+        assert_eq!(collect(&mut leader, START_MS + 20_001), 0);
+        assert_eq!(leader.node.engine().meta().idempotency_bytes, 0);
         // History retention uses the same times.
         leader.submit(&put("c", "ahead", "{}"));
         let due = leader.node.view().watermarks_due(START_MS + 2 * HOUR - 10_000).unwrap();
-        assert_eq!(due.iter().any(|mark| mark.collection_id == 2), follows, "{due:?}");
-    }
+        assert!(due.iter().any(|mark| mark.collection_id == 2), "{due:?}");
 }
 
 /// Expiry uses the deciding leader's clock, not an earlier time from a wrong clock.
 #[test]
 fn ttl_ignores_times_of_a_former_wrong_clock() {
-    for mut leader in [TestLeader::new(), TestLeader::at_first_level()] {
-        leader.submit(&crate::testing::create_index(
+    let mut leader = TestLeader::new();
+leader.submit(&crate::testing::create_index(
             "c",
             r#"{"name":"t","fields":["at"],"ttl_seconds":60}"#,
         ));
@@ -133,62 +140,7 @@ fn ttl_ignores_times_of_a_former_wrong_clock() {
         let now = due(&leader, leader.clock_ms);
         leader.submit(&command(Op::Expire(now)));
         assert!(!is_there(&leader));
-    }
 }
 
-#[test]
-fn many_references_to_one_collection_need_level_8() {
-    let fields = (0..32).map(|at| format!(r#"{{"field":"f{at}","collection":"c"}}"#));
-    let many = format!("[{}]", fields.collect::<Vec<_>>().join(","));
-    for (mut leader, is_open) in [(TestLeader::new(), true), (TestLeader::at_first_level(), false)]
-    {
-        leader.submit(&crate::testing::create_with("p", &many));
-        let another = crate::testing::create_with("q", r#"[{"field":"f","collection":"c"}]"#);
-        let shown = show(&leader.decide(&another));
-        assert!(shown.starts_with(if is_open { "changed" } else { "upgrade_unfin" }), "{shown}");
-    }
-}
 
-#[test]
-fn infinity_is_stored_only_from_level_10() {
-    let mut leader = TestLeader::at_first_level();
-    leader.submit(&raise(proto::FEATURE_LEVEL_9));
-    let column = proto::SqlColumn {
-        name: "ends".into(),
-        sql_type: "timestamp".into(),
-        ..Default::default()
-    };
-    let table = Some(proto::SqlTableSchema { columns: vec![column], ..Default::default() });
-    let change = proto::catalog_change::Change::ChangeSql(proto::ChangeSql {
-        catalog_revision: leader.node.view().catalog_revision(),
-        definitions: None,
-        tables: vec![proto::ChangeSqlTable { collection: "c".into(), table, ..Default::default() }],
-        ..Default::default()
-    });
-    let changes = vec![proto::CatalogChange { change: Some(change) }];
-    let define = command(Op::ChangeCatalog(proto::ChangeCatalog { changes, documents: None }));
-    assert!(leader.submit(&define).changed);
 
-    let writes = [
-        put("c", "a", r#"{"ends":"infinity"}"#),
-        sql_host::script(&["insert into c (ends) values ('-infinity')"]),
-    ];
-    for write in &writes {
-        assert_eq!(sql_host::describe(&leader.submit(write)), "upgrade_unfinished");
-    }
-    leader.submit(&raise(proto::FEATURE_LEVEL_10));
-    for write in &writes {
-        assert!(leader.submit(write).changed);
-    }
-}
-
-#[test]
-fn verbatim_index_keys_need_level_10() {
-    let mut leader = TestLeader::at_first_level();
-    leader.submit(&raise(proto::FEATURE_LEVEL_9));
-    let body = r#"{"name":"by_city","fields":[{"path":"data.city.$verbatim"}],"unique":true}"#;
-    let index = crate::testing::create_index("c", body);
-    assert_eq!(sql_host::describe(&leader.submit(&index)), "upgrade_unfinished");
-    leader.submit(&raise(proto::FEATURE_LEVEL_10));
-    assert!(leader.submit(&index).changed);
-}

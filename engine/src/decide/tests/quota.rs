@@ -110,13 +110,3 @@ fn quota_verdicts_do_not_depend_on_what_is_applied() {
     assert!(refused > 10, "{refused}");
 }
 
-#[test]
-fn quota_needs_feature_level_8() {
-    let mut leader = TestLeader::at_first_level();
-    let raise = proto::RaiseFeatureLevel { feature_level: proto::FEATURE_LEVEL_7 };
-    leader.submit(&command(Op::RaiseFeatureLevel(raise)));
-    let create = proto::CreateCollection { name: "d".into(), quota_bytes: 1, ..Default::default() };
-    for command in [set_quota("c", 1), command(Op::CreateCollection(create))] {
-        assert_verdict(&mut leader, &command, "upgrade_unfinished");
-    }
-}

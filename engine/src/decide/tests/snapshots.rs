@@ -278,16 +278,6 @@ fn snapshots_are_made_before_much_is_lost() {
     assert_eq!(automatic(&leader), left);
 }
 
-#[test]
-fn snapshots_need_the_newest_feature_level() {
-    let mut leader = TestLeader::at_first_level();
-    refused(&mut leader, &snapshot("s"), "upgrade_unfinished");
-    leader.submit(&put("c", "a", "{}"));
-    // Earlier releases support a plain drop.
-    leader.submit(&careful(drop("c")));
-    let is_there = |found: &std::sync::Arc<proto::Collection>| found.id == 2;
-    assert!(!leader.node.engine().catalog().iter().any(is_there));
-}
 
 #[test]
 fn snapshot_names_are_taken_once() {

@@ -172,9 +172,3 @@ fn a_large_table_refuses_constraints_and_builds_other_indexes_later() {
     check_indexes(&leader);
 }
 
-#[test]
-fn a_transaction_needs_its_feature_level() {
-    let mut leader = TestLeader::at_first_level();
-    let transaction = join(&leader, &[create("e")]);
-    assert_eq!(describe(&leader.submit(&transaction)), "upgrade_unfinished");
-}

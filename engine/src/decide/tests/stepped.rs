@@ -8,7 +8,6 @@ use proto::precondition::Kind as Condition;
 
 use super::detached::{open_shop, race};
 use super::interactive::hidden::{apply_hidden_steps, take_over};
-use super::levels::raise;
 use super::quota::set_quota;
 use super::sql_host::{describe, script};
 use super::*;
@@ -173,7 +172,7 @@ fn an_ordinary_write_above_4_mib_has_one_revision() {
 }
 
 #[test]
-fn a_run_above_4_mib_uses_steps_from_level_11() {
+fn a_run_above_4_mib_uses_steps() {
     let text = "x".repeat(900_000);
     let documents: Vec<_> = (0..5).map(|n| format!(r#"{{"id":"d{n}","t":"{text}"}}"#)).collect();
     let command = insert("c", &format!("[{}]", documents.join(",")));
@@ -181,8 +180,4 @@ fn a_run_above_4_mib_uses_steps_from_level_11() {
     begin_steps(&mut leader, &command);
     assert!(commit_steps(&mut leader, &command).changed);
 
-    let mut leader = TestLeader::at_first_level();
-    leader.submit(&raise(proto::FEATURE_LEVEL_10));
-    let run = leader.run_detached(&command, WriteHold::Nothing);
-    assert!(outcome(decide_once(&mut leader, &command, WorkGrant::Detached(run)).unwrap()).changed);
 }

@@ -74,11 +74,9 @@ pub(in crate::decide) fn link_entries(
     let is_entry = |operation: &Operation| {
         operation.collection == AUDIT && matches!(operation.action, Some(Action::Insert(_)))
     };
-    // Older nodes would not extend the chain.
-    let is_chained = writer.overlay.feature_level() >= proto::FEATURE_LEVEL_7;
     // A detached run (a large command decided on a snapshot) links its entries only when it
     // commits, because the chain can grow in the meantime.
-    let is_chained = is_chained && writer.overlay.detached.is_none();
+    let is_chained = writer.overlay.detached.is_none();
     if !is_chained || !transaction.operations.iter().any(is_entry) {
         return Ok(None);
     }
@@ -383,9 +381,7 @@ pub(in crate::decide) fn with_audit_entry(
     );
     let OperationDecision::Change { mut effects, result } = decision else { return Ok(decision) };
     if changes_catalog {
-        let level = writer.overlay.feature_level();
-        let entry = command.audit.as_ref().filter(|_| level >= proto::FEATURE_LEVEL_6);
-        let recorded = match entry {
+        let recorded = match &command.audit {
             Some(entry) => system::write(writer, entry)?,
             None => writer.enforce_and_finish(DONE)?,
         };

@@ -16,9 +16,9 @@ use super::free_numbers::find_free_number;
 use super::target::TargetCollection;
 use super::writer::OverlayWriter;
 use crate::base::hash_maps::DocKey;
+use crate::catalog::Catalog;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::sql::sequence_limits::find_counter_maximum;
-use crate::catalog::{Catalog, is_system};
 use crate::decide::base::error::{DecideError, refuse_with_sqlstate};
 use crate::decide::base::refusal;
 use crate::decide::base::stored::parse_members;
@@ -27,7 +27,6 @@ use crate::document::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_i
 use crate::document::json::{self, MemberNames, Value};
 use crate::document::order::list_sql_columns;
 use crate::document::query_error::QueryError;
-use crate::prepare::check_id;
 use crate::query::sql::sequences::{COUNTER_COLLECTION, StoredSequence};
 use crate::query::view::StateView;
 use crate::storage::state::record::DocumentRecord;
@@ -312,14 +311,7 @@ impl OverlayWriter<'_> {
         id: &str,
         origin: IdOrigin,
     ) -> Result<(), DecideError> {
-        let has_level_9 = self.overlay.feature_level() >= proto::FEATURE_LEVEL_9;
         if !target.integer_ids {
-            if id.len() > crate::prepare::ID_BYTES_MAX && !is_system(&target.name) {
-                self.overlay.require_level(proto::FEATURE_LEVEL_10, "A text key of this length")?;
-            }
-            if !has_level_9 && !is_system(&target.name) && check_id(id).is_err() {
-                self.overlay.require_level(proto::FEATURE_LEVEL_9, "This text key")?;
-            }
             return Ok(());
         }
         let collection = self.overlay.catalog().by_id(target.id);
@@ -333,7 +325,7 @@ impl OverlayWriter<'_> {
         // If the counter is only the key's default, as for `serial`, a caller may supply another
         // value.
         let is_overridable =
-            has_level_9 && key.is_some_and(|it| it.source() == SqlColumnSource::Default);
+             key.is_some_and(|it| it.source() == SqlColumnSource::Default);
         let Some(number) = parse_integer_id(id) else {
             let detail = format!(
                 "invalid ID {id:?} for collection {:?}, which uses integer IDs: send \
@@ -343,20 +335,12 @@ impl OverlayWriter<'_> {
             );
             return Err(DecideError::from(refusal("invalid_id", detail)).with_document_id(id));
         };
-        if number == 0 {
-            self.overlay.require_level(proto::FEATURE_LEVEL_8, "The integer ID 0")?;
-        }
         // A negative ID wraps to a large number, so the check below covers it too.
         let number = number.cast_unsigned();
-        if number > NUMBER_MAX {
-            self.overlay
-                .require_level(proto::FEATURE_LEVEL_9, "A negative or 64-bit integer ID")?;
-        }
-        // Older nodes reserve IDs for offline clients without checking that they are unused.
         let keeps_counter = origin != IdOrigin::Document
             && key.is_some()
             && !key_has_no_default
-            && self.overlay.feature_level() >= proto::FEATURE_LEVEL_10;
+            ;
         if keeps_counter && (self.guard.is_none() || origin == IdOrigin::KeyUpdate) {
             return Ok(());
         }

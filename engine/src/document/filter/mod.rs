@@ -9,7 +9,6 @@ mod column_types;
 pub(crate) mod comparison;
 mod date_times;
 mod eval;
-mod feature_level;
 mod hint;
 mod interim_search;
 mod near;

@@ -300,7 +300,6 @@ impl TypedTest {
 
 #[cfg(test)]
 mod tests {
-    use aerodb_proto::{Collection, FEATURE_LEVEL_8, FEATURE_LEVEL_9};
 
     use super::{TypedComparison, TypedTest};
     use crate::base::work::{Unmetered, WorkMeter};
@@ -312,17 +311,13 @@ mod tests {
     }
 
     #[test]
-    fn a_typed_test_prints_as_it_parses_and_needs_level_9() {
+    fn a_typed_test_prints_as_it_parses() {
         let operand =
             r#""type":"size[]","labels":["s","l"],"operator":"<","value":"{l}","not":true"#;
         let filter = parse(operand).unwrap();
         assert_eq!(Filter::parse(&filter.to_value()).unwrap(), filter);
         let documents = [r#"{"a":["l"]}"#, r#"{"a":["s"]}"#, r#"{"a":7}"#, "{}"];
         assert_eq!(documents.map(|it| filter.matches(&value(it))), [true, false, false, false]);
-        for (level, is_known) in [(FEATURE_LEVEL_8, false), (FEATURE_LEVEL_9, true)] {
-            assert_eq!(filter.check_bulk_level(&Collection::default(), level).is_ok(), is_known);
-            assert_eq!(Filter::check_syntax_level(&filter.to_value(), level).is_ok(), is_known);
-        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Functions in the path of an index field, such as `email.$lower`. Entries hold their results
 //! instead of the stored strings, so a released function must never change.
 
-use aerodb_proto::{FEATURE_LEVEL_8, FEATURE_LEVEL_9, FEATURE_LEVEL_10, Index};
+use aerodb_proto::Index;
 use aerodb_sql::{SqlType, SqlValue};
 
 use super::IndexedField;
@@ -94,15 +94,6 @@ pub(super) fn normalize_and_truncate(text: &str) -> String {
     key
 }
 
-/// The feature level that the functions of `index` need, if it has any.
-pub(crate) fn find_function_level(index: &Index) -> Option<u32> {
-    let mut functions = index.fields.iter().flat_map(|field| split_key_functions(&field.path).1);
-    if functions.any(|function| function.is_sql_equality()) {
-        return Some(FEATURE_LEVEL_10);
-    }
-    let level = if index.unique { FEATURE_LEVEL_8 } else { FEATURE_LEVEL_9 };
-    index.fields.iter().any(|field| has_key_function(&field.path)).then_some(level)
-}
 
 /// Why the functions of `index` are invalid, or `None` if they are valid.
 pub(crate) fn find_function_problem(index: &Index) -> Option<&'static str> {
@@ -159,10 +150,10 @@ pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
     (path, functions)
 }
 
-/// Whether `index` needs `collates_whole_strings` if it is built at `feature_level`.
-pub(crate) fn needs_whole_collation(index: &Index, feature_level: u32) -> bool {
+/// Whether `index` needs `collates_whole_strings` .
+pub(crate) fn needs_whole_collation(index: &Index) -> bool {
     let mut functions = index.fields.iter().flat_map(|field| split_key_functions(&field.path).1);
-    feature_level >= FEATURE_LEVEL_10 && functions.any(|function| function == KeyFunction::Collate)
+     functions.any(|function| function == KeyFunction::Collate)
 }
 
 pub(crate) fn has_key_function(path: &str) -> bool {

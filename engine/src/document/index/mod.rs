@@ -38,7 +38,7 @@ pub(crate) use crate::storage::state::entry_role::{EntryRole, EntryRoles};
 pub use declared_key::DeclaredKey;
 pub(crate) use decode::EntryDecoder;
 pub(crate) use functions::{
-    KeyFunction, TextTransform, apply_key_functions, find_function_level, find_function_problem,
+    KeyFunction, TextTransform, apply_key_functions,  find_function_problem,
     has_key_function, needs_whole_collation, split_key_functions,
 };
 pub(crate) use implication::FilterPremises;
@@ -149,12 +149,6 @@ pub(crate) enum IndexingError {
     NotComparable(String),
 }
 
-/// Whether the filter of `index` has a `$typed` test.
-pub(crate) fn has_typed_filter(index: &proto::Index) -> bool {
-    json::parse(&index.filter, &json::STORED).is_ok_and(|value| {
-        Filter::parse_index_filter(&value, index.reads_times).is_ok_and(|it| it.has_typed_test())
-    })
-}
 
 impl CompiledIndex {
     /// Compiles a definition from the catalog.

@@ -238,7 +238,7 @@ impl StateView {
     }
 
     /// The cluster's feature level (A9). A request that needs a higher one is refused with
-    /// `upgrade_unfinished` ([`crate::base::levels::needs`]).
+    /// `upgrade_unfinished` ([`crate::base::levels::check`]).
     pub fn feature_level(&self) -> u32 {
         self.meta.level_in_force()
     }

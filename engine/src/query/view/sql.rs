@@ -848,7 +848,6 @@ impl SequenceHost for ReadingHost<'_> {
         let view = self.view;
         let layout = SequenceLayout::find(&view.catalog, self.schema, name)?;
         if let Some(source) = self.sequences
-            && view.feature_level() >= aerodb_proto::FEATURE_LEVEL_10
             && let Some((schema, sequence)) = name.split_once('.')
             && let Some(row) = source.read_sequence(schema, sequence)?
         {

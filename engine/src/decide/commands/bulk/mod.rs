@@ -42,11 +42,6 @@ pub(in crate::decide) fn write(
         Some(Action::Delete(_)) => AccessOperation::Delete,
         Some(Action::Patch(_)) | None => AccessOperation::Update,
     };
-    if bulk.listed.is_some() {
-        writer
-            .overlay
-            .require_level(proto::FEATURE_LEVEL_10, "Listing the rows of a bulk write")?;
-    }
     let matching = match bulk.listed.as_ref().filter(|listed| !listed.query.is_empty()) {
         Some(listed) => select_by_query(writer, &target, operation, bulk, &listed.query)?,
         None => select_by_filter(writer, &target, operation, bulk)?,
@@ -184,12 +179,6 @@ fn select_by_filter(
             "the collection's search indexes changed after the request was prepared",
         )
         .into());
-    }
-    if let Some(collection) = collection {
-        // An older node may have prepared the request with an older tokenizer.
-        filter
-            .check_bulk_level(collection, writer.overlay.feature_level())
-            .map_err(|detail| refusal(crate::base::levels::UPGRADE_UNFINISHED, detail))?;
     }
     let filter = writer.with_policies(target, filter, operation)?;
     let max = count_documents_max(writer, bulk);

@@ -209,7 +209,7 @@ impl<'c> CatalogChanges<'c> {
     ) -> Result<(), Error> {
         for record in self.effects.records() {
             let last_id = last_ids.get(&record.id).copied().unwrap_or(0);
-            if key_encodings::encode_new_indexes(record, last_id, overlay.feature_level()) {
+            if key_encodings::encode_new_indexes(record, last_id) {
                 overlay.catalog_mut().insert(record.clone())?;
             }
         }
@@ -221,9 +221,8 @@ impl<'c> CatalogChanges<'c> {
         &mut self,
         writer: &mut OverlayWriter<'_>,
     ) -> Result<(), DecideError> {
-        let (level, stamp) = (writer.overlay.feature_level(), writer.stamp);
         for created in self.effects.created() {
-            let completed = mark_built(created.clone(), level, stamp)?;
+            let completed = mark_built(created.clone(), writer.stamp)?;
             if completed != *created {
                 writer.overlay.catalog_mut().insert(completed.clone())?;
                 *created = completed;
@@ -241,7 +240,6 @@ fn is_later(changes: &HashMap<&str, usize>, name: &str, at: usize) -> bool {
 /// Marks the indexes of an empty collection as built, and its schema as checked.
 fn mark_built(
     mut collection: Collection,
-    feature_level: u32,
     stamp: CommitStamp,
 ) -> Result<Collection, Error> {
     if let Some(next) = collection.next_schema.take() {
@@ -258,7 +256,7 @@ fn mark_built(
                 index.ready_revision = stamp.revision;
             }
         }
-        index_replacements::settle(&mut collection, feature_level, stamp.revision)?;
+        index_replacements::settle(&mut collection,  stamp.revision)?;
     }
     Ok(collection)
 }

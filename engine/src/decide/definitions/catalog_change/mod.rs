@@ -62,9 +62,6 @@ pub(in crate::decide) fn check_preconditions(
     writer: &OverlayWriter<'_>,
     command: &ChangeCatalog,
 ) -> Result<(), DecideError> {
-    writer
-        .overlay
-        .require_level(proto::FEATURE_LEVEL_7, "An atomic change to multiple collections")?;
     let (count, max) = (command.changes.len(), writer.limits.catalog_changes_max);
     if count > max {
         let detail =

@@ -13,7 +13,6 @@ pub(super) fn rename_collections(
     overlay: &mut Overlay,
     rename: &RenameCollections,
 ) -> Result<Vec<Effect>, DecideError> {
-    overlay.require_level(proto::FEATURE_LEVEL_9, "Renaming a table with rows")?;
     let mut changed = Vec::new();
     // All names are released first, so that two collections can exchange them.
     for (from, to) in &rename.new_names {

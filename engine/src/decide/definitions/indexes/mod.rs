@@ -44,15 +44,9 @@ pub(in crate::decide) fn create(
     if new.replaces == proto::REPLACES_BY_NAME {
         return index_rebuilds::begin_rebuild(overlay, collection, &new.name, stamp);
     }
-    if new.text.as_ref().is_some_and(index_rebuilds::has_postgres_tokenizer) {
-        overlay.require_level(proto::FEATURE_LEVEL_9, "A text index with PostgreSQL's rules")?;
-    }
-    let level = overlay.feature_level();
-    new.text = new.text.map(|text| index_rebuilds::with_latest_tokenizer(text, level));
+    
+    new.text = new.text.map(index_rebuilds::with_latest_tokenizer);
     let is_staged = new.is_staged();
-    if is_staged {
-        overlay.require_level(proto::FEATURE_LEVEL_10, "Staging an index")?;
-    }
     if collection.indexes.iter().any(|it| it.name == new.name && it.is_staged() == is_staged) {
         let detail =
             format!("collection {:?} already has an index named {:?}", collection.name, new.name);
@@ -66,15 +60,6 @@ pub(in crate::decide) fn create(
             limits.indexes_max
         );
         return Err(refusal("too_many_indexes", detail).into());
-    }
-    if new.text.is_some() || new.place.is_some() || new.vector.is_some() {
-        overlay.require_level(proto::FEATURE_LEVEL_7, "A search index")?;
-    }
-    if crate::document::index::has_typed_filter(&new) {
-        overlay.require_level(proto::FEATURE_LEVEL_10, "An index filter with `$typed`")?;
-    }
-    if let Some(level) = crate::document::index::find_function_level(&new) {
-        overlay.require_level(level, "An index with a function")?;
     }
     if let Some(staged) = collection.indexes.iter_mut().find(|it| it.has_same_key(&new))
         && staged.is_staged()
@@ -99,8 +84,8 @@ pub(in crate::decide) fn create(
         // Entries record exact values, such as 1.0 as opposed to 1.
         tells_values: true,
         // The filter compares system timestamps as instants, and the TTL accepts any ISO 8601 form.
-        reads_times: overlay.feature_level() >= proto::FEATURE_LEVEL_6,
-        collates_whole_strings: crate::document::index::needs_whole_collation(&new, level),
+        reads_times: true,
+        collates_whole_strings: crate::document::index::needs_whole_collation(&new),
         date_time_fields,
         replaces: if is_staged { proto::REPLACES_LATER } else { 0 },
         ..new
@@ -179,7 +164,6 @@ pub(in crate::decide) fn build(
         progress: Some(progress),
     };
     let check = if let Some(range) = &step.sorted {
-        overlay.require_level(proto::FEATURE_LEVEL_11, "An index build in key order")?;
         key_order::check_step(overlay, &index, step, range, &rewritten, limits, &mut effect)?
     } else {
         document_order::check_step(overlay, &index, step, &rewritten, limits, &mut effect)?
@@ -267,10 +251,10 @@ pub(in crate::decide) fn replace_collection(
     mut cleared_indexes: Vec<u32>,
     mut effects: Vec<Effect>,
 ) -> Result<OperationDecision, DecideError> {
-    let level = overlay.feature_level();
-    cleared_indexes.extend(index_replacements::settle(&mut collection, level, stamp.revision)?);
+    
+    cleared_indexes.extend(index_replacements::settle(&mut collection, stamp.revision)?);
     let last_id = overlay.catalog().by_id(collection.id).map_or(u32::MAX, |it| it.next_index_id);
-    key_encodings::encode_new_indexes(&mut collection, last_id, level);
+    key_encodings::encode_new_indexes(&mut collection, last_id);
     for index in &cleared_indexes {
         overlay.forget_owners(keys::index_prefix(collection.id, *index));
     }

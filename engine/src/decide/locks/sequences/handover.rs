@@ -31,7 +31,7 @@ impl Decider {
     pub fn begin_handover(&mut self, now_ms: u64) -> Result<Result<(), Refusal>, Error> {
         self.locks().state().is_handing_over = true;
         let command = Command::default();
-        let time_ms = self.times.command_time_ms(now_ms, self.feature_level());
+        let time_ms = self.times.command_time_ms(now_ms);
         self.begin_locking(&command);
         self.overlay.sql.begin_command(&command);
         let verdict = match self.stage_all_sequences(time_ms) {

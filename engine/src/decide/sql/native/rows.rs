@@ -2,7 +2,7 @@
 
 use std::cell::LazyCell;
 
-use aerodb_proto::{FEATURE_LEVEL_10, NewDocument};
+use aerodb_proto::NewDocument;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::{
@@ -266,8 +266,7 @@ impl OverlayWriter<'_> {
         if !is_key || options.is_sql_insert || table.id_sequence().is_none() {
             return Ok(false);
         }
-        // Older nodes do not mark the IDs that they reserve for offline clients as generated.
-        Ok(self.overlay.feature_level() < FEATURE_LEVEL_10 || self.was_unassigned(target, id)?)
+        self.was_unassigned(target, id)
     }
 }
 

@@ -77,17 +77,16 @@ fn check_request(request: &HttpRequest) -> Result<(), SqlError> {
     ))
 }
 
-/// The data of a job, as the API's outbox worker reads it. With `keeps_digits`, a body with numbers
-/// that would be rounded in a stored document is queued as the string `exact_body` instead.
-fn describe_request(request: HttpRequest, keeps_digits: bool) -> String {
+/// The data of a job, as the API's outbox worker reads it. A body with numbers that would be
+/// rounded in a stored document is queued as the string `exact_body` instead.
+fn describe_request(request: HttpRequest) -> String {
     let HttpRequest { method, url, parameters, headers, body, timeout_ms } = request;
     let or_empty = |it| if it == JsonValue::Null { JsonValue::object(Vec::new()) } else { it };
     let (parameters, headers) = (or_empty(parameters), or_empty(headers));
     let (method, url) = (method.to_ascii_uppercase(), JsonValue::String(url.into()));
     let timeout_ms = timeout_ms.clamp(1, TIMEOUT_MS_MAX);
     let mut body = body.to_string();
-    if keeps_digits
-        && let Ok(exact) = json::parse(body.as_bytes(), &json::EXACT)
+    if let Ok(exact) = json::parse(body.as_bytes(), &json::EXACT)
         && exact.has_decimal(|it| it.to_primitive().is_none())
     {
         body = format!(r#"null,"exact_body":{}"#, JsonValue::String(body.as_str().into()));
@@ -104,8 +103,7 @@ impl OverlayHost<'_, '_> {
         request: HttpRequest,
     ) -> Result<i64, HostError> {
         check_request(&request)?;
-        let keeps_digits = self.writer.overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_9;
-        self.queue_job(SQL_HTTP_JOB, &describe_request(request, keeps_digits))
+        self.queue_job(SQL_HTTP_JOB, &describe_request(request))
     }
 
     pub(in crate::decide::sql) fn queue_broadcast(

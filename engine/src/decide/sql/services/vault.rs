@@ -1,6 +1,5 @@
 //! Creates and updates the secrets of Vault. Their documents hold only ciphertext.
 
-use aerodb_proto::FEATURE_LEVEL_9;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ScanRequest, SecretChange, SqlError, SqlHost, SqlMeter, SqlType, SqlValue};
 
@@ -51,7 +50,6 @@ impl OverlayHost<'_, '_> {
         change: SecretChange<'_>,
         meter: &mut SqlMeter,
     ) -> Result<SqlValue, HostError> {
-        self.writer.overlay.require_level(FEATURE_LEVEL_9, "Vault")?;
         check_change(&change)?;
         let is_update = change.id.is_some();
         let id = change.id.unwrap_or_else(|| {

@@ -201,52 +201,7 @@ fn policies_list_by_the_lists_of_others() {
     ));
 }
 
-/// Binaries at level 6 cannot parse such a policy, and would treat it as matching nothing.
-#[test]
-fn nested_lists_wait_for_the_end_of_an_upgrade() {
-    let raise = |feature_level: u32| {
-        let raise = proto::RaiseFeatureLevel { feature_level };
-        crate::testing::command(Op::RaiseFeatureLevel(raise))
-    };
-    let mut leader = TestLeader::at_first_level();
-    leader.submit(&raise(proto::FEATURE_LEVEL_6));
-    leader.submit(&crate::testing::create("members"));
-    leader.submit(&crate::testing::create("projects"));
-    let nested = crate::testing::policy("c", NESTED);
-    assert!(show(&leader.decide(&nested)).starts_with("upgrade_unfinished"));
-    leader.submit(&raise(proto::FEATURE_LEVEL_7));
-    assert!(show(&leader.decide(&nested)).starts_with("changed"));
-}
 
-/// Older nodes reject the variable, so the result would depend on which node serves a request.
-#[test]
-fn custom_claims_wait_for_the_end_of_an_upgrade() {
-    let raise = |feature_level: u32| {
-        crate::testing::command(Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level }))
-    };
-    let policy = |filters: &str| {
-        crate::testing::policy("c", &format!(r#"{{"name":"p","operation":"all",{filters}}}"#))
-    };
-    let custom = [
-        policy(r#""using":{"team":{"$in":["$auth.claims.org.id"]}}"#),
-        policy(r#""using":{},"check":{"$auth.claims.plan":"pro"}"#),
-        crate::testing::command(Op::CreateCollection(proto::CreateCollection {
-            name: "d".to_owned(),
-            defaults: r#"{"plan":"$auth.claims.plan"}"#.into(),
-            ..Default::default()
-        })),
-    ];
-    let mut leader = TestLeader::at_first_level();
-    leader.submit(&raise(proto::FEATURE_LEVEL_7));
-    for command in &custom {
-        assert!(show(&leader.decide(command)).starts_with("upgrade_unfinished"));
-    }
-    let standard = policy(r#""using":{"team":"$auth.claims.app_metadata.team"}"#);
-    assert!(!matches!(leader.submit(&standard).result, Some(proto::outcome::Result::Refusal(_))));
-    leader.submit(&raise(proto::FEATURE_LEVEL_8));
-    let named = r#"{"name":"q","operation":"all","using":{"plan":"$auth.claims.plan"}}"#;
-    assert!(show(&leader.decide(&crate::testing::policy("c", named))).starts_with("changed"));
-}
 
 /// A lookup runs once for many documents, and again after the command has changed its result.
 #[test]
@@ -359,12 +314,6 @@ fn integer_id_counter_moves_for_trusted_callers_only() {
     ));
 }
 
-#[test]
-fn policies_wait_for_the_end_of_an_upgrade() {
-    let mut leader = TestLeader::at_first_level();
-    let policy = crate::testing::policy("c", r#"{"name":"p","operation":"all","using":{}}"#);
-    assert!(show(&leader.decide(&policy)).starts_with("upgrade_unfinished"));
-}
 
 /// When a service writes for a caller, policies apply to the collections that it names.
 #[test]

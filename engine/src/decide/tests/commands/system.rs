@@ -8,8 +8,7 @@ use crate::document::filter::Filter;
 use crate::prepare::{SystemCollection, SystemWrite};
 use crate::query::view::ListQuery;
 use crate::testing::{
-    SECRET, caller, command, create, create_index, delete, drop, drop_policy, patch, policy,
-    transact,
+    SECRET, caller, create, create_index, delete, drop, drop_policy, patch, policy, transact,
 };
 
 const PEOPLE: SystemCollection = SystemCollection {
@@ -124,16 +123,6 @@ fn system_collection_gains_indexes_of_later_versions() {
     assert_eq!((&second[0], &second[1]), (&first[0], &first[0]));
 }
 
-/// An earlier release could not apply such a command identically.
-#[test]
-fn system_writes_wait_for_the_end_of_an_upgrade() {
-    let mut leader = TestLeader::at_first_level();
-    assert!(
-        show(&leader.decide(&insert("a", "a@x").command(None))).starts_with("upgrade_unfinished")
-    );
-    leader.submit(&command(Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level: 6 })));
-    assert_eq!(show(&leader.decide(&insert("a", "a@x").command(None))), "changed 3 a@3+");
-}
 
 /// The audit entry for a catalog change is written exactly if the change is.
 #[test]
@@ -161,7 +150,4 @@ fn audit_entry_is_written_with_each_catalog_change() {
     {
         assert_eq!(found(&leader, &format!("{id}@x")).len(), usize::from(is_there), "{id}");
     }
-    // Without the feature level the change alone is made.
-    let mut leader = TestLeader::at_first_level();
-    assert!(show(&leader.decide(&audited("a", create("d")))).starts_with("changed"));
 }

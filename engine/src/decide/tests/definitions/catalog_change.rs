@@ -353,9 +353,7 @@ fn changes_of_nothing_leave_no_snapshot() {
 }
 
 #[test]
-fn changes_together_are_bounded_and_need_their_feature_level() {
-    let mut old = TestLeader::at_first_level();
-    assert_eq!(refused(&old.submit(&together(&[create("d")]))).unwrap().0, "upgrade_unfinished");
+fn changes_together_are_bounded() {
     let limits = Limits { catalog_changes_max: 2, ..Limits::default() };
     let mut leader = TestLeader::with(limits);
     let three = ["d", "e", "f"].map(create);

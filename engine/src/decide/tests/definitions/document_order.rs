@@ -1,6 +1,5 @@
-//! Tests of online index builds in document order, which clusters below feature level 11 use.
+//! Tests of online index builds in document order, which references and resumed builds use.
 
-use aerodb_proto::FEATURE_LEVEL_10;
 
 use crate::query::view;
 use crate::testing::{TestLeader, check_on};
@@ -8,7 +7,9 @@ use crate::testing::{TestLeader, check_on};
 #[track_caller]
 fn check(script: &str) {
     view::CHEAP.set(view::TestCosts::Fetches);
-    check_on(TestLeader::at_level(FEATURE_LEVEL_10), script);
+    let mut leader = TestLeader::new();
+leader.builder.forces_document_order = true;
+check_on(leader, script);
 }
 
 #[test]

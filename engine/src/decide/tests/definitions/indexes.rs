@@ -1,7 +1,7 @@
 //! Tests of online index builds, index maintenance and uniqueness.
 
 use crate::decide::tests::*;
-use crate::testing::{command, create_index, delete};
+use crate::testing::{create_index, delete};
 
 #[test]
 fn index_build_runs_in_steps_while_writes_go_on() {
@@ -323,8 +323,8 @@ fn ttl_accepts_times_of_any_form() {
 /// An index from before feature level 6 keeps its entry format when the level rises, because a
 /// missing entry would stop the node.
 #[test]
-fn index_keeps_its_entries_when_the_feature_level_rises() {
-    let mut leader = TestLeader::at_first_level();
+fn index_of_the_first_release_keeps_comparing_times_as_strings() {
+let mut leader = TestLeader::new();
     let definitions = |n: usize| {
         let late = r#"{"_updated_at":{"$gte":"2023-11-14T22:13:20Z"}}"#;
         [
@@ -334,8 +334,10 @@ fn index_keeps_its_entries_when_the_feature_level_rises() {
     };
     let create = |leader: &mut TestLeader, n: usize| {
         for definition in definitions(n) {
-            leader.submit(&create_index("c", &definition));
-            leader.build(100);
+            leader.submit_as_earlier_version(&create_index("c", &definition), |collection| {
+                let earlier = collection.indexes.iter_mut().filter(|it| it.name.ends_with('0'));
+                earlier.for_each(|index| index.reads_times = false);
+            });
         }
     };
     let documents =
@@ -359,8 +361,6 @@ fn index_keeps_its_entries_when_the_feature_level_rises() {
     create(&mut leader, 0);
     // As a string, 22:13:20.000Z sorts before 22:13:20Z.
     assert_eq!(write(&mut leader, 0), [3, 0]);
-    let raise = proto::RaiseFeatureLevel { feature_level: proto::FEATURE_LEVEL_6 };
-    leader.submit(&command(proto::command::Op::RaiseFeatureLevel(raise)));
     assert_eq!(write(&mut leader, 1), [3, 0]);
     create(&mut leader, 1);
     assert_eq!(write(&mut leader, 1), [3, 0, 6, 3]);

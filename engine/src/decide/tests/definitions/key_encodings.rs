@@ -169,22 +169,19 @@ fn insert_row(id: u32, a: u32) -> Command {
 /// A leader that has just reached feature level 11. Its table has a unique index and a reference,
 /// which both still have plain keys.
 fn upgrade_table() -> TestLeader {
-    let raise = |feature_level: u32| {
-        command(Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level }))
-    };
-    let mut leader = TestLeader::at_first_level();
-    leader.submit(&raise(10));
+    let mut leader = TestLeader::new();
     commit(&mut leader, &create("p"));
     commit(&mut leader, &put("p", PARENT, "{}"));
     let definition = define_table(&leader, "integer");
     commit(&mut leader, &definition);
     let reference = r#"[{"field":"parent","collection":"p","on_delete":"cascade"}]"#;
-    commit(&mut leader, &relate("c", reference));
-    commit(&mut leader, &create_index("c", r#"{"name":"x","fields":["a"],"unique":true}"#));
-    leader.build(10);
+    let unique = create_index("c", r#"{"name":"x","fields":["a"],"unique":true}"#);
+    for command in [relate("c", reference), unique] {
+        leader.submit_as_earlier_version(&command, |collection| {
+            collection.indexes.iter_mut().for_each(|index| index.key_encoding = None);
+        });
+    }
     (1..=5).for_each(|id| commit(&mut leader, &insert_row(id, id)));
-    assert_eq!(list_compact(&leader), [false, false]);
-    leader.submit(&raise(11));
     leader
 }
 

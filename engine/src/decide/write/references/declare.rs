@@ -119,13 +119,6 @@ fn resolve_targets(
             );
             return Err(refusal("too_many_references", detail));
         }
-        if others_count + own_count >= limits.references_max {
-            overlay
-                .require_level(proto::FEATURE_LEVEL_8, "Another reference to this collection")?;
-        }
-        if resolved.iter().any(|(field, _)| *field == new.field) {
-            overlay.require_level(proto::FEATURE_LEVEL_8, "A second reference on a field")?;
-        }
         let on_delete = new.on_delete;
         let collection = new.collection.clone();
         let reference = proto::Reference { collection_id, collection, on_delete, integer_ids };

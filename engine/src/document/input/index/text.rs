@@ -67,7 +67,7 @@ pub fn define_text_index(
         stop_words: Vec::new(),
     };
     if !version.is_postgres() {
-        // Every leader supports version 1. From feature level 8, it substitutes the latest.
+        // The leader substitutes the latest version.
         index.analysis_version = TokenizerVersion::V1.number();
         // The index stores its own list, so that a change of the default does not affect it.
         index.stop_words = language.stop_words().map(str::to_owned).collect();

@@ -69,12 +69,6 @@ fn recreated_table_must_be_empty_before_it_is_dropped() {
     assert_eq!(find_refusal(&leader.submit(&command(recreate))).as_deref(), Some("55000"));
 }
 
-#[test]
-fn change_needs_its_feature_level() {
-    let mut leader = TestLeader::at_first_level();
-    let change = plan_change(&leader, Some(functions(&[ONE])), &[]);
-    assert_eq!(refuse(&mut leader, change), "upgrade_unfinished");
-}
 
 #[test]
 fn schema_is_compiled_again_only_for_changes_that_matter() {

@@ -31,7 +31,7 @@ impl StateView {
         for collection in self.catalog.list_rebuild_candidates().filter(is_available) {
             // `settle` starts any needed replacements. Run it on a copy to see if there are any.
             let mut settled = Collection::clone(collection);
-            index_replacements::settle(&mut settled, self.feature_level(), self.revision())?;
+            index_replacements::settle(&mut settled,  self.revision())?;
             if settled != **collection {
                 let lacking = collection.indexes.iter().filter(|index| index.lacks_entries);
                 return Ok(Some(ChangeSettings {
@@ -40,9 +40,6 @@ impl StateView {
                     ..ChangeSettings::default()
                 }));
             }
-        }
-        if self.feature_level() < aerodb_proto::FEATURE_LEVEL_11 {
-            return Ok(None);
         }
         let available = self.catalog.list_rebuild_candidates().filter(is_available);
         let mut candidates = available.filter(|it| self.catalog.marks().find_open(it.id).is_none());

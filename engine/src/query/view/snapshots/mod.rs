@@ -161,7 +161,6 @@ impl StateView {
                     let earlier = snapshot.find_earlier_definition(
                         &self.catalog,
                         dropped,
-                        self.feature_level(),
                     );
                     let definition = earlier.unwrap_or_else(|| Collection::clone(dropped));
                     catalog.insert(Collection { name, past: None, ..definition })?;

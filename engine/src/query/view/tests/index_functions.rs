@@ -55,7 +55,7 @@ fn indexes_with_functions_are_complete_and_deterministic() {
 }
 
 #[test]
-fn prefix_sort_keys_are_replaced_at_feature_level_10() {
+fn prefix_sort_keys_of_an_earlier_version_are_replaced() {
     let build_body = |end: &str| format!(r#"{{"a":"{}{end}"}}"#, "x".repeat(20_000));
     let list_formats = |leader: &TestLeader| -> Vec<bool> {
         let view = leader.node.view();
@@ -64,15 +64,12 @@ fn prefix_sort_keys_are_replaced_at_feature_level_10() {
         assert_eq!(view.find_due_rebuild().unwrap(), None);
         collection.indexes.iter().map(|index| index.collates_whole_strings).collect()
     };
-    let mut leader = TestLeader::at_first_level();
+    let mut leader = TestLeader::new();
     leader.submit(&put("c", "first", &build_body("a")));
-    super::tokenizers::raise_level(&mut leader, 9);
-    leader.submit(&define_index("collate1"));
-    leader.build(10);
-    assert_eq!(list_formats(&leader), [false]);
-
-    super::tokenizers::raise_level(&mut leader, 10);
-    leader.apply();
+    leader.submit_as_earlier_version(&define_index("collate1"), |collection| {
+        collection.indexes.truncate(1);
+        collection.indexes[0].collates_whole_strings = false;
+    });
     let due = leader.node.view().find_due_rebuild().unwrap().expect("the keys are outdated");
     leader.submit(&index_upkeep(due));
     assert!(leader.submit(&put("c", "first", &build_body("B"))).changed);
@@ -92,14 +89,3 @@ fn a_substring_index_accepts_the_largest_insert() {
     assert!(leader.submit(&insert).changed);
 }
 
-#[test]
-fn functions_without_uniqueness_require_feature_level_9() {
-    let mut leader = TestLeader::at_first_level();
-    leader.submit(&put("c", "first", "{}"));
-    for level in [8, 9] {
-        super::tokenizers::raise_level(&mut leader, level);
-        for function in FUNCTIONS {
-            assert_eq!(leader.submit(&define_index(function)).changed, level == 9, "{function}");
-        }
-    }
-}

@@ -1,16 +1,13 @@
 //! Tokenizer versions of text indexes, and online rebuilds.
 
-use aerodb_proto::{Command, CreateIndex, Index, IndexState, RaiseFeatureLevel};
+use aerodb_proto::{Command, CreateIndex, Index, IndexState};
 
 use super::*;
 use crate::document::index::{CompiledIndex, TEXT_WORDS_MAX};
-use crate::testing::{replay, show};
+use crate::testing::replay;
 
 const TEXT_INDEX: &str = r#"{"name":"words","text":{"fields":["title"],"language":"simple"}}"#;
 
-pub(super) fn raise_level(leader: &mut TestLeader, feature_level: u32) {
-    leader.submit(&command(Op::RaiseFeatureLevel(RaiseFeatureLevel { feature_level })));
-}
 
 fn read_indexes(leader: &TestLeader) -> Vec<Index> {
     leader.node.view().collection("c").unwrap().indexes.clone()
@@ -35,25 +32,26 @@ fn count_matches(leader: &TestLeader, search: &str) -> usize {
     list(leader, "c", &ListQuery { filter, order, ..query(100) }).unwrap().items.len()
 }
 
-/// A cluster at feature level 7 with a text index on 20 documents.
-fn start_at_level_7() -> TestLeader {
-    let mut leader = TestLeader::at_first_level();
-    raise_level(&mut leader, 7);
+fn create_with_version_1(leader: &mut TestLeader, definition: &str) {
+    leader.submit_as_earlier_version(&create_index("c", definition), |collection| {
+        let texts = collection.indexes.iter_mut().flat_map(|index| &mut index.text);
+        texts.for_each(|text| text.analysis_version = 1);
+    });
+}
+
+/// A cluster with an earlier version's text index on 20 documents.
+fn start_with_version_1() -> TestLeader {
+    let mut leader = TestLeader::new();
     fill(&mut leader, 20, |_| r#""title":"Pump KX-450""#.to_owned());
-    leader.submit(&create_index("c", TEXT_INDEX));
-    leader.build(7);
+    create_with_version_1(&mut leader, TEXT_INDEX);
     leader
 }
 
-/// Invariant A9: nothing that a level 7 node cannot read is written before the level is raised, and
-/// raising it changes no existing index.
 #[test]
-fn new_tokenizer_requires_feature_level_8() {
-    let mut leader = start_at_level_7();
-    let request = rebuild(&leader, 0);
-    assert!(show(&leader.decide(&request)).starts_with("upgrade_unfinished"));
+fn an_existing_index_keeps_its_tokenizer() {
+let mut leader = start_with_version_1();
     assert_eq!(read_versions(&leader), [1]);
-    raise_level(&mut leader, 8);
+    
     leader.submit(&put("c", "new", r#"{"title":"Pump KX-450"}"#));
     assert_eq!((count_matches(&leader, "kx-450"), count_matches(&leader, "kx450")), (21, 0));
     leader.submit(&create_index("c", r#"{"name":"other","text":["body"]}"#));
@@ -68,8 +66,8 @@ fn new_tokenizer_requires_feature_level_8() {
 /// state.
 #[test]
 fn rebuild_keeps_searches_working_and_replicas_identical() {
-    let mut leader = start_at_level_7();
-    raise_level(&mut leader, 8);
+    let mut leader = start_with_version_1();
+    
     let request = rebuild(&leader, 0);
     leader.submit(&request);
     let building = read_indexes(&leader);
@@ -97,13 +95,12 @@ fn rebuild_keeps_searches_working_and_replicas_identical() {
 
 #[test]
 fn failed_rebuild_keeps_the_index_and_can_be_retried() {
-    let mut leader = start_at_level_7();
+    let mut leader = start_with_version_1();
     // Two terms each in version 1, and three in version 2.
     let pairs: Vec<String> = (0..TEXT_WORDS_MAX / 3 + 1).map(|n| format!("a{n}-b{n}")).collect();
     leader.submit(&put("c", "long", &format!(r#"{{"title":"{}"}}"#, pairs.join(" "))));
-    leader.submit(&create_index("c", r#"{"name":"other","text":["body"]}"#));
-    leader.build(7);
-    raise_level(&mut leader, 8);
+    create_with_version_1(&mut leader, r#"{"name":"other","text":["body"]}"#);
+    
     for position in [0, 1] {
         let request = rebuild(&leader, position);
         leader.submit(&request);

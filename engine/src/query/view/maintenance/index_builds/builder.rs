@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_proto::{BuildIndex, FEATURE_LEVEL_11, SortedRange};
+use aerodb_proto::{BuildIndex,  SortedRange};
 use aerodb_sql::{SortSpace, SpoolDisk};
 use bytes::Bytes;
 
@@ -59,8 +59,8 @@ impl BuildPosition {
     }
 
     /// Whether the build adds its entries in key order. A build that has added entries keeps its
-    /// order. A new one uses key order from feature level 11, except for a reference of a
-    /// collection: that is checked once for each document, which can have many entries or none.
+    /// order. A new one uses key order, except for a reference of a collection: that is
+    /// checked once for each document, which can have many entries or none.
     fn is_in_key_order(&self, view: &StateView, index: &CompiledIndex) -> bool {
         if !self.after_entry.is_empty() {
             return true;
@@ -68,7 +68,6 @@ impl BuildPosition {
         let table = view.catalog.by_id(self.build.collection).and_then(|it| it.sql_table.as_ref());
         let has_columns = table.is_some_and(|table| !table.columns.is_empty());
         self.after_id.is_empty()
-            && view.feature_level() >= FEATURE_LEVEL_11
             && (has_columns || index.reference().is_none())
     }
 }
@@ -79,6 +78,9 @@ impl BuildPosition {
 pub struct IndexBuilder {
     space: Option<SortSpace>,
     sorts: BTreeMap<BuildId, SortedBuild>,
+    /// Makes new builds use document order too, so that any index can test it.
+    #[cfg(test)]
+    pub(crate) forces_document_order: bool,
 }
 
 impl IndexBuilder {
@@ -88,7 +90,7 @@ impl IndexBuilder {
     }
 
     pub(crate) fn with_space(space: SortSpace) -> Self {
-        Self { space: Some(space), sorts: BTreeMap::new() }
+        Self { space: Some(space), ..Self::default() }
     }
 
     /// Frees the memory and the files of all sorts.

@@ -25,29 +25,18 @@ pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_12;
 pub const FEATURE_LEVEL_MIN: u32 = 11;
 /// The level of a cluster that has never raised it: that of the first release.
 pub const FEATURE_LEVEL_FIRST: u32 = 5;
-/// From this level on, entries may have parts that the first release cannot apply identically.
-pub const FEATURE_LEVEL_6: u32 = 6;
-/// From this level on, settings and accounts may have members that older binaries reject or would
-/// misread, such as operator roles.
+/// From this level on, apply marks an index that lacks entries for a rebuild, and the state
+/// directory keeps the first release out.
 pub const FEATURE_LEVEL_7: u32 = 7;
-/// From this level on, collections and settings may have fields that nodes at level 7 would drop or
-/// ignore, such as size quotas and rate limit rules.
-pub const FEATURE_LEVEL_8: u32 = 8;
-/// From this level on, SQL definitions, settings and commands may have restrictions that nodes at
-/// level 8 would ignore, such as PostgreSQL's access rules.
-pub const FEATURE_LEVEL_9: u32 = 9;
-/// From this level on, the log may have operations and fields that nodes at level 9 do not know,
-/// such as requests to compact a collection.
+/// The level of version 0.3.0.
 pub const FEATURE_LEVEL_10: u32 = 10;
-/// From this level on, the log and messages between nodes may have operations and fields that nodes
-/// at level 10 do not know.
-pub const FEATURE_LEVEL_11: u32 = 11;
-/// From this level on, clients may hold signed realtime positions, which older nodes reject.
+/// From this level on, clients may hold signed realtime positions, which 0.4.0 rejects, and a
+/// collection records whether clients can read its history.
 pub const FEATURE_LEVEL_12: u32 = 12;
 /// The value of `Index::replaces` that makes a `CreateIndex` command rebuild the existing text
 /// index of the same name. It is never stored.
 pub const REPLACES_BY_NAME: u32 = u32::MAX;
-/// The value of `Index::replaces` in a [staged](Index::is_staged) index. It needs feature level 10.
+/// The value of `Index::replaces` in a [staged](Index::is_staged) index.
 pub const REPLACES_LATER: u32 = u32::MAX - 1;
 /// The SQLSTATE of a table in `SqlDefinitions::unavailable`. Its HTTP status is 503.
 pub const SQLSTATE_UNAVAILABLE: &str = "57P03";

@@ -17,4 +17,3 @@ pub fn check(in_force: u32, needed: u32, what: &str) -> Result<(), String> {
          node still runs an older version. Upgrade that node (see GET /cluster), then retry"
     ))
 }
-

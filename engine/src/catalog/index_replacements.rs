@@ -26,21 +26,13 @@ use crate::storage::error::Error;
 
 /// Advances the index replacements of `collection`: drops obsolete ones, starts missing ones, and
 /// swaps them in once all are ready. Returns the IDs of the removed indexes. It is idempotent.
-pub(crate) fn settle(
-    collection: &mut Collection,
-    
-    revision: u64,
-) -> Result<Vec<u32>, Error> {
+pub(crate) fn settle(collection: &mut Collection, revision: u64) -> Result<Vec<u32>, Error> {
     let mut removed = settle_automatic(collection, revision)?;
     removed.extend(key_conversions::drop_obsolete(collection));
     Ok(removed)
 }
 
-fn settle_automatic(
-    collection: &mut Collection,
-    
-    revision: u64,
-) -> Result<Vec<u32>, Error> {
+fn settle_automatic(collection: &mut Collection, revision: u64) -> Result<Vec<u32>, Error> {
     if has_current_indexes(collection) {
         return Ok(Vec::new());
     }
@@ -53,9 +45,7 @@ fn settle_automatic(
         let read_fields = select_read_fields(index, &declared_fields)?;
         let is_replaced =
             collection.indexes.iter().any(|it| it.replaces == index.id && !it.is_conversion);
-        if (read_fields != index.date_time_fields || needs_rebuild(index))
-            && !is_replaced
-        {
+        if (read_fields != index.date_time_fields || needs_rebuild(index)) && !is_replaced {
             collection.next_index_id += 1;
             new_replacements.push(Index {
                 id: collection.next_index_id,
@@ -151,7 +141,6 @@ fn with_next_centers(vector: VectorIndex) -> VectorIndex {
 fn drop_obsolete(
     collection: &mut Collection,
     declared_fields: &[String],
-    
 ) -> Result<Vec<u32>, Error> {
     let mut removed = Vec::new();
     for replacement in collection.indexes.iter().filter(|index| is_automatic_replacement(index)) {

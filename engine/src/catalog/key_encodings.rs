@@ -2,7 +2,7 @@
 //! each indexed field, and the row ID, a *form*: either the plain one, or a compact one for UUIDs,
 //! integers or timestamps.
 
-use aerodb_proto::{Collection,  Index, KeyEncoding, KeyForm};
+use aerodb_proto::{Collection, Index, KeyEncoding, KeyForm};
 
 use super::field_access::name_field;
 use super::sql::tables::ID_FIELD;
@@ -64,10 +64,7 @@ fn choose_form(collection: &Collection, index: &Index, field: &str) -> Option<Ke
 
 /// Chooses the encodings of the indexes with IDs above `last_id`, which must have no entries yet.
 /// Returns whether any has changed.
-pub(crate) fn encode_new_indexes(
-    collection: &mut Collection,
-    last_id: u32,
-) -> bool {
+pub(crate) fn encode_new_indexes(collection: &mut Collection, last_id: u32) -> bool {
     let mut has_changed = false;
     for at in 0..collection.indexes.len() {
         if collection.indexes[at].id > last_id {

@@ -160,7 +160,7 @@ impl DetachedRun {
         overlay.locks.leader_table = Some(leader_locks.clone());
         overlay.locks.xmin = reserved_xmin.map_or(RunXmin::Unused, RunXmin::Reserved);
         overlay.locks.copy_allocator(leader_locks);
-            overlay.locks.sequences.is_transactional = is_migration_step(command);
+        overlay.locks.sequences.is_transactional = is_migration_step(command);
         let result = run.authorize(command).and_then(|()| match &command.op {
             Some(Op::SqlTransaction(transaction)) => run.run_steps(command, transaction),
             _ => run.run_command(command),

@@ -160,7 +160,6 @@ impl Decider {
         self.seq + 1
     }
 
-
     /// Bytes of the entry under construction.
     pub fn building_bytes(&self) -> usize {
         self.building.bytes

@@ -188,7 +188,6 @@ pub(super) fn estimate_steps(catalog: &Catalog, command: &Command) -> u64 {
 pub(super) fn exceeds_ordinary_limits(
     decided: &Result<OperationDecision, DecideError>,
     principal: Option<&Principal>,
-    
 ) -> bool {
     let Err(DecideError::Refused(refused)) = decided else { return false };
     match (refused.code.as_str(), &refused.sql) {
@@ -201,7 +200,6 @@ pub(super) fn exceeds_ordinary_limits(
         _ => false,
     }
 }
-
 
 /// The account of a command: the name under which its caller's use of the leader's time is tracked.
 fn name_account(command: &Command, principal: Option<&Principal>) -> String {
@@ -222,7 +220,6 @@ pub(super) fn defer_as_expensive(
 pub(super) fn find_charged_account(
     command: &Command,
     principal: Option<&Principal>,
-    
 ) -> Option<String> {
     let is_bound = principal.is_some_and(Principal::is_bound_by_policies);
     (is_bound && can_detach(command)).then(|| name_account(command, principal))

@@ -8,7 +8,7 @@
 //! An interactive transaction repeats its statement after the reservation. A detached run assumes
 //! that no other write commits first, and needs a reservation and another run only if one does.
 
-use aerodb_proto::{ SqlResults, outcome};
+use aerodb_proto::{SqlResults, outcome};
 
 use super::Decider;
 use super::base::OperationDecision;

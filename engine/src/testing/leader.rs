@@ -37,7 +37,6 @@ impl TestLeader {
         Self::with(Limits::default())
     }
 
-
     /// The cluster of [`TestLeader::new`] at an earlier feature level. Below the lowest supported
     /// one, it has no collection.
     pub(crate) fn at_level(feature_level: u32) -> Self {

@@ -206,7 +206,7 @@ impl WorkloadClient {
     /// # Errors
     /// When the script fails.
     pub async fn define_sql(&mut self, sql: &str) -> Result<()> {
-        // A new cluster needs a moment to reach the feature level. The runner limits the time.
+        // A new cluster needs a moment to accept requests. The runner limits the time.
         loop {
             let (node, script) = (self.any_node(), Some(json!({ "sql": sql })));
             let (status, body) =

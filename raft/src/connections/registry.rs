@@ -11,8 +11,7 @@ use std::sync::{Arc, Weak};
 
 use aerodb_engine::decide::{Decider, LockTable, PreparedCommit};
 use aerodb_proto::{
-    ConnectionLock, ConnectionResponse, EarlierLocks,  LeaseHolders,
-    LockDescription,
+    ConnectionLock, ConnectionResponse, EarlierLocks, LeaseHolders, LockDescription,
 };
 use futures::future::maybe_done;
 use parking_lot::Mutex;

@@ -168,8 +168,7 @@ impl RaftNode {
                 .unwrap_or_else(|| MemberRecord::new(peer, DesiredRole::Voter));
             changed.insert(id, MemberRecord { certificate, ..record });
         }
-        if !changed.is_empty()
-        {
+        if !changed.is_empty() {
             self.consensus.write_records(revision, None, &changed).await?;
         }
         Ok(())

@@ -125,11 +125,11 @@ impl RaftNode {
         for (id, report) in self.upkeep.member_reports.lock().iter() {
             let status = &report.status;
             let settings = MemberSettings {
-                    shared: status.shared_settings.clone(),
-                    vault_fingerprint: status.vault_key_fingerprint.clone(),
-                    decrypts_secrets: status.decrypts_secrets,
-                };
-                members.insert(*id, settings);
+                shared: status.shared_settings.clone(),
+                vault_fingerprint: status.vault_key_fingerprint.clone(),
+                decrypts_secrets: status.decrypts_secrets,
+            };
+            members.insert(*id, settings);
         }
         SettingsComparison { members, voters: self.network.peers.voters() }
     }

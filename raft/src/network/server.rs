@@ -457,7 +457,6 @@ impl Peer for PeerService {
         Ok(Response::new(response))
     }
 
-
     async fn second(
         &self,
         request: Request<proto::SecondRequest>,

@@ -17,7 +17,6 @@ use tonic::{Status, Streaming};
 use crate::network::peers::Peers;
 use crate::network::{Lane, PeerRpcClient};
 
-
 /// A method of the peer service.
 type PeerMethod<Request, Response> =
     fn(PeerRpcClient, Request) -> BoxFuture<'static, Result<tonic::Response<Response>, Status>>;
@@ -35,7 +34,6 @@ struct IdleStream<Request, Response> {
     requests: mpsc::UnboundedSender<Request>,
     responses: Streaming<Response>,
 }
-
 
 /// Makes one kind of call, which must be safe to repeat.
 pub(super) struct CallStreams<Request, Response> {
@@ -97,7 +95,6 @@ impl<Request: Clone, Response> CallStreams<Request, Response> {
         self.idle.lock().insert(peer, IdleStream { requests, responses });
         Some(response)
     }
-
 }
 
 #[cfg(test)]
@@ -152,5 +149,4 @@ mod tests {
         refuse_new_streams(&mut calls);
         assert_eq!(echo(&calls, true).await, None);
     }
-
 }

@@ -77,7 +77,6 @@ pub(super) async fn wait_for_supported_level(
     Ok(())
 }
 
-
 /// Fails if a member runs an older binary. Once the cluster has reached the supported level, that
 /// member is the one that is rejected.
 async fn check_members(

@@ -91,7 +91,8 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
             match election_floor(&status, &survey) {
                 Ok(floor) => {
                     set_step(
-                        "waiting for the node with the most up-to-date log to be elected"
+                        &"waiting for the node with the most up-to-date log to be elected"
+                            .to_owned(),
                     );
                     node.consensus.gate.set_election_floor(floor);
                     let is_eligible = log_end(&status) >= floor && !node.upkeep.plans.is_leaving();
@@ -110,7 +111,6 @@ fn is_outdated(node: &RaftNode, entry: &MemberAddresses) -> bool {
     let identity = &node.network.identity;
     identity.locate_member(node.options.node_id, entry).generation < identity.generation()
 }
-
 
 /// The end of the most up-to-date log of all voters, or why it cannot be trusted.
 fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<LogEnd, String> {
@@ -181,5 +181,4 @@ mod tests {
         assert!(reason.contains("(node 1, node 3)"), "{reason}");
         assert_eq!(floor(&[lost, intact, status(LogLoss::TornTail, (1, 3))]), Ok((1, 4)));
     }
-
 }

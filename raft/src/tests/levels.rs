@@ -117,7 +117,8 @@ async fn oversized_entries_are_purged_behind_a_snapshot() {
     group.node(1).write(create()).await;
     group.stop(3).await;
     let text = "x".repeat(200_000);
-    let revision = group.node(1).write(insert_fields("a", &format!(r#"{{"text":"{text}"}}"#))).await.revision;
+    let revision =
+        group.node(1).write(insert_fields("a", &format!(r#"{{"text":"{text}"}}"#))).await.revision;
     group.node(1).read(PATIENCE).await.unwrap();
     let index = group.node(1).handle.applied().applied.unwrap().index;
     assert!(group.node(1).node.storage.log.first_index() < index);

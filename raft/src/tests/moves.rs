@@ -1,6 +1,5 @@
 //! Members that restart at another peer address.
 
-
 use super::create;
 use super::group::{RaftGroup, until};
 use crate::Options;
@@ -13,7 +12,6 @@ fn set_port(options: &mut Options, port: u16) {
 async fn wait_ready(group: &RaftGroup, id: u64) {
     until("a ready node", || group.node(id).handle.readiness().ready.then_some(())).await;
 }
-
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moved_node_can_lose_its_disk_and_move_back() {

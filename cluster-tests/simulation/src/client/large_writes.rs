@@ -96,12 +96,10 @@ impl SimClient {
         }
     }
 
-    /// Waits for the feature level of large writes, and for the collections. Clients race to create
-    /// them.
+    /// Waits for the collections. Clients race to create them.
     async fn create_family_collections(&mut self) {
         while !self.is_over() {
-            let view = self.draw_view().filter(|it| it.feature_level() >= proto::FEATURE_LEVEL_9);
-            if let Some(view) = view {
+            if let Some(view) = self.draw_view() {
                 let missing = COLLECTIONS.into_iter().find(|name| view.collection(name).is_none());
                 drop(view);
                 let Some(name) = missing else { return };

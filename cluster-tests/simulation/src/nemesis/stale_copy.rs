@@ -67,7 +67,7 @@ impl Nemesis {
 
     fn can_move(&self, node: u64) -> bool {
         let handle = self.world.places[&node].handle.lock();
-        handle.as_ref().is_some_and(|it| it.feature_level() >= aerodb_proto::FEATURE_LEVEL_10)
+        handle.as_ref().is_some_and(|it| it.feature_level() >= aerodb_proto::FEATURE_LEVEL_MIN)
     }
 
     fn copy_disk(&self, copy: StaleCopyPlan) {

@@ -15,8 +15,11 @@ const JUMP_MS: u64 = 600_000;
 fn random_leader(seed: u64) -> TestLeader {
     let mut dice = SeededRandom::new(seed);
     // Half of the clusters are upgraded during the run.
-    let mut leader =
-        if seed.is_multiple_of(2) { TestLeader::new() } else { TestLeader::at_level(proto::FEATURE_LEVEL_MIN) };
+    let mut leader = if seed.is_multiple_of(2) {
+        TestLeader::new()
+    } else {
+        TestLeader::at_level(proto::FEATURE_LEVEL_MIN)
+    };
     let mut session = None;
     for n in 0..150 {
         leader.clock_ms += dice.below(700);

@@ -61,9 +61,7 @@ pub use trial::{
     PolicyOutcome, PolicyTrial, TrialDocuments, TrialVerdict,
     principal_from_claims as assumed_caller,
 };
-pub(crate) use variables::{
-    PolicyValidation, PolicyVariables, check_variable_name, 
-};
+pub(crate) use variables::{PolicyValidation, PolicyVariables, check_variable_name};
 
 /// The role of anonymous callers.
 pub const ANON: &str = "anon";
@@ -641,7 +639,6 @@ impl EffectivePolicies<'_> {
         permissive.chain(self.restrictive.iter().map(|rule| finding(rule, true))).collect()
     }
 }
-
 
 /// Whether a policy has a SQL predicate.
 ///

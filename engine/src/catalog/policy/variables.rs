@@ -128,7 +128,6 @@ fn read(document: &[u8]) -> Value {
     json::parse(document, &json::STORED).unwrap_or(Value::Null)
 }
 
-
 /// Rejects an unknown variable name.
 pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {
     let is_known = match name.strip_prefix("$auth.") {

@@ -13,7 +13,7 @@ mod index;
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::{Collection,  SnapshotSql};
+use aerodb_proto::{Collection, SnapshotSql};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;

@@ -23,11 +23,7 @@ pub(in crate::decide) fn apply(
         return Err(refusal("invalid_request", "the migration has no catalog change").into());
     };
     let ddl_decision = catalog_change::change(writer, change)?;
-    let request = RunSql {
-        statements: migration.statements.clone(),
-        copy_positions: migration.copy_positions.clone(),
-        ..RunSql::default()
-    };
+    let request = RunSql { statements: migration.statements.clone(), ..RunSql::default() };
     let dml_result = sql::run(writer, &request, command);
     // Clear the cached index keys of unapplied documents. They were computed for the staged
     // catalog, which may be discarded.

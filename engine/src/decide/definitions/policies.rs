@@ -68,11 +68,9 @@ pub(in crate::decide) fn change(
         (None, Some(at)) => drop(after.policies.remove(at)),
         (None, None) => return Err(refuse_unknown(name).into()),
     }
-    if requested.is_some_and(|policy| !policy.fields.is_empty()) {
-        if is_system(&before.name) {
-            let detail = format!("the policies of {:?} cannot have `fields`", before.name);
-            return Err(refusal("invalid_policy", detail).into());
-        }
+    if requested.is_some_and(|policy| !policy.fields.is_empty()) && is_system(&before.name) {
+        let detail = format!("the policies of {:?} cannot have `fields`", before.name);
+        return Err(refusal("invalid_policy", detail).into());
     }
     for membership in requested.map(policy::memberships).transpose()?.unwrap_or_default() {
         let name = &*membership.collection;

@@ -157,10 +157,7 @@ pub(in crate::decide) fn change_settings(
     }
     // After an upgrade, the leader sends an empty change to replace the indexes that an older
     // version built.
-    cleared.extend(index_replacements::settle(
-        &mut after,
-        stamp.revision,
-    )?);
+    cleared.extend(index_replacements::settle(&mut after, stamp.revision)?);
     if after == before {
         let info = proto::CollectionInfo { collection: Some(Box::new(after)) };
         return Ok(OperationDecision::Noop {

@@ -2,7 +2,7 @@
 //! ID counter of the collection that a new primary key creates.
 
 use aerodb_proto::sql_sequence_location::Kind;
-use aerodb_proto::{ SqlSequenceLocation, SqlSequenceMove};
+use aerodb_proto::{SqlSequenceLocation, SqlSequenceMove};
 use aerodb_sql::SequenceRow;
 
 use crate::base::hash_maps::DocKey;

@@ -66,7 +66,6 @@ pub(in crate::decide) fn check_revision(
     Ok(())
 }
 
-
 /// Refuses a change that needs an empty table if the table has rows. It must run before the command
 /// changes the catalog, because a new primary key replaces the collection with an empty one.
 pub(in crate::decide) fn check_empty_tables(
@@ -164,7 +163,6 @@ pub(in crate::decide) fn remove_typed_records(table: &mut proto::SqlTableSchema)
     table.translation = None;
 }
 
-
 fn check_typed_size(bytes: usize) -> Result<(), proto::Refusal> {
     check_size("the SQL records and comments", bytes, TYPED_RECORDS_BYTES_MAX)
 }
@@ -205,7 +203,7 @@ fn change_table(
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
     let sql_table = change.table.clone().map(Box::new);
     let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
-    if  has_history(overlay, &collection)? {
+    if has_history(overlay, &collection)? {
         track_dropped_fields(&collection, &mut changed, revision);
         // Hide earlier history from clients. A change that requires an empty table can drop a
         // column and add it again, which comparing the names does not detect.
@@ -273,7 +271,7 @@ fn replace_definitions(
     };
     let bytes = untyped.encoded_len();
     check_size("the SQL definitions", bytes, DEFINITIONS_BYTES_MAX)?;
-    check_typed_size( definitions.encoded_len() - bytes)?;
+    check_typed_size(definitions.encoded_len() - bytes)?;
     let overlay = &mut *writer.overlay;
     let current = overlay.catalog().sql_definitions().cloned().unwrap_or_default();
     if current == *definitions && recreated_sequences.is_empty() {

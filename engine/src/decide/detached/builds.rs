@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Collection, Effect,  IndexState, IndexStep, IndexedDocument};
+use aerodb_proto::{Collection, Effect, IndexState, IndexStep, IndexedDocument};
 use aerodb_sql::SqlError;
 use aerodb_sql::base::sqlstate;
 use bytes::Bytes;
@@ -350,8 +350,8 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
                     index_id: index.definition.id,
                     id_form: index.id_form().into(),
                     run: encode_run(&documents)?.into(),
-..IndexStep::default()
-};
+                    ..IndexStep::default()
+                };
                 effects.push(Effect { kind: Some(Kind::IndexStep(step)) });
             }
         }

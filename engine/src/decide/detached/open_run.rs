@@ -120,7 +120,8 @@ impl StepContext {
     /// Lifts the limits on the size of an interactive transaction while its caller has full rights.
     fn choose_transaction_limits(&mut self) {
         let overlay = &mut self.decider.overlay;
-        overlay.spill.is_allowed = self.principal.as_ref().is_some_and(Principal::can_run_transactions);
+        overlay.spill.is_allowed =
+            self.principal.as_ref().is_some_and(Principal::can_run_transactions);
         if let Some(state) = &mut overlay.detached {
             state.sql_limits = if overlay.spill.is_allowed {
                 state.view.allow_spilling(SqlLimits::STREAMING)
@@ -338,9 +339,7 @@ impl OpenRun {
         let exceeds_entry =
             staged_count > ordinary_limits.entry_documents_max || effect_bytes > ENTRY_BYTES_MAX;
         // An interactive transaction has written its steps already.
-        let needs_steps = exceeds_entry
-            && may_write_many_rows
-            && !overlay.locks.is_transaction();
+        let needs_steps = exceeds_entry && may_write_many_rows && !overlay.locks.is_transaction();
         let mut stepped =
             if needs_steps { overlay.choose_stepped_collections() } else { Vec::new() };
         if overlay.spill.can_plan_clears {

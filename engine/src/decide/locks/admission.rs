@@ -14,7 +14,7 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Command, EarlierLocks, Effect,  Refusal, outcome};
+use aerodb_proto::{Command, EarlierLocks, Effect, Refusal, outcome};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{LockMode, LockScope, SqlState};
 
@@ -150,7 +150,7 @@ impl Decider {
         // Other operations, such as restores, do not store what they draw from the allocator.
         let writes_rows = can_detach(command)
             || matches!(command.op, Some(Op::Expire(_) | Op::ApplyMigration(_)));
-        locks.sequences.is_shared = writes_rows ;
+        locks.sequences.is_shared = writes_rows;
         locks.sequences.shares_native_counters = is_tracked || !state.sequences.is_empty();
         locks.sequences.is_transactional = is_migration_step(command);
     }

@@ -60,6 +60,4 @@ impl Overlay {
         levels::check(self.feature_level(), needed, what)
             .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))
     }
-
-
 }

@@ -236,10 +236,8 @@ fn plan_restore(
         return Err(refusal("collection_not_found", detail).into());
     }
     if current.is_none()
-        && let Some(definition) = snapshot.find_earlier_definition(
-            writer.overlay.catalog(),
-            &source,
-        )
+        && let Some(definition) =
+            snapshot.find_earlier_definition(writer.overlay.catalog(), &source)
     {
         return plan_copy(writer, definition, &requested.name);
     }

@@ -48,8 +48,7 @@ pub(in crate::decide) fn save_sql(
 ) -> Result<String, DecideError> {
     let catalog = overlay.catalog();
     let mut covered = collections.iter().filter_map(|it| catalog.by_id(it.id));
-    if  covered.all(|it| it.sql_table.is_none())
-    {
+    if covered.all(|it| it.sql_table.is_none()) {
         return Ok(String::new());
     }
     let (definitions, mut sequence_values) = (catalog.sql_definitions(), BTreeMap::new());

@@ -63,17 +63,17 @@ pub(in crate::decide) fn collect_garbage(
     let mut effects =
         vec![Effect { kind: Some(Kind::ForgetIdempotency(proto::ForgetIdempotency { keys })) }];
     let mut keys = Vec::new();
-        for digest in &garbage.ahead_keys {
-            if read_idempotency_record(overlay, digest)?
-                .is_some_and(|(record, _)| times::is_far_ahead(record.time_ms, stamp.time_ms))
-            {
-                keys.push(digest.clone());
-            }
+    for digest in &garbage.ahead_keys {
+        if read_idempotency_record(overlay, digest)?
+            .is_some_and(|(record, _)| times::is_far_ahead(record.time_ms, stamp.time_ms))
+        {
+            keys.push(digest.clone());
         }
-        if !keys.is_empty() {
-            let redate = proto::RedateIdempotency { keys, time_ms: stamp.time_ms };
-            effects.push(Effect { kind: Some(Kind::RedateIdempotency(redate)) });
-        }
+    }
+    if !keys.is_empty() {
+        let redate = proto::RedateIdempotency { keys, time_ms: stamp.time_ms };
+        effects.push(Effect { kind: Some(Kind::RedateIdempotency(redate)) });
+    }
     Ok(OperationDecision::Internal { effects, result: DONE })
 }
 

@@ -66,7 +66,6 @@ fn audit_chain_goes_on_over_pending_lost_and_new_terms() {
     assert_eq!(ids, ["a", "b", "d", "e"]);
 }
 
-
 #[test]
 fn writes_of_documents_are_audited_where_the_collection_asks_for_it() {
     let mut leader = TestLeader::new();

@@ -195,7 +195,6 @@ fn a_reserved_xmin_survives_a_snapshot_install_and_a_crash() {
     assert_eq!(follower.digest(), leader.node.digest());
 }
 
-
 #[test]
 fn a_hold_defers_only_writes_to_its_collections() {
     let mut leader = open_shop(2, 20);

@@ -109,4 +109,3 @@ fn quota_verdicts_do_not_depend_on_what_is_applied() {
     }
     assert!(refused > 10, "{refused}");
 }
-

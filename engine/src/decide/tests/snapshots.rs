@@ -278,7 +278,6 @@ fn snapshots_are_made_before_much_is_lost() {
     assert_eq!(automatic(&leader), left);
 }
 
-
 #[test]
 fn snapshot_names_are_taken_once() {
     let mut leader = TestLeader::new();

@@ -171,4 +171,3 @@ fn a_large_table_refuses_constraints_and_builds_other_indexes_later() {
     leader.build(500);
     check_indexes(&leader);
 }
-

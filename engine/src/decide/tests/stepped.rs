@@ -179,5 +179,4 @@ fn a_run_above_4_mib_uses_steps() {
     let mut leader = TestLeader::new();
     begin_steps(&mut leader, &command);
     assert!(commit_steps(&mut leader, &command).changed);
-
 }

@@ -324,8 +324,7 @@ impl OverlayWriter<'_> {
         let has_own_default = key.is_some_and(|it| !it.expression.is_empty());
         // If the counter is only the key's default, as for `serial`, a caller may supply another
         // value.
-        let is_overridable =
-             key.is_some_and(|it| it.source() == SqlColumnSource::Default);
+        let is_overridable = key.is_some_and(|it| it.source() == SqlColumnSource::Default);
         let Some(number) = parse_integer_id(id) else {
             let detail = format!(
                 "invalid ID {id:?} for collection {:?}, which uses integer IDs: send \
@@ -337,10 +336,7 @@ impl OverlayWriter<'_> {
         };
         // A negative ID wraps to a large number, so the check below covers it too.
         let number = number.cast_unsigned();
-        let keeps_counter = origin != IdOrigin::Document
-            && key.is_some()
-            && !key_has_no_default
-            ;
+        let keeps_counter = origin != IdOrigin::Document && key.is_some() && !key_has_no_default;
         if keeps_counter && (self.guard.is_none() || origin == IdOrigin::KeyUpdate) {
             return Ok(());
         }

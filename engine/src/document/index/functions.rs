@@ -94,7 +94,6 @@ pub(super) fn normalize_and_truncate(text: &str) -> String {
     key
 }
 
-
 /// Why the functions of `index` are invalid, or `None` if they are valid.
 pub(crate) fn find_function_problem(index: &Index) -> Option<&'static str> {
     index.fields.iter().find_map(|field| {
@@ -153,7 +152,7 @@ pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
 /// Whether `index` needs `collates_whole_strings` .
 pub(crate) fn needs_whole_collation(index: &Index) -> bool {
     let mut functions = index.fields.iter().flat_map(|field| split_key_functions(&field.path).1);
-     functions.any(|function| function == KeyFunction::Collate)
+    functions.any(|function| function == KeyFunction::Collate)
 }
 
 pub(crate) fn has_key_function(path: &str) -> bool {

@@ -38,13 +38,11 @@ pub(crate) use crate::storage::state::entry_role::{EntryRole, EntryRoles};
 pub use declared_key::DeclaredKey;
 pub(crate) use decode::EntryDecoder;
 pub(crate) use functions::{
-    KeyFunction, TextTransform, apply_key_functions,  find_function_problem,
-    has_key_function, needs_whole_collation, split_key_functions,
+    KeyFunction, TextTransform, apply_key_functions, find_function_problem, has_key_function,
+    needs_whole_collation, split_key_functions,
 };
 pub(crate) use implication::FilterPremises;
-pub(crate) use place::{
-    PlaceField, list_area_ranges, parse_geo_point, read_coordinates, read_number,
-};
+pub(crate) use place::{PlaceField, list_area_ranges, parse_geo_point, read_number};
 pub(crate) use scan::{EntryRange, IndexScan};
 pub(crate) use search::SearchIndex;
 pub(crate) use substring::SubstringSet;
@@ -148,7 +146,6 @@ pub(crate) enum IndexingError {
     )]
     NotComparable(String),
 }
-
 
 impl CompiledIndex {
     /// Compiles a definition from the catalog.

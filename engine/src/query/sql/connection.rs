@@ -477,7 +477,6 @@ impl ConnectionStatement<'_> {
                 row_count: usize::try_from(fetch.row_count).unwrap_or(usize::MAX),
             });
         }
-        session.set_is_copy(self.run.copy_positions.contains(&0));
         let returned = if let StatementMode::Step(transaction) = mode
             && self.call.accepts_result_parts
             && self.who.can_run_transactions()

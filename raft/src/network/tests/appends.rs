@@ -18,7 +18,6 @@ use crate::base::types::Vote;
 use super::super::wire::Append;
 use super::fake::*;
 
-
 #[tokio::test]
 async fn append_stream_keeps_order_and_is_pipelined() {
     let server = TestPeerServer::start(FakeRaft::default()).await;
@@ -123,10 +122,6 @@ async fn append_stream_carries_big_entries() {
     assert_eq!(server.raft.appended.lock()[3].entries, append(3, 20 << 20).entries);
 }
 
-
-
-
-
 /// An earlier version's log can end with a large, uncommitted entry, which cannot be purged.
 #[tokio::test]
 async fn append_stream_carries_the_largest_entry_of_an_earlier_version() {
@@ -137,8 +132,6 @@ async fn append_stream_carries_the_largest_entry_of_an_earlier_version() {
     let matched = responses.map(|response| response.unwrap().unwrap().unwrap().index());
     assert_eq!(matched.collect::<Vec<_>>().await, [0, 1, 2]);
 }
-
-
 
 #[tokio::test]
 async fn append_refusals_arrive_and_end_the_stream() {

@@ -36,10 +36,10 @@ impl Epoch<'_> {
         if last.len() > bytes_max {
             let meta = self.context.engine.meta();
             // The applied index distinguishes these parts from any that an earlier leader has
-                // abandoned.
-                let batch_id = meta.applied.map_or(0, |id| id.index);
-                leading_parts = split_batch(batch, last, batch_id, bytes_max / 2);
-                last = leading_parts.pop().unwrap_or_default();
+            // abandoned.
+            let batch_id = meta.applied.map_or(0, |id| id.index);
+            leading_parts = split_batch(batch, last, batch_id, bytes_max / 2);
+            last = leading_parts.pop().unwrap_or_default();
         }
         for entry in leading_parts.iter().chain([&last]) {
             self.context.metrics.entry_bytes.observe(entry.len() as f64);

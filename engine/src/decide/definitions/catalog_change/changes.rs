@@ -238,10 +238,7 @@ fn is_later(changes: &HashMap<&str, usize>, name: &str, at: usize) -> bool {
 }
 
 /// Marks the indexes of an empty collection as built, and its schema as checked.
-fn mark_built(
-    mut collection: Collection,
-    stamp: CommitStamp,
-) -> Result<Collection, Error> {
+fn mark_built(mut collection: Collection, stamp: CommitStamp) -> Result<Collection, Error> {
     if let Some(next) = collection.next_schema.take() {
         collection.schema = Some(next);
     }
@@ -256,7 +253,7 @@ fn mark_built(
                 index.ready_revision = stamp.revision;
             }
         }
-        index_replacements::settle(&mut collection,  stamp.revision)?;
+        index_replacements::settle(&mut collection, stamp.revision)?;
     }
     Ok(collection)
 }

@@ -44,7 +44,7 @@ pub(in crate::decide) fn create(
     if new.replaces == proto::REPLACES_BY_NAME {
         return index_rebuilds::begin_rebuild(overlay, collection, &new.name, stamp);
     }
-    
+
     new.text = new.text.map(index_rebuilds::with_latest_tokenizer);
     let is_staged = new.is_staged();
     if collection.indexes.iter().any(|it| it.name == new.name && it.is_staged() == is_staged) {
@@ -251,7 +251,6 @@ pub(in crate::decide) fn replace_collection(
     mut cleared_indexes: Vec<u32>,
     mut effects: Vec<Effect>,
 ) -> Result<OperationDecision, DecideError> {
-    
     cleared_indexes.extend(index_replacements::settle(&mut collection, stamp.revision)?);
     let last_id = overlay.catalog().by_id(collection.id).map_or(u32::MAX, |it| it.next_index_id);
     key_encodings::encode_new_indexes(&mut collection, last_id);

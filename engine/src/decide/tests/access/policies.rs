@@ -201,8 +201,6 @@ fn policies_list_by_the_lists_of_others() {
     ));
 }
 
-
-
 /// A lookup runs once for many documents, and again after the command has changed its result.
 #[test]
 fn policies_see_memberships_that_the_command_itself_writes() {
@@ -313,7 +311,6 @@ fn integer_id_counter_moves_for_trusted_callers_only() {
         "#
     ));
 }
-
 
 /// When a service writes for a caller, policies apply to the collections that it names.
 #[test]

@@ -123,7 +123,6 @@ fn system_collection_gains_indexes_of_later_versions() {
     assert_eq!((&second[0], &second[1]), (&first[0], &first[0]));
 }
 
-
 /// The audit entry for a catalog change is written exactly if the change is.
 #[test]
 fn audit_entry_is_written_with_each_catalog_change() {

@@ -219,7 +219,6 @@ fn a_full_list_accepts_changes_once_no_version_needs_the_old_ones() {
     assert_eq!(leader.node.view().collection("c").unwrap().column_changes.len(), 1);
 }
 
-
 #[test]
 fn a_vacuum_erases_only_the_dropped_values_that_no_snapshot_has() {
     let mut leader = TestLeader::new();

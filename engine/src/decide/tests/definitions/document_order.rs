@@ -1,6 +1,5 @@
 //! Tests of online index builds in document order, which references and resumed builds use.
 
-
 use crate::query::view;
 use crate::testing::{TestLeader, check_on};
 
@@ -8,8 +7,8 @@ use crate::testing::{TestLeader, check_on};
 fn check(script: &str) {
     view::CHEAP.set(view::TestCosts::Fetches);
     let mut leader = TestLeader::new();
-leader.builder.forces_document_order = true;
-check_on(leader, script);
+    leader.builder.forces_document_order = true;
+    check_on(leader, script);
 }
 
 #[test]

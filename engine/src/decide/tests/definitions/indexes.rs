@@ -324,7 +324,7 @@ fn ttl_accepts_times_of_any_form() {
 /// missing entry would stop the node.
 #[test]
 fn index_of_the_first_release_keeps_comparing_times_as_strings() {
-let mut leader = TestLeader::new();
+    let mut leader = TestLeader::new();
     let definitions = |n: usize| {
         let late = r#"{"_updated_at":{"$gte":"2023-11-14T22:13:20Z"}}"#;
         [

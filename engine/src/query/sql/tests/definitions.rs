@@ -69,7 +69,6 @@ fn recreated_table_must_be_empty_before_it_is_dropped() {
     assert_eq!(find_refusal(&leader.submit(&command(recreate))).as_deref(), Some("55000"));
 }
 
-
 #[test]
 fn schema_is_compiled_again_only_for_changes_that_matter() {
     let mut leader = TestLeader::new();

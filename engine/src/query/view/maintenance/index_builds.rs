@@ -31,7 +31,7 @@ impl StateView {
         for collection in self.catalog.list_rebuild_candidates().filter(is_available) {
             // `settle` starts any needed replacements. Run it on a copy to see if there are any.
             let mut settled = Collection::clone(collection);
-            index_replacements::settle(&mut settled,  self.revision())?;
+            index_replacements::settle(&mut settled, self.revision())?;
             if settled != **collection {
                 let lacking = collection.indexes.iter().filter(|index| index.lacks_entries);
                 return Ok(Some(ChangeSettings {

@@ -158,10 +158,7 @@ impl StateView {
                     recreated.push(saved.name.clone());
                     catalog.remove(&dropped.name);
                     let name = saved.name.clone();
-                    let earlier = snapshot.find_earlier_definition(
-                        &self.catalog,
-                        dropped,
-                    );
+                    let earlier = snapshot.find_earlier_definition(&self.catalog, dropped);
                     let definition = earlier.unwrap_or_else(|| Collection::clone(dropped));
                     catalog.insert(Collection { name, past: None, ..definition })?;
                 }

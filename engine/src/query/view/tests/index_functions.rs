@@ -88,4 +88,3 @@ fn a_substring_index_accepts_the_largest_insert() {
     let insert = crate::testing::insert("c", &format!("[{}]", documents.join(",")));
     assert!(leader.submit(&insert).changed);
 }
-

@@ -8,7 +8,6 @@ use crate::testing::replay;
 
 const TEXT_INDEX: &str = r#"{"name":"words","text":{"fields":["title"],"language":"simple"}}"#;
 
-
 fn read_indexes(leader: &TestLeader) -> Vec<Index> {
     leader.node.view().collection("c").unwrap().indexes.clone()
 }
@@ -49,9 +48,9 @@ fn start_with_version_1() -> TestLeader {
 
 #[test]
 fn an_existing_index_keeps_its_tokenizer() {
-let mut leader = start_with_version_1();
+    let mut leader = start_with_version_1();
     assert_eq!(read_versions(&leader), [1]);
-    
+
     leader.submit(&put("c", "new", r#"{"title":"Pump KX-450"}"#));
     assert_eq!((count_matches(&leader, "kx-450"), count_matches(&leader, "kx450")), (21, 0));
     leader.submit(&create_index("c", r#"{"name":"other","text":["body"]}"#));
@@ -67,7 +66,7 @@ let mut leader = start_with_version_1();
 #[test]
 fn rebuild_keeps_searches_working_and_replicas_identical() {
     let mut leader = start_with_version_1();
-    
+
     let request = rebuild(&leader, 0);
     leader.submit(&request);
     let building = read_indexes(&leader);
@@ -100,7 +99,7 @@ fn failed_rebuild_keeps_the_index_and_can_be_retried() {
     let pairs: Vec<String> = (0..TEXT_WORDS_MAX / 3 + 1).map(|n| format!("a{n}-b{n}")).collect();
     leader.submit(&put("c", "long", &format!(r#"{{"title":"{}"}}"#, pairs.join(" "))));
     create_with_version_1(&mut leader, r#"{"name":"other","text":["body"]}"#);
-    
+
     for position in [0, 1] {
         let request = rebuild(&leader, position);
         leader.submit(&request);

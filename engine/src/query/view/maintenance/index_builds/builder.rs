@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_proto::{BuildIndex,  SortedRange};
+use aerodb_proto::{BuildIndex, SortedRange};
 use aerodb_sql::{SortSpace, SpoolDisk};
 use bytes::Bytes;
 
@@ -67,8 +67,7 @@ impl BuildPosition {
         }
         let table = view.catalog.by_id(self.build.collection).and_then(|it| it.sql_table.as_ref());
         let has_columns = table.is_some_and(|table| !table.columns.is_empty());
-        self.after_id.is_empty()
-            && (has_columns || index.reference().is_none())
+        self.after_id.is_empty() && (has_columns || index.reference().is_none())
     }
 }
 
@@ -150,7 +149,10 @@ impl IndexBuilder {
             after: position.after_id.clone(),
             ..BuildIndex::default()
         };
-        if !position.is_in_key_order(view, index) {
+        let is_in_key_order = position.is_in_key_order(view, index);
+        #[cfg(test)]
+        let is_in_key_order = is_in_key_order && !self.forces_document_order;
+        if !is_in_key_order {
             return view.read_build_documents(index, start, limit).map(Some);
         }
         // Take the sort out of the map, so that it is dropped if the step fails.

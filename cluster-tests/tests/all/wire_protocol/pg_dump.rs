@@ -106,11 +106,15 @@ async fn grants_and_owners_survive_a_round_trip() -> Result<()> {
     let binaries = PostgresServer::find_binaries().inspect_err(|it| skip_test(&it.to_string()));
     let Ok(binaries) = binaries else { return Ok(()) };
     let postgres = PostgresServer::start(binaries, &[]).await?;
-    for script in [ROLES, OBJECTS, "create role service_role", "create database returned"] {
+    let api_roles = "create role anon; create role authenticated; create role service_role";
+    for script in [ROLES, OBJECTS, api_roles, "create database returned"] {
         postgres.run_sql(script)?;
     }
     let (cluster, login) = start_cluster(1).await?;
-    login.connect(cluster.node(1)).await?.batch_execute(ROLES).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    client.batch_execute(ROLES).await?;
+    // Otherwise `PUBLIC` would exclude clients, and return as `aerodb_backend`.
+    client.batch_execute("alter database postgres set aerodb.expose_connection_objects = on").await?;
 
     let aerodb = login.url(cluster.node(1));
     let returned = format!("{}?dbname=returned", postgres.url());
@@ -120,10 +124,69 @@ async fn grants_and_owners_survive_a_round_trip() -> Result<()> {
         run_client("pg_dump", route[0], &["--schema=app", "-Fc", "-f", path.as_str()]).await?;
         run_client("pg_restore", route[1], &[path.as_str()]).await?;
     }
-    // AeroDB's dump lists the implicit privileges of `service_role` as grants. Remove them, because
+    // AeroDB's dump lists the implicit privileges of the API's roles as grants. Remove them, because
     // the original database has none.
-    run_client("psql", &returned, &["-Xc", "drop owned by service_role"]).await?;
+    let removal = "drop owned by anon, authenticated, service_role";
+    run_client("psql", &returned, &["-Xc", removal]).await?;
     assert_eq!(describe_app(&returned).await?, describe_app(postgres.url()).await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dump_keeps_the_access_of_clients_and_logins() -> Result<()> {
+    const ROLES: &str = "create role reporter";
+    const OF_CONNECTION: &str = "
+        create schema app; grant usage on schema app to public;
+        create table app.internal (id int primary key); grant select on app.internal to public;
+        create table app.published (id int primary key);
+        create function app.closed() returns int language sql as 'select 1';
+        create function app.shared() returns int language sql as 'select 2'";
+    const OF_SCRIPT: &str =
+        "grant select on app.published to public; grant execute on function app.shared to public";
+    const ACCESS: &str = "
+        select role, has_table_privilege(role, 'app.internal', 'select'),
+          has_function_privilege(role, 'app.closed()', 'execute'),
+          has_table_privilege(role, 'app.published', 'select'),
+          has_function_privilege(role, 'app.shared()', 'execute')
+        from unnest(array['anon', 'reporter']) role order by role";
+    const EXPECTED: &str = "anon|f|f|t|t\nreporter|t|t|t|t\n";
+    let binaries = PostgresServer::find_binaries().inspect_err(|it| skip_test(&it.to_string()));
+    let Ok(binaries) = binaries else { return Ok(()) };
+    let (cluster, login) = start_cluster(1).await?;
+    let source = login.url(cluster.node(1));
+    run_client("psql", &source, &["-Xc", ROLES, "-c", OF_CONNECTION]).await?;
+    let run_script = async |sql: &str| {
+        cluster.client(1).query_rows(sql).await.map(drop)
+    };
+    run_script(OF_SCRIPT).await?;
+    assert_eq!(run_client("psql", &source, &["-XAtc", ACCESS]).await?, EXPECTED);
+    let directory = tempfile::tempdir()?;
+    let path = directory.path().join("app.sql").display().to_string();
+    run_client("pg_dump", &source, &["--schema=app", "--schema-only", "-f", path.as_str()]).await?;
+
+    run_script("drop schema app cascade").await?;
+    run_file(&source, &path).await?;
+    assert_eq!(run_client("psql", &source, &["-XAtc", ACCESS]).await?, EXPECTED, "psql");
+
+    run_script("drop schema app cascade").await?;
+    let dump = std::fs::read_to_string(&path)?;
+    let statements: Vec<_> = dump.lines().filter(|line| !line.starts_with('\\')).collect();
+    run_script(&statements.join("\n")).await?;
+    assert_eq!(run_client("psql", &source, &["-XAtc", ACCESS]).await?, EXPECTED, "script");
+
+    let postgres = PostgresServer::start(binaries, &[]).await?;
+    let roles = run_client("pg_dumpall", &source, &["--roles-only"]).await?;
+    for line in roles.lines().filter(|line| !line.contains(" postgres;")) {
+        if line.starts_with("CREATE ROLE") {
+            postgres.run_sql(line)?;
+        }
+    }
+    let mut memberships = roles.lines().filter(|line| line.starts_with("GRANT aerodb_backend TO"));
+    assert!(!memberships.clone().any(|line| line.contains("anon")), "{roles}");
+    assert!(memberships.any(|line| line.contains("reporter")), "{roles}");
+    postgres.run_sql("grant aerodb_backend to reporter")?;
+    run_file(postgres.url(), &path).await?;
+    assert_eq!(run_client("psql", postgres.url(), &["-XAtc", ACCESS]).await?, EXPECTED);
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Roles, their memberships, and the settings of roles and databases.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{BACKEND_ROLE, SqlError, SqlResult};
 
 use super::connection_objects::is_at_exposure;
 use super::grants::read_roles;
@@ -183,6 +183,14 @@ impl DefinitionReader {
     /// `authenticator` decide which roles API requests can have.
     fn change_membership(&mut self, role: &str, member: &str, is_granted: bool) -> SqlResult<()> {
         self.require_grantees(&[role.to_owned(), member.to_owned()], is_granted)?;
+        // Dumps list these members. They are implied, so that they end if clients get the role.
+        if role == BACKEND_ROLE
+            && is_granted
+            && self.is_strict()
+            && self.model.list_backend_roles().contains(&member)
+        {
+            return Ok(());
+        }
         let is_default = matches!(role, "anon" | "authenticated");
         let is_for_clients = is_default || !is_built_in(role) && !role.starts_with("pg_");
         if member == AUTHENTICATOR && is_for_clients {

@@ -80,6 +80,7 @@ pub fn plan_dump(
     restrictions: &[NativeRestriction],
 ) -> SqlResult<DumpPlan> {
     let mut model = load_model(stored)?;
+    super::privileges::name_backend_roles(&mut model);
     let mut plan = DumpPlan::default();
     add_data_sources(&model, &mut plan);
     let compiled = compile_schema(stored)?;

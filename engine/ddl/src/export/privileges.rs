@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::FullName;
+use aerodb_sql::{BACKEND_ROLE, FullName};
 
 use super::needs::ObjectNeeds;
 use super::objects::{ObjectKind, SchemaObject, name_global};
@@ -19,6 +19,29 @@ use crate::syntax::triggers::TriggerParts;
 
 /// Pairs of a role and a privilege.
 type AccessList = BTreeSet<(String, &'static str)>;
+
+/// Moves the grants of `BACKEND_ROLE` to each role that it stands for. Memberships would not do,
+/// because a role such as `service_role` has `NOINHERIT` in PostgreSQL.
+pub(super) fn name_backend_roles(model: &mut DefinitionModel) {
+    let roles: Vec<_> = model.list_backend_roles().into_iter().map(str::to_owned).collect();
+    let replace = |grants: &mut GrantSet| {
+        let shared = grants.iter_recorded().filter(|grant| grant.role == BACKEND_ROLE);
+        for grant in shared.cloned().collect::<Vec<_>>() {
+            grants.grant(grant.object, roles.iter().map(|role| (role, grant.privilege)));
+        }
+        grants.remove_if(|grant| grant.role == BACKEND_ROLE)
+    };
+    for sequence in model.sequences.values_mut() {
+        sequence.grants.remove_closure_mark();
+    }
+    model.edit_all_grants(replace);
+    model.roles.edit_all(|role| {
+        replace(&mut role.grants);
+    });
+    for function in model.functions.iter_mut() {
+        replace(&mut function.grants);
+    }
+}
 
 /// One statement for each list of privileges, with the roles that have exactly these.
 fn render_grants(target: &str, grants: &AccessList) -> Vec<String> {

@@ -204,6 +204,14 @@ impl RoleSet {
 }
 
 impl DefinitionModel {
+    /// The roles that have the privileges of `BACKEND_ROLE`: all that no client can have.
+    pub(crate) fn list_backend_roles(&self) -> Vec<&str> {
+        let clients = self.list_client_roles();
+        let custom = self.roles.names().map(String::as_str);
+        let custom = custom.filter(|role| !clients.contains(role) && !is_server_role(role));
+        [SERVICE_ROLE, aerodb_engine::sql::AUTH_SERVICE_ROLE].into_iter().chain(custom).collect()
+    }
+
     /// Every role that a definition names. Some were never created.
     pub(crate) fn list_named_roles(&self) -> BTreeSet<String> {
         let mut roles: BTreeSet<_> = self.roles.names().cloned().collect();

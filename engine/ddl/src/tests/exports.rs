@@ -164,3 +164,24 @@ fn the_foreign_key_of_a_partition_is_reported() {
         assert!(messages.iter().any(|it| it.contains("early_payer")), "{messages:?}");
     }
 }
+
+#[test]
+fn a_dump_gives_the_grants_of_connections_to_the_roles_that_had_them() {
+    let initial_grants = aerodb_engine::view::InitialGrants::Declared;
+    let mut stored = StoredCatalog { initial_grants, ..StoredCatalog::default() };
+    apply(
+        &mut stored,
+        "create role reporter; create role editor; grant editor to authenticator;
+         create table notes (id int primary key); grant select on notes to public;
+         create function one() returns int language sql as 'select 1'",
+    );
+    let plan = plan_dump(&stored, &[]).unwrap();
+    let dump = plan.before_rows + &plan.after_rows;
+    assert!(!dump.contains("aerodb_backend"), "{dump}");
+    for statement in [
+        "grant select on table public.notes to reporter, supabase_auth_admin;",
+        "grant execute on function public.one() to reporter, service_role, supabase_auth_admin;",
+    ] {
+        assert!(dump.contains(statement), "{statement} in {dump}");
+    }
+}

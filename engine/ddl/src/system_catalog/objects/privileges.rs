@@ -62,12 +62,7 @@ pub(crate) fn print_owned_acl(owner: &str, grants: &BTreeSet<Grant>) -> Vec<Stri
     let mut letters: BTreeMap<&str, String> = BTreeMap::new();
     for (privilege, letter) in PRIVILEGE_LETTERS {
         let holders = grants.iter().filter(|(_, granted)| *granted == privilege);
-        let mut roles: BTreeSet<&str> = holders.map(|(role, _)| role.as_str()).collect();
-        // This grantee stands for a privilege of `PUBLIC`, which a dump must preserve.
-        if roles.remove(aerodb_sql::BACKEND_ROLE) {
-            roles.insert("public");
-        }
-        for role in roles {
+        for (role, _) in holders {
             letters.entry(role).or_default().push(letter);
         }
     }
@@ -93,6 +88,18 @@ fn apply_recorded(grants: &mut BTreeSet<Grant>, recorded: &GrantSet, object: Gra
 }
 
 impl CatalogSnapshot {
+    /// Adds the privileges of `PUBLIC` to each client role by name, for the ACL of an app's object.
+    /// Otherwise clients would lose them in a restore: `pg_dump` omits `EXECUTE` for `PUBLIC`, and
+    /// a connection's grant to `PUBLIC` does not reach them.
+    pub(crate) fn name_clients(&self, mut grants: BTreeSet<Grant>) -> BTreeSet<Grant> {
+        let public = grants.iter().filter(|(role, _)| role == "public");
+        let privileges: Vec<_> = public.map(|(_, privilege)| *privilege).collect();
+        let clients: Vec<_> =
+            CLIENT_ROLES.into_iter().chain(self.model.roles.list_assumable()).collect();
+        grants.extend(grant_all(&clients, &privileges));
+        grants
+    }
+
     pub(crate) fn find_schema_owner(&self, schema: &str) -> &str {
         self.model.find_owner(&ObjectName::Schema(schema.to_owned())).unwrap_or(OWNER)
     }
@@ -292,6 +299,8 @@ impl CatalogSnapshot {
         // As in Supabase, `authenticator` is a member of each role that an API request can assume.
         let assumable = roles.get(AUTHENTICATOR).groups.iter().map(String::as_str);
         memberships.extend(assumable.chain([SERVICE_ROLE]).map(|role| (role, AUTHENTICATOR)));
+        let backend = self.model.list_backend_roles().into_iter();
+        memberships.extend(backend.map(|member| (aerodb_sql::BACKEND_ROLE, member)));
         memberships
     }
 

@@ -49,7 +49,7 @@ pub(super) fn add_attributes(
             ValueSource::Identity { .. } => "d",
             _ => "",
         };
-        let grants = catalog.list_column_grants(relation, Some(&column.name));
+        let grants = catalog.name_clients(catalog.list_column_grants(relation, Some(&column.name)));
         add_row!(rows, {
             attrelid: relation.oid,
             attname: &column.name,

@@ -25,7 +25,12 @@ fn add_role_defaults(catalog: &CatalogSnapshot, creator: &str, rows: &mut RowSet
     let schemas = catalog.schemas().iter().map(|(name, oid)| (name.as_str(), *oid));
     for (schema, schema_oid) in schemas.chain([("", 0)]) {
         for (kind, letter) in KINDS {
-            let grants = catalog.list_future_grants(creator, kind, schema);
+            let mut grants = catalog.list_future_grants(creator, kind, schema);
+            // PostgreSQL's own defaults for `PUBLIC`, and those of login roles, do not reach clients.
+            let is_initial = kind == FutureKind::Functions && schema.is_empty();
+            if creator == OWNER && kind != FutureKind::Types && !is_initial {
+                grants = catalog.name_clients(grants);
+            }
             if !grants.is_empty() {
                 add_row!(rows, {
                     oid: derive_oid(&["default privileges", creator, schema, letter]),

@@ -83,10 +83,11 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
     let constraints = catalog.list_constraints(relation);
     let checks = constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check(_)));
     let acl = (!relation.is_temporary()).then(|| {
-        print_owned_acl(
-            catalog.find_relation_owner(relation),
-            &catalog.list_relation_grants(relation),
-        )
+        let mut grants = catalog.list_relation_grants(relation);
+        if !relation.is_system {
+            grants = catalog.name_clients(grants);
+        }
+        print_owned_acl(catalog.find_relation_owner(relation), &grants)
     });
     let partitioning = table.and_then(|table| table.partitioning.as_ref());
     let is_view = catalog.find_view(relation).is_some();

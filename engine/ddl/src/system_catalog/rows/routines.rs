@@ -70,7 +70,7 @@ pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             proargtypes: build_vector(inputs),
             prosrc: &header.body,
             proconfig: header.print_settings(),
-            proacl: print_owned_acl(routine.owner(), &catalog.list_routine_grants(routine)),
+            proacl: print_routine_acl(catalog, routine),
         });
         if parameters.iter().any(|parameter| parameter.default.is_some()) {
             set_columns!(rows, { proargdefaults: TextKind::ParameterDefaults.of(routine.oid) });
@@ -198,4 +198,12 @@ pub(super) fn add_routine_grants(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             set_columns!(rows, { routine_schema: &key.schema, routine_name: &key.name });
         }
     }
+}
+
+fn print_routine_acl(catalog: &CatalogSnapshot, routine: &RoutineEntry) -> Vec<String> {
+    let mut grants = catalog.list_routine_grants(routine);
+    if routine.function().is_some() {
+        grants = catalog.name_clients(grants);
+    }
+    print_owned_acl(routine.owner(), &grants)
 }

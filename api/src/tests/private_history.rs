@@ -61,6 +61,42 @@ async fn old_values_are_private_until_the_collection_opts_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn every_kind_of_cursor_continues_after_a_write() {
+    let api = TestApi::start().await;
+    let token = api.sign_up("ann@x.example", "authenticated").await;
+    let search = json!({ "$text": { "search": "laeders", "fuzzy": true } });
+    let lists = [
+        json!({ "order": "title" }),
+        json!({ "group_by": ["title"], "order": "title" }),
+        json!({ "filter": search, "order": "_relevance" }),
+        json!({ "filter": search, "select": ["title"], "excerpts": ["body"] }),
+    ];
+    for (number, mut query) in lists.into_iter().enumerate() {
+        let name = format!("notes{number}");
+        let settings = format!("/admin/collections/{name}");
+        api.done("POST", "/admin/collections", Some(KEY), &json!({ "name": name })).await;
+        let policy = json!({ "name": "all", "operation": "all", "using": {} });
+        api.done("POST", &format!("{settings}/policies"), Some(KEY), &policy).await;
+        let index = json!({ "name": "words", "text": { "fields": [{ "path": "body" }] } });
+        api.done("POST", &format!("{settings}/indexes"), Some(KEY), &index).await;
+        let title = |id: &str| id.repeat(2_000);
+        for id in ["a", "b", "c"] {
+            let note = json!({ "title": title(id), "body": "leaders" }).to_string();
+            api.write(Method::PUT, &format!("/api/{name}/{id}"), note).await;
+        }
+        let path = format!("/api/{name}/query");
+        query["limit"] = 1.into();
+        query["cursor"] = api.done("POST", &path, Some(&token), &query).await["next_cursor"].take();
+
+        // The last item of the page no longer exists.
+        api.write(Method::DELETE, &format!("/api/{name}/a"), "").await;
+        let next = api.done("POST", &path, Some(&token), &query).await;
+        assert_eq!(next["items"][0]["title"], title("b"), "{query}: {next}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_project_files_from_before_the_setting_keep_their_history_open() {
     let api = TestApi::start().await;
     let notes = json!({ "name": "notes", "client_history": true });

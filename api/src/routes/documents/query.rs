@@ -331,6 +331,7 @@ impl QueryParts {
             limit: self.limit.map_or(limits.page_items_default, |limit| limit as usize),
             offset,
             cursor: self.cursor,
+            cursor_revision: Default::default(),
             count: self.count,
             as_of: freshness.as_of,
             grouping,

@@ -114,7 +114,9 @@ async fn grants_and_owners_survive_a_round_trip() -> Result<()> {
     let client = login.connect(cluster.node(1)).await?;
     client.batch_execute(ROLES).await?;
     // Otherwise `PUBLIC` would exclude clients, and return as `aerodb_backend`.
-    client.batch_execute("alter database postgres set aerodb.expose_connection_objects = on").await?;
+    client
+        .batch_execute("alter database postgres set aerodb.expose_connection_objects = on")
+        .await?;
 
     let aerodb = login.url(cluster.node(1));
     let returned = format!("{}?dbname=returned", postgres.url());
@@ -155,9 +157,7 @@ async fn a_dump_keeps_the_access_of_clients_and_logins() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let source = login.url(cluster.node(1));
     run_client("psql", &source, &["-Xc", ROLES, "-c", OF_CONNECTION]).await?;
-    let run_script = async |sql: &str| {
-        cluster.client(1).query_rows(sql).await.map(drop)
-    };
+    let run_script = async |sql: &str| cluster.client(1).query_rows(sql).await.map(drop);
     run_script(OF_SCRIPT).await?;
     assert_eq!(run_client("psql", &source, &["-XAtc", ACCESS]).await?, EXPECTED);
     let directory = tempfile::tempdir()?;

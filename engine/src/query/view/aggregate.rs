@@ -351,7 +351,22 @@ impl StateView {
             None => (query.offset, None),
             Some(CursorPosition::Key(key, id)) => (0, Some((key, id))),
             Some(CursorPosition::Groups(passed)) => {
-                (usize::try_from(passed).unwrap_or(usize::MAX), None)
+                let passed = usize::try_from(passed).unwrap_or(usize::MAX);
+                let issued = self.find_issuing_revision(collection, query)?;
+                if issued == revision {
+                    (passed, None)
+                } else {
+                    // Groups have come and gone since, so look up the last one that was returned.
+                    let plan = self.plan_to_run(collection, &documents, issued)?;
+                    let run = QueryRun::new(self, collection, &documents, issued, expired, &actual);
+                    let bytes_max = self.limits.query_bytes_max;
+                    let mut returned = FirstGroupRows::new(&query.order, passed, bytes_max);
+                    for (key, group) in self.collect_groups(&run, &plan.access, grouping)?.rows {
+                        returned.add(GroupRow::from_group(key, group, grouping, &query.order)?)?;
+                    }
+                    let last = returned.into_sorted()?.into_iter().take(passed).next_back();
+                    (0, last.map(|row| row.position))
+                }
             }
             Some(CursorPosition::Document(_)) => return Err(cursor::invalid()),
         };

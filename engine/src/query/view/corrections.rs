@@ -10,7 +10,6 @@ use aerodb_proto::Collection;
 use aerodb_search::text::{SearchSyntax, TermRange, TextSearch, TypedWord, list_single_edits};
 use parking_lot::Mutex;
 
-use super::cursor;
 use super::list::ListQuery;
 use super::plan;
 use super::scan::deadline::{self, DeadlineCheck};
@@ -56,11 +55,8 @@ impl StateView {
         let Some(filter) = query.filter.as_ref().filter(|filter| filter.has_fuzzy_search()) else {
             return Ok(None);
         };
-        // All pages use the same corrections as the first.
-        let revision = match &query.cursor {
-            Some(cursor) => cursor::peek_revision(cursor)?,
-            None => query.as_of.unwrap_or(self.revision()),
-        };
+        // A cursor is bound to the corrections, so all pages use the same ones as the first.
+        let revision = query.find_revision().unwrap_or(self.revision());
         let revision = self.readable_revision(collection, revision)?;
         let mut filter = filter.clone();
         filter.each_search(&mut |paths, test| {

@@ -27,6 +27,7 @@ impl FieldAccess {
             order,
             grouping,
             policy_conditions: _,
+            cursor_revision: _,
             limit: _,
             bytes_max: _,
             offset: _,

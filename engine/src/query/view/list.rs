@@ -37,6 +37,16 @@ pub enum CountMode {
     Exact,
 }
 
+/// The revision at which a list continues after its cursor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CursorRevision {
+    /// That of the page before, so that all pages show the same state.
+    #[default]
+    Original,
+    /// The current one, for a caller who cannot read history.
+    Current,
+}
+
 /// A query for a page of a list.
 #[derive(Clone, Debug)]
 pub struct ListQuery {
@@ -60,6 +70,8 @@ pub struct ListQuery {
     pub offset: usize,
     /// The cursor of the previous page.
     pub cursor: Option<String>,
+    /// The revision that is read after `cursor`.
+    pub cursor_revision: CursorRevision,
     /// Whether to count all matches.
     pub count: CountMode,
     /// The revision to read at, by default the view's.
@@ -83,6 +95,7 @@ impl ListQuery {
             bytes_max: usize::MAX,
             offset: 0,
             cursor: None,
+            cursor_revision: CursorRevision::Original,
             count: CountMode::None,
             as_of: None,
             grouping: None,
@@ -413,7 +426,10 @@ impl StateView {
             Some(cursor) => {
                 let (revision, position) =
                     self.open_cursor(cursor, &fingerprint(collection, query))?;
-                (Some(revision), Some(position))
+                match query.cursor_revision {
+                    CursorRevision::Original => (Some(revision), Some(position)),
+                    CursorRevision::Current => (None, Some(position)),
+                }
             }
             None => (None, None),
         };
@@ -430,6 +446,17 @@ impl StateView {
         Ok((position, self.readable_revision(collection, revision)?))
     }
 
+    /// The revision at which the cursor of `query` was issued. A position without its sort key has
+    /// a meaning only there.
+    pub(super) fn find_issuing_revision(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+    ) -> Result<u64, QueryError> {
+        let cursor = query.cursor.as_deref().ok_or_else(cursor::invalid)?;
+        self.readable_revision(collection, cursor::peek_revision(cursor)?)
+    }
+
     /// The start of a page of documents and its revision, with the sort key of the last document.
     fn find_page_start(
         &self,
@@ -441,8 +468,9 @@ impl StateView {
             None => None,
             Some(CursorPosition::Key(key, id)) => Some(PagePosition { revision, key, id }),
             Some(CursorPosition::Document(id)) => {
+                let issued = self.find_issuing_revision(collection, query)?;
                 let document = self
-                    .document_at(collection.id, id.as_bytes(), revision)?
+                    .document_at(collection.id, id.as_bytes(), issued)?
                     .ok_or_else(cursor::invalid)?;
                 let key = run::sort_key(document.body.view(), &query.members(), &query.order)?;
                 Some(PagePosition { revision, key, id })

@@ -48,7 +48,7 @@ pub use history::{
 };
 pub use index_advice::{ADVISED_ROWS_MIN, IndexAdvice};
 pub use initial_grants::InitialGrants;
-pub use list::{CountMode, DocumentPage, ListQuery, QueryCost, QueryPlan};
+pub use list::{CountMode, CursorRevision, DocumentPage, ListQuery, QueryCost, QueryPlan};
 pub use maintenance::{
     BuildPosition, EngineDigest, ExpirySearch, IndexBuildProgress, IndexBuilder, IndexInfo,
     TRIGGER_POSITIONS, UnreadChanges, VacuumRetention,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aerodb_engine::view::{DocumentPage, ListQuery};
+use aerodb_engine::view::{CursorRevision, DocumentPage, ListQuery};
 
 use super::DocumentReader;
 use crate::caller::Caller;
@@ -41,16 +41,22 @@ pub async fn list<'a>(
 ) -> Result<(DocumentReader<'a>, DocumentPage), Problem> {
     let documents = DocumentReader::open(state, caller, request.freshness, collection).await?;
     documents.convert_operands(&mut request.query.filter);
-    let (query, reading) = (&mut request.query, &documents.reading);
+    let query = &mut request.query;
     if query.cursor.is_some()
         && query.as_of.is_none()
         && documents.check_history(caller).is_err()
-        && documents.authorize_revision(query.find_revision()).is_err()
+        && let Err(refusal) = documents.authorize_revision(query.find_revision())
     {
         // The caller cannot read at the cursor's revision, so the list continues with current rows.
-        let renewed =
-            reading.view.renew_cursor(&reading.collection, &documents.restrict_query(query));
-        query.cursor = renewed.or(query.cursor.take());
+        query.cursor_revision = CursorRevision::Current;
+        return match documents.page(query, request.timeout).await {
+            Ok(page) => Ok((documents, page)),
+            // A write can change the corrections of a fuzzy search, which is then another query.
+            Err(problem) if problem.code() == Code::InvalidCursor => {
+                Err(refusal.at(documents.at()))
+            }
+            Err(problem) => Err(problem.at(documents.at())),
+        };
     }
     match documents.page(&request.query, request.timeout).await {
         // A cursor from another node can refer to a revision that this node has not applied yet.

@@ -1,20 +1,21 @@
 //! Restricts history for clients (anonymous callers and users).
 //!
 //! Clients cannot read earlier versions of documents unless the collection allows it. A pagination
-//! cursor names an earlier revision too, so this module can move one to the current revision.
+//! cursor names an earlier revision too, so their lists continue at the current revision.
 
 use std::borrow::Cow;
 
 use aerodb_proto::{ClientHistory, Collection, SqlClientRules};
 
 use crate::catalog::Catalog;
-use crate::query::view::cursor::{self, CursorPosition, PagePosition};
-use crate::query::view::list::fingerprint;
-use crate::query::view::{ListQuery, StateView};
+use crate::query::view::{CursorRevision, ListQuery, StateView, cursor};
 
 impl ListQuery {
     /// The revision that its cursor or `as_of` names. The cursor is verified when the query runs.
     pub fn find_revision(&self) -> Option<u64> {
+        if self.cursor_revision == CursorRevision::Current {
+            return self.as_of;
+        }
         self.cursor.as_deref().and_then(|it| cursor::peek_revision(it).ok()).or(self.as_of)
     }
 }
@@ -46,15 +47,5 @@ impl StateView {
         } else {
             collection.client_history() == ClientHistory::Off
         }
-    }
-
-    /// Reissues the cursor of `query` with the same position, at the current revision. `None` if
-    /// the cursor is invalid, or its position has a meaning only at its own revision.
-    pub fn renew_cursor(&self, collection: &Collection, query: &ListQuery) -> Option<String> {
-        let fingerprint = fingerprint(collection, &query.bind_to_collection(collection));
-        let (_, position) = self.open_cursor(query.cursor.as_deref()?, &fingerprint).ok()?;
-        let CursorPosition::Key(key, id) = position else { return None };
-        let revision = self.settled_revision(collection);
-        self.seal_cursor(PagePosition { revision, key, id }, 0, &fingerprint).ok()
     }
 }

@@ -23,22 +23,16 @@ jobs:
           persist-credentials: false
       - name: Free disk space and add swap
         run: .github/prepare-runner
-      - name: Download the releases for the upgrade tests
+      - name: Download the release for the upgrade tests
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
           mkdir "$RUNNER_TEMP/released"
-          tags=$(gh release list --exclude-drafts --limit 1000 --order asc --json tagName --jq '.[].tagName')
-          binaries=
-          for tag in $tags; do
-            mkdir "$RUNNER_TEMP/released/$tag"
-            gh release download "$tag" --pattern 'aerodb-*-linux-x86_64.tar.gz' --dir "$RUNNER_TEMP/$tag"
-            tar -xzf "$RUNNER_TEMP/$tag"/aerodb-*.tar.gz --strip-components=1 -C "$RUNNER_TEMP/released/$tag"
-            binaries+=${binaries:+:}/released/$tag/aerodb
-          done
-          echo "AERODB_RELEASED_BIN=$binaries" >>"$GITHUB_ENV"
-          if ! grep -qxF v0.2.0 <<<"$tags"; then
-            echo "::warning::Upgrade tests are skipped for the releases that this repository lacks."
+          if gh release download v0.4.0 --pattern 'aerodb-*-linux-x86_64.tar.gz' --dir "$RUNNER_TEMP/download"; then
+            tar -xzf "$RUNNER_TEMP"/download/aerodb-*.tar.gz --strip-components=1 -C "$RUNNER_TEMP/released"
+            echo AERODB_RELEASED_BIN=/released/aerodb >>"$GITHUB_ENV"
+          else
+            echo "::warning::The upgrade tests are skipped, because this repository lacks release v0.4.0."
             echo AERODB_ALLOW_SKIP=AERODB_RELEASED_BIN >>"$GITHUB_ENV"
           fi
       # The tests use Debian 12's packages, and the instruction counts depend on the Rust version.

@@ -81,7 +81,6 @@ pub use s3_server::{S3Server, url_path};
 pub use same_value::{different_members, is_same_value};
 pub use scrub::{ScrubStep, ScrubWatch, find_member};
 pub use skip::skip_test;
-pub use sql::SQL_FEATURE_LEVEL;
 pub use stalls::StallRecorder;
 pub use supabase_project::{SupabaseProject, credentials, file_content};
 pub use wait::{give_up, wait_until};

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::{Cluster, TestNode};
 
-const FEATURE_LEVEL_WITHIN: Duration = Duration::from_secs(30);
+const LEADER_WITHIN: Duration = Duration::from_secs(30);
 
 /// An API key that can open connections.
 #[derive(Clone, Debug)]
@@ -36,12 +36,11 @@ impl DatabaseLogin {
 }
 
 impl Cluster {
-    /// Creates a login of the kind `service` or `read_only`, once the feature level allows it.
+    /// Creates a login of the kind `service` or `read_only`.
     pub async fn create_login(&self, user: &str, kind: &str) -> Result<DatabaseLogin> {
         let body = json!({ "name": user, "kind": kind, "database_user": user });
-        let client = self.client(self.wait_leader(FEATURE_LEVEL_WITHIN).await?.id);
-        let create = || async { client.post("/admin/api-keys", &body).await?.ok() };
-        let key = self.wait_until(FEATURE_LEVEL_WITHIN, "a database login", create).await?.body;
+        let client = self.client(self.wait_leader(LEADER_WITHIN).await?.id);
+        let key = client.post("/admin/api-keys", &body).await?.ok()?.body;
         let read = |name: &str| key[name].as_str().map(str::to_owned).context("not an API key");
         Ok(DatabaseLogin { user: user.to_owned(), password: read("key")?, key_id: read("id")? })
     }

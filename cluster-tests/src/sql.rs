@@ -1,15 +1,9 @@
 //! Defining and calling SQL functions in tests and benchmarks.
 
-use std::time::Duration;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use crate::{Cluster, TestAnswer, TestClient};
-
-/// The feature level that SQL definitions require.
-pub const SQL_FEATURE_LEVEL: u64 = 8;
-const FEATURE_LEVEL_WITHIN: Duration = Duration::from_secs(30);
 
 impl TestClient {
     /// Sends a script to `POST /admin/sql`.
@@ -23,8 +17,8 @@ impl TestClient {
         Ok(response.body["results"][0]["rows"].take())
     }
 
-    /// Gives new objects Supabase's default grants, which most tests assume. Earlier releases
-    /// always do that.
+    /// Gives new objects Supabase's default grants, which most tests assume. Release 0.4.0
+    /// always does that.
     pub async fn enable_default_grants(&self) -> Result<()> {
         if self.get("/admin/sql/definitions").await?.body["supabase_default_grants"] == false {
             let setting = "alter database postgres set aerodb.supabase_default_grants = on";
@@ -42,20 +36,7 @@ impl TestClient {
 impl Cluster {
     /// Runs a script that must succeed, with Supabase's default grants.
     pub async fn define_sql(&self, sql: &str) -> Result<()> {
-        self.wait_for_sql().await?;
         self.client(1).enable_default_grants().await?;
         self.client(1).query_rows(sql).await.map(drop)
-    }
-
-    /// Waits until every node accepts SQL.
-    pub async fn wait_for_sql(&self) -> Result<()> {
-        let accepts_sql = || async {
-            for id in self.ids() {
-                let level = self.status(id).await?["feature_level"].as_u64();
-                ensure!(level >= Some(SQL_FEATURE_LEVEL), "node {id} is at level {level:?}");
-            }
-            Ok(())
-        };
-        self.wait_until(FEATURE_LEVEL_WITHIN, "the feature level of SQL", accepts_sql).await
     }
 }

@@ -6,9 +6,8 @@ use cluster_tests::workload::{BackgroundLoad, Options as Work};
 use cluster_tests::{Cluster, NodeId, Options, TestClient, binary};
 use serde_json::{Value, json};
 
-use super::{ALLOWED_ERROR_CODES, RollingUpgradeTest, SOON, find_release};
+use super::{ALLOWED_ERROR_CODES, RollingUpgradeTest, SOON, find_release, start_release};
 
-const FEATURE_LEVEL_OF_0_4_0: u64 = 11;
 const PASSWORD: &str = "correct horse battery";
 const READS: [&str; 11] = [
     "/rest/v1/posts?select=body&body=neq.new&order=id",
@@ -77,9 +76,9 @@ async fn list_dormant_access(admin: &TestClient) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn apps_keep_their_access_and_nothing_opens() {
-    let Some(release) = find_release(FEATURE_LEVEL_OF_0_4_0).await else { return };
+    let Some(release) = find_release() else { return };
     let current = binary().unwrap();
-    let cluster = Cluster::start_binary(&release.path, 3, Options::unproxied()).await.unwrap();
+    let cluster = start_release(&release, Options::unproxied()).await;
     let admin = cluster.client(1);
     cluster.define_sql(include_str!("former_rules.sql")).await.unwrap();
     admin.post("/storage/v1/bucket", &json!({ "name": "secret" })).await.unwrap().ok().unwrap();
@@ -98,8 +97,7 @@ async fn apps_keep_their_access_and_nothing_opens() {
 
     let load =
         BackgroundLoad::start(&cluster, Work { clients: 2, ..Work::default() }).await.unwrap();
-    let mut upgrade =
-        RollingUpgradeTest { cluster, load, users: None, replaced_at: BTreeMap::new() };
+    let upgrade = RollingUpgradeTest { cluster, load, users: None };
     // The first upgraded node converts, although the leader runs the release.
     upgrade.lead(3).await;
     upgrade.replace(1, &current).await;
@@ -113,7 +111,7 @@ async fn apps_keep_their_access_and_nothing_opens() {
     // The conversion is repeated if the release turns the setting off again.
     let off = "alter database postgres set aerodb.postgres_rules = off";
     upgrade.cluster.client(2).run_sql(off).await.unwrap().ok().unwrap();
-    upgrade.replace(1, &release.path).await;
+    upgrade.replace(1, &release).await;
     for node in [1, 2, 3] {
         upgrade.replace(node, &current).await;
     }

@@ -1,0 +1,11 @@
+create table gate (id int primary key);
+create table pages (id serial primary key, body text);
+create table notes (id int primary key);
+create table items (id int primary key, code int unique, label text, amount text);
+alter table items enable row level security;
+grant select on items to anon;
+create policy visible on items for select using (id = 1);
+insert into gate values (1);
+insert into notes values (1), (2);
+insert into items values (1, 1, 'a', '10'), (2, 2, 'b', '20');
+create rule closed as on insert to notes do instead nothing;

@@ -138,6 +138,9 @@ test('a newcomer builds a shared list without JSON, in few clicks', async ({ sig
 
   await page.getByRole('tab', { name: 'Import and export' }).click();
   await choose(page, 'CSV, JSON or JSON Lines file', 'chores.csv', LINES);
+  await expect(page.getByText('line 2 is not valid UTF-8')).toBeVisible();
+  await page.getByRole('combobox', { name: 'Encoding' }).click();
+  await page.getByRole('option', { name: 'Western Europe (Windows-1252)' }).click();
   await expect(page.getByText('2 documents can be imported, 2 lines cannot')).toBeVisible();
   await page.getByRole('button', { name: 'Import 2 documents' }).click();
   await expect(page.getByText('2 inserted, 0 replaced, 2 rejected')).toBeVisible();

@@ -26,7 +26,6 @@ import {
   type FileOptions,
   findFileForm,
   insertAll,
-  legacyEncoding,
   type Preview,
   type Progress,
   prepare,
@@ -90,15 +89,13 @@ export function FileImport(props: {
     (options?: FileOptions) =>
       run(async (isLatest) => {
         setProgress(null);
-        const charset = options ? undefined : await legacyEncoding(file);
         let next: Upload = {
-          ...(await prepare(file)),
+          ...(await prepare(file, options?.charset)),
           form: collection === undefined ? undefined : await findFileForm(collection),
-          options: options ?? (charset ? { charset } : {}),
+          options: options ?? {},
         };
         if (!isLatest()) return;
         setUpload(next);
-        setAsking((before) => before || charset !== undefined);
         let found = await preview(collection ?? UNNAMED, next);
         if (!isLatest()) return;
         const names = Object.keys(found.documents[0] ?? {});
@@ -206,7 +203,10 @@ export function FileImport(props: {
               isTable={isTable}
               hasRows={upload.form === 'row'}
               fields={[...new Set(id === undefined ? columns : [id, ...columns])]}
-              onChange={look}
+              onChange={(options) => {
+                setAsking(true);
+                void look(options);
+              }}
             />
           </Collapse>
         </>

@@ -11,6 +11,8 @@ const ENCODINGS = [
   { value: 'gb18030', label: 'Chinese (GB 18030)' },
   { value: 'big5', label: 'Chinese (Big5)' },
   { value: 'euc-kr', label: 'Korean (EUC-KR)' },
+  { value: 'utf-16le', label: 'Unicode (UTF-16LE)' },
+  { value: 'utf-16be', label: 'Unicode (UTF-16BE)' },
 ];
 const SEPARATORS = ['comma', 'semicolon', 'tab', 'pipe'];
 const DECIMALS = [
@@ -56,7 +58,7 @@ export function FileOptionsForm(props: {
   );
   return (
     <Group gap="sm" align="flex-end">
-      {one('charset', 'Encoding', 'UTF-8 or UTF-16', ENCODINGS)}
+      {one('charset', 'Encoding', 'UTF-8', ENCODINGS)}
       {isTable && one('separator', 'Delimiter', 'auto-detect', SEPARATORS)}
       {isTable && one('decimal', 'Decimal separator', 'auto-detect', DECIMALS)}
       {isTable && one('dates', 'Date format', hasRows ? 'auto-detect' : 'do not convert', DATES)}

@@ -2,7 +2,6 @@ import { expect, test } from 'vitest';
 import {
   countListed,
   faultText,
-  legacyEncoding,
   prepare,
   reasonOf,
   rejectedLines,
@@ -46,14 +45,15 @@ test('the rest of a broken file counts by its lines', () => {
   expect(countListed([], 0)).toBe(0);
 });
 
-test('files of old programs are recognised', async () => {
-  const encoding = (...bytes: number[]) => legacyEncoding(new Blob([new Uint8Array(bytes)]));
-  expect(await encoding(0x41, 0xc5, 0x73)).toBe('windows-1252');
-  expect(await encoding(0x41, 0xc3, 0x85)).toBeUndefined();
-  expect(await encoding(0xff, 0xfe, 0x41, 0)).toBeUndefined();
-  expect(await encoding()).toBeUndefined();
-  // A file that ends within a letter.
-  expect(await encoding(0x41, 0xc3)).toBe('windows-1252');
+test('JSON is decoded by its byte order mark or the chosen encoding, and never guessed', async () => {
+  const text = '[{"a":"Å"}]';
+  const codes = (text: string) => [...text].map((letter) => letter.charCodeAt(0));
+  const latin = new File([new Uint8Array(codes(text))], 'a.json');
+  const marked = new File([new Uint16Array(codes(`\uFEFF${text}`))], 'a.json');
+  for (const upload of [await prepare(latin, 'windows-1252'), await prepare(marked, 'big5')]) {
+    expect([await upload.body.text(), upload.charset]).toEqual(['{"a":"Å"}', undefined]);
+  }
+  expect((await prepare(latin)).body).toBe(latin);
 });
 
 test('reasons name the field, and no option of the command line', () => {
@@ -61,7 +61,10 @@ test('reasons name the field, and no option of the command line', () => {
   expect(reasonOf({ detail: 'the document does not fit', errors })).toBe(
     'home.zip: 7 is not of type "string"',
   );
-  const unknown = { path: '/0/owner', message: 'there is no document "a@b.c" in "_users"' };
+  const unknown = {
+    path: '/0/owner',
+    message: 'document "a@b.c" does not exist in collection "_users"',
+  };
   expect(reasonOf({ errors: [unknown] })).toBe('owner: user "a@b.c" does not exist');
   expect(faultText('/owner document "u1" does not exist in collection "_users"')).toBe(
     'owner: user "u1" does not exist',
@@ -76,8 +79,8 @@ test('reasons name the field, and no option of the command line', () => {
       'price: 3,50 becomes the number 3.5',
     ],
     [
-      "the value of 'a' is not UTF-8: say --encoding; with windows-1252 it reads 'x'",
-      "the value of 'a' is not UTF-8",
+      'line 2 is not valid UTF-8: save the file as UTF-8, or name its encoding with --encoding',
+      'line 2 is not valid UTF-8',
     ],
     ['it has 1 values, but there are 2 columns', 'it has 1 values, but there are 2 columns'],
     [

@@ -11,6 +11,13 @@ export const FILE_TYPES = '.csv,.tsv,.json,.jsonl,.ndjson,.txt';
 /** Rejected records that are kept to be shown and downloaded. */
 const REJECTED_MAX = 100_000;
 
+/** `TextDecoder` removes a byte order mark, but does not select the encoding by it. */
+const MARKS = [
+  { encoding: 'utf-8', bytes: [0xef, 0xbb, 0xbf] },
+  { encoding: 'utf-16le', bytes: [0xff, 0xfe] },
+  { encoding: 'utf-16be', bytes: [0xfe, 0xff] },
+];
+
 export interface Rejected {
   line: number;
   /** The line that it ends on, if that is another one. */
@@ -22,8 +29,8 @@ export interface Preview {
   /** Records that would be inserted. */
   accepted: number;
   rejected: number;
-  /** The line on which records begin; nodes of older versions do not tell. */
-  records_line?: number;
+  /** The line on which records begin. */
+  records_line: number;
   documents: { [field: string]: unknown }[];
   faults: Rejected[];
   /** What may surprise whoever imports the file. */
@@ -54,62 +61,54 @@ export interface FileOptions {
 export interface Upload {
   type: 'text/csv' | 'application/x-ndjson';
   body: Blob;
+  /** The encoding of `body`, unless it is UTF-8. */
+  charset?: string | undefined;
   options?: FileOptions;
   form?: 'row' | undefined;
   /** The line on which records begin: above it are names of columns. */
   recordsLine?: number | undefined;
 }
 
-/** Most files that are not UTF-8 are from Windows in Western Europe. */
-const LEGACY = 'windows-1252';
+/** The encoding that the byte order mark of a file names, if it has one. */
+async function readMark(file: Blob): Promise<string | undefined> {
+  const start = new Uint8Array(await file.slice(0, 3).arrayBuffer());
+  return MARKS.find(({ bytes }) => bytes.every((byte, at) => start[at] === byte))?.encoding;
+}
 
-/** The encoding of a file that is neither UTF-8 nor UTF-16, as a first guess. */
-export async function legacyEncoding(file: Blob): Promise<string | undefined> {
-  // The nodes know UTF-16 by its mark or its zeros.
-  const head = new Uint8Array(await file.slice(0, 4).arrayBuffer());
-  if (head.includes(0) || (head[0] ?? 0) >= 0xfe) return undefined;
-  const decoder = new TextDecoder('utf-8', { fatal: true });
-  const reader = file.stream().getReader();
-  try {
-    for (;;) {
-      const { done, value } = await reader.read();
-      decoder.decode(value, { stream: !done });
-      if (done) return undefined;
-    }
-  } catch {
-    return LEGACY;
-  } finally {
-    await reader.cancel();
-  }
+/** The text of a file, by its byte order mark or in `charset`. Fails if it does not decode. */
+async function decode(file: Blob, charset = 'utf-8'): Promise<string> {
+  const decoder = new TextDecoder((await readMark(file)) ?? charset, { fatal: true });
+  return decoder.decode(await file.arrayBuffer());
 }
 
 /** Advice without the options of the command line, which a page has as controls. */
 export const withoutOptions = (text: string): string =>
   text.replace(/(?:;|:|,)[^;:]*(?<![\w-])--[a-z].*$/s, '').replace(/ \(request parameters.*$/s, '');
 
-/** A JSON file may hold an array or an object over several lines: each record becomes a line. */
-export async function prepare(file: File): Promise<Upload> {
-  if (/\.(csv|tsv|txt)$/i.test(file.name)) return { type: 'text/csv', body: file };
-  const beginning = (await file.slice(0, 1_000).text()).trimStart();
-  const lines: Upload = { type: 'application/x-ndjson', body: file };
-  if (/^\{\s*\n/.test(beginning)) {
-    const object = await parseWhole(file);
-    return object === undefined ? lines : { ...lines, body: new Blob([stringify(object)]) };
-  }
-  if (!beginning.startsWith('[')) return lines;
-  const elements = parse(await file.text());
-  const text = Array.isArray(elements)
-    ? elements.map((element) => stringify(element)).join('\n')
-    : '';
-  return { type: 'application/x-ndjson', body: new Blob([text]) };
+/** The node decodes CSV itself, but takes JSON as lines of UTF-8. */
+export async function prepare(file: File, charset?: string): Promise<Upload> {
+  if (/\.(csv|tsv|txt)$/i.test(file.name)) return { type: 'text/csv', body: file, charset };
+  const unchanged: Upload = { type: 'application/x-ndjson', body: file, charset };
+  const isUtf8 = !charset && !(await readMark(file));
+  if (isUtf8 && !SPANS_LINES.test(await file.slice(0, 1_000).text())) return unchanged;
+  const text = await decode(file, charset).catch(() => undefined);
+  // The node refuses such a file, and names the line.
+  if (text === undefined) return unchanged;
+  return { type: 'application/x-ndjson', body: new Blob([toLines(text)]) };
 }
 
-/** The one value of a file; nothing if there are several. */
-async function parseWhole(file: File) {
+/** The start of an array, or of an object over several lines. */
+const SPANS_LINES = /^\s*(\[|\{\s*\n)/;
+
+/** Puts each record of an array, or a file's only object, on one line. */
+function toLines(text: string): string {
+  if (!SPANS_LINES.test(text)) return text;
   try {
-    return parse(await file.text());
-  } catch {
-    return undefined;
+    const value = parse(text);
+    return (Array.isArray(value) ? value : [value]).map((one) => stringify(one)).join('\n');
+  } catch (error) {
+    if (text.trimStart().startsWith('[')) throw error;
+    return text;
   }
 }
 
@@ -123,8 +122,8 @@ export async function findFileForm(collection: string): Promise<'row' | undefine
 }
 
 /** The request that brings a file, and the parameters that say how it is written. */
-function request({ type, body, form, options = {} }: Upload) {
-  const { charset, ...parameters } = { ...options, form };
+function request({ type, body, charset, form, options = {} }: Upload) {
+  const { charset: _, ...parameters } = { ...options, form };
   const content = charset ? `${type}; charset=${charset}` : type;
   return { init: { method: 'POST', headers: { 'Content-Type': content }, body }, parameters };
 }
@@ -171,9 +170,7 @@ export function unreadDates(faults: Rejected[]): UnreadDates | undefined {
   };
 }
 
-/** A reference to a missing user, in the server's current wording or that of older nodes. */
-const MISSING_USER =
-  /^(?:there is no )?document (".*") (?:does not exist in collection|in) "_users"$/;
+const MISSING_USER = /^document (".*") does not exist in collection "_users"$/;
 
 /** A field and what is wrong with it, in words that need no JSON. */
 function faultAt(path: string, message: string): string {
@@ -264,22 +261,13 @@ export function countListed(faults: Rejected[], total: number): number {
   return faults.length - 1 + Math.min(lines, total - faults.length + 1);
 }
 
-/** The text of a file; a mark at its start tells UTF-16. */
-async function textOf(body: Blob, charset = 'utf-8'): Promise<string> {
-  const bytes = new Uint8Array(await body.arrayBuffer());
-  const [first, second] = bytes;
-  const isUtf16 = (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
-  const encoding = isUtf16 ? (first === 0xff ? 'utf-16le' : 'utf-16be') : charset;
-  return new TextDecoder(encoding).decode(bytes);
-}
-
 /** The rejected lines of a file, as they stand in it, behind what is above its records. */
 export async function rejectedLines(
-  { type, body, options, recordsLine = 2 }: Upload,
+  { type, body, charset, recordsLine = 2 }: Upload,
   rejected: Rejected[],
 ): Promise<string> {
   const isTable = type === 'text/csv';
-  const all = (await textOf(body, options?.charset)).split(isTable ? /\r\n|\r|\n/ : '\n');
+  const all = (await decode(body, charset)).split(isTable ? /\r\n|\r|\n/ : '\n');
   const found = rejected.flatMap(({ line, last_line = line }) => all.slice(line - 1, last_line));
   return [...(isTable ? all.slice(0, recordsLine - 1) : []), ...found].join('\n');
 }

@@ -18,7 +18,7 @@ export const putRule = (name: string, rule: AlertRule) =>
   write('PUT', path('rules', name), rule as never);
 export const deleteRule = (name: string) => write('DELETE', path('rules', name));
 export const deleteReceiver = (name: string) => write('DELETE', path('receivers', name));
-export const tryReceiver = (name: string) => write('POST', `${path('receivers', name)}/trial`, {});
+export const tryReceiver = (name: string) => write('POST', `${path('receivers', name)}/test`, {});
 export const silence = (name: string, minutes: number) =>
   write('PUT', path('silences', name), { minutes });
 export const endSilence = (name: string) => write('DELETE', path('silences', name));

@@ -79,23 +79,6 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/admin/alerts/receivers/{name}/trial": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /** An alias of `POST /admin/alerts/receivers/{name}/test`, kept for existing clients. */
-        post: operations["tryAlertReceiver"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
     "/admin/alerts/rules/{name}": {
         parameters: {
             query?: never;
@@ -2042,23 +2025,6 @@ export interface paths {
          *     and its body has the format of the webhook's first trigger.
          */
         post: operations["testWebhook"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/webhooks/{name}/trial": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /** An alias of `POST /admin/webhooks/{name}/test`, kept for existing clients. */
-        post: operations["tryWebhook"];
         delete?: never;
         options?: never;
         head?: never;
@@ -5398,8 +5364,6 @@ export interface components {
             /** @description The effective limits. */
             limits: Record<string, never>;
             name: string;
-            /** @description Has no effect: every invocation gets a new instance. */
-            reuse_instances: boolean;
             /**
              * Format: int64
              * @description The size of the active version in bytes.
@@ -5434,8 +5398,6 @@ export interface components {
              */
             env?: Record<string, never> | null;
             limits?: null | components["schemas"]["FunctionLimits"];
-            /** @description Has no effect: every invocation gets a new instance. */
-            reuse_instances?: boolean | null;
             /** @description The complete list of triggers. Unchanged triggers keep their position. */
             triggers?: components["schemas"]["NewFunctionTrigger"][] | null;
         };
@@ -5462,8 +5424,6 @@ export interface components {
             /** Format: int64 */
             node: number;
             request_id: string;
-            /** @description Always false: every invocation gets a new instance. */
-            reused?: boolean;
             /**
              * Format: int32
              * @description The HTTP status of the response, or null if there was no response.
@@ -9082,80 +9042,6 @@ export interface operations {
         };
     };
     testAlertReceiver: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path: {
-                /** @description The receiver's name */
-                name: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The receiver accepted the notification */
-            204: {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description The API key or access token is missing or invalid */
-            401: {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The request was rejected; see `code` for the reason */
-            "4XX": {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
-            "5XX": {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description Seconds to wait before retrying. Sent with every 503 response */
-                    "Retry-After"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    tryAlertReceiver: {
         parameters: {
             query?: never;
             header?: never;
@@ -20105,82 +19991,6 @@ export interface operations {
             };
         };
     };
-    tryWebhook: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path: {
-                /** @description The webhook name */
-                name: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The result, even if the delivery failed */
-            200: {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["WebhookTrial"];
-                };
-            };
-            /** @description The API key or access token is missing or invalid */
-            401: {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The request was rejected; see `code` for the reason */
-            "4XX": {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
-            "5XX": {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description Seconds to wait before retrying. Sent with every 503 response */
-                    "Retry-After"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
     listDocuments: {
         parameters: {
             query?: {
@@ -26912,10 +26722,7 @@ export interface operations {
     };
     readDescription: {
         parameters: {
-            query?: {
-                /** @description Return only the names of operations, parameters and fields */
-                outline?: boolean;
-            };
+            query?: never;
             header?: never;
             path?: never;
             cookie?: never;

@@ -2,7 +2,6 @@ import { Alert, Button, FileButton, Group, Progress, Stack, Text } from '@mantin
 import { IconDownload, IconShieldCheck } from '@tabler/icons-react';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useEffect, useRef, useState } from 'react';
-import { useOperation } from '../api/description';
 import { cluster } from '../api/queries';
 import { write } from '../api/request';
 import { ADDRESS } from '../api/site';
@@ -26,9 +25,6 @@ export function BackupsPage() {
   const urls = useQuery(cluster)
     .data?.nodes.map(({ http_addr }) => `${location.protocol}//${http_addr}`)
     .join(',');
-  // Nodes of an older version make none by themselves.
-  const schedules = useOperation('get', '/admin/backups/schedule');
-  const hasSnapshots = useOperation('get', '/admin/snapshots');
   const last = data?.last;
   const age = last ? Date.now() - last.time_ms : Number.POSITIVE_INFINITY;
   return (
@@ -52,12 +48,10 @@ export function BackupsPage() {
           {last && age > AGE_MAX_MS && ' A new backup is overdue.'}
         </Alert>
       )}
-      {schedules && <Scheduled />}
-      {hasSnapshots && (
-        <PageLink to="/snapshots" size="sm">
-          Compare and restore individual collections with snapshots
-        </PageLink>
-      )}
+      <Scheduled />
+      <PageLink to="/snapshots" size="sm">
+        Compare and restore individual collections with snapshots
+      </PageLink>
       <WorstDay />
       <Create urls={urls ?? ADDRESS} />
       <Verify />

@@ -172,8 +172,6 @@ function describeState(backup: Backup, isHeld: boolean): string {
 function DeleteBackup({ backup }: { backup: Backup }) {
   const client = useQueryClient();
   const { id, due_at, protected_reason: reason } = backup;
-  // An older node cannot delete backups.
-  if (id == null) return null;
   if (reason)
     return (
       <Tooltip

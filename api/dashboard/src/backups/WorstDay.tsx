@@ -1,6 +1,5 @@
 import { List, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
-import { outline, useOperation } from '../api/description';
 import { cluster } from '../api/queries';
 import { Code } from '../ui/Code';
 import { scheduled } from './backups';
@@ -9,11 +8,9 @@ import { worstDay } from './recovery';
 
 /** What to do when a majority is lost for good, or the data is wrong: with this cluster's target. */
 export function WorstDay() {
-  const schedules = useOperation('get', '/admin/backups/schedule');
-  const { data } = useQuery({ ...scheduled, enabled: schedules });
+  const { data } = useQuery(scheduled);
   const { data: topology } = useQuery(cluster);
-  const isDescribed = useQuery(outline).data !== undefined;
-  const commands = isDescribed ? worstDay(schedules, data, topology?.cluster_id) : undefined;
+  const commands = worstDay(data, topology?.cluster_id);
   return (
     <Part title="Disaster recovery">
       <Text size="sm">

@@ -32,8 +32,8 @@ test('the commands of the worst day name the target of this cluster', () => {
 });
 
 test('no commands are shown before the target is known', () => {
-  expect(worstDay(true, undefined, 'c1')).toBeUndefined();
-  expect(worstDay(true, { schedule: null }, 'c1')).toContain('/backups/FILE.aero');
+  expect(worstDay(undefined, 'c1')).toBeUndefined();
+  expect(worstDay({ schedule: null }, 'c1')).toContain('/backups/FILE.aero');
   const folder = schedule({ type: 'folder', path: '/b' }, '/b');
-  expect(worstDay(true, { schedule: folder }, 'c1')).toBe(recovery(folder, 'c1'));
+  expect(worstDay({ schedule: folder }, 'c1')).toBe(recovery(folder, 'c1'));
 });

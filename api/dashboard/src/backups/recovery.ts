@@ -68,10 +68,9 @@ const FROM_A_FILE = [
 
 /** The commands of the worst day; none before it is known whether the cluster has a target. */
 export function worstDay(
-  hasSchedules: boolean,
   scheduled: Pick<Schemas['ScheduledBackups'], 'schedule'> | undefined,
   cluster: string | undefined,
 ): string | undefined {
-  if (hasSchedules && !scheduled) return undefined;
-  return scheduled?.schedule ? recovery(scheduled.schedule, cluster) : FROM_A_FILE;
+  if (!scheduled) return undefined;
+  return scheduled.schedule ? recovery(scheduled.schedule, cluster) : FROM_A_FILE;
 }

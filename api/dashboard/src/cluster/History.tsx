@@ -1,13 +1,10 @@
 import { Group, SimpleGrid, Title } from '@mantine/core';
-import { useOperation } from '../api/description';
 import { CHARTS } from '../telemetry/charts';
 import { MetricChart } from '../telemetry/MetricChart';
 import { PeriodPicker } from '../telemetry/PeriodPicker';
 
 /** What the nodes needed, and how far they were behind. */
 export function History({ nodes }: { nodes: number }) {
-  const there = useOperation('post', '/admin/metrics/query');
-  if (!there) return null;
   return (
     <>
       <Group justify="space-between">

@@ -1,7 +1,6 @@
 import { ActionIcon, Menu } from '@mantine/core';
 import { IconDots } from '@tabler/icons-react';
 import { useQueryClient } from '@tanstack/react-query';
-import { useOperation } from '../api/description';
 import { cluster, type Node } from '../api/queries';
 import { write } from '../api/request';
 import { confirm } from '../ui/confirm';
@@ -20,17 +19,11 @@ interface Work {
 export function NodeMenu({ node }: { node: Node }) {
   const client = useQueryClient();
   const path = `/cluster/nodes/${node.id}`;
-  const pauses = useOperation('post', '/cluster/nodes/{node}/pause');
-  const drains = useOperation('post', '/cluster/nodes/{node}/drain');
-  const restarts = useOperation('post', '/cluster/nodes/{node}/restart');
-  const scrubs = useOperation('post', '/cluster/nodes/{node}/scrub');
-  const removes = useOperation('delete', '/cluster/nodes/{node}');
   const isUp = node.state !== 'unreachable';
   const isPaused = node.state === 'paused';
 
   const all: (Work | false)[] = [
-    pauses &&
-      isUp &&
+    isUp &&
       !isPaused && {
         action: 'Pause',
         message: `Node ${node.id} is paused`,
@@ -39,41 +32,37 @@ export function NodeMenu({ node }: { node: Node }) {
         method: 'POST',
         path: `${path}/pause`,
       },
-    pauses &&
-      isPaused && {
-        action: 'Resume',
-        message: `Node ${node.id} has resumed`,
-        about: 'The node serves application requests again.',
-        method: 'POST',
-        path: `${path}/resume`,
-      },
-    drains &&
-      isUp && {
-        action: 'Drain',
-        message: `Node ${node.id} is being drained`,
-        about:
-          'The node transfers leadership and closes its connections. It serves no requests until it is restarted.',
-        method: 'POST',
-        path: `${path}/drain`,
-      },
-    restarts &&
-      isUp && {
-        action: 'Restart',
-        message: `Node ${node.id} is restarting`,
-        about: 'The node is drained and then restarts with the currently installed binary.',
-        method: 'POST',
-        path: `${path}/restart`,
-      },
-    scrubs &&
-      isUp && {
-        action: 'Scrub',
-        message: `Scrub of node ${node.id} started`,
-        about:
-          'The node verifies all its data in the background, and repairs any corruption from the other nodes. A repair may restart it.',
-        method: 'POST',
-        path: `${path}/scrub`,
-      },
-    removes && {
+    isPaused && {
+      action: 'Resume',
+      message: `Node ${node.id} has resumed`,
+      about: 'The node serves application requests again.',
+      method: 'POST',
+      path: `${path}/resume`,
+    },
+    isUp && {
+      action: 'Drain',
+      message: `Node ${node.id} is being drained`,
+      about:
+        'The node transfers leadership and closes its connections. It serves no requests until it is restarted.',
+      method: 'POST',
+      path: `${path}/drain`,
+    },
+    isUp && {
+      action: 'Restart',
+      message: `Node ${node.id} is restarting`,
+      about: 'The node is drained and then restarts with the currently installed binary.',
+      method: 'POST',
+      path: `${path}/restart`,
+    },
+    isUp && {
+      action: 'Scrub',
+      message: `Scrub of node ${node.id} started`,
+      about:
+        'The node verifies all its data in the background, and repairs any corruption from the other nodes. A repair may restart it.',
+      method: 'POST',
+      path: `${path}/scrub`,
+    },
+    {
       action: 'Remove',
       message: `Node ${node.id} is being removed`,
       about: 'The node is removed permanently. Its ID and its data directory cannot be reused.',

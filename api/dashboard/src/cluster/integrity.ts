@@ -1,4 +1,4 @@
-/** Describes a node's scrubs and repairs. Nodes of earlier versions report neither. */
+/** Describes a node's scrubs and repairs. An unreachable node reports neither. */
 import type { Node } from '../api/queries';
 import { bytes, duration, plural } from '../ui/format';
 

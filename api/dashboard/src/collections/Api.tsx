@@ -1,7 +1,6 @@
 import { SegmentedControl, Stack, Text, Title } from '@mantine/core';
 import { useLocalStorage } from '@mantine/hooks';
 import { useQuery } from '@tanstack/react-query';
-import { useOperation } from '../api/description';
 import { ADDRESS } from '../api/site';
 import { useSupabaseClientCode } from '../connections/useSupabaseClientCode';
 import { list } from '../documents/store';
@@ -16,8 +15,6 @@ export function Api({ collection }: { collection: string }) {
     key: 'aerodb.language',
     defaultValue: 'JavaScript',
   });
-  const realtime = useOperation('get', '/admin/realtime/connections');
-  const protectable = useOperation('get', '/admin/collections/{collection}/policies');
   const { data } = useQuery({
     queryKey: ['sample', collection],
     queryFn: ({ signal }) => list(collection, {}, null, signal, 1),
@@ -41,8 +38,8 @@ export function Api({ collection }: { collection: string }) {
         </PageLink>
       </Text>
       <Code text={setup(ADDRESS, clientCode)[language]} label="Setup" />
-      {protectable && <ViewAs collection={collection} />}
-      {examples(collection, document, realtime).map(({ title, about, code }) => (
+      <ViewAs collection={collection} />
+      {examples(collection, document).map(({ title, about, code }) => (
         <Stack key={title} gap={6} component="section">
           <Title order={2}>{title}</Title>
           {about && <Text size="sm">{about}</Text>}

@@ -3,7 +3,6 @@ import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { Suspense } from 'react';
 import { useAccess } from '../api/account';
-import { useOperation } from '../api/description';
 import { collection as collectionQuery, collections, stats as statsQuery } from '../api/queries';
 import { findTable, formatName, useDefinitions } from '../tables/relations';
 import { SecurityBadge } from '../tables/SecurityBadge';
@@ -33,7 +32,6 @@ export function CollectionPage() {
   const { tab, view, doc, filter, text, at } = route.useSearch();
   const navigate = route.useNavigate();
   const configures = useAccess('collections') !== 'none';
-  const protectable = useOperation('get', '/admin/collections/{collection}/policies');
   const { data: stats } = useQuery(statsQuery(name));
   const listed = useQuery(collections).data?.find((it) => it.name === name);
   const { data: described = listed, isPending } = useQuery(collectionQuery(name));
@@ -83,13 +81,11 @@ export function CollectionPage() {
         )}
       </PageHeader>
       <Tabs.List className={classes.tabs}>
-        {tabs
-          .filter(({ value }) => value !== 'policies' || protectable || current === value)
-          .map(({ value, label, sqlLabel = label }) => (
-            <Tabs.Tab key={value} value={value}>
-              {isTable ? sqlLabel : label}
-            </Tabs.Tab>
-          ))}
+        {tabs.map(({ value, label, sqlLabel = label }) => (
+          <Tabs.Tab key={value} value={value}>
+            {isTable ? sqlLabel : label}
+          </Tabs.Tab>
+        ))}
       </Tabs.List>
       <Tabs.Panel value={current} className={classes.panel}>
         <Suspense fallback={<Loader size="sm" />}>

@@ -1,7 +1,6 @@
 import { Group, Loader, Stack, Table, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { linkOptions } from '@tanstack/react-router';
-import { useOperation } from '../api/description';
 import type { Collection } from '../api/queries';
 import { functions, type Trigger, triggerProblems, webhooks } from '../functions/functions';
 import { ButtonLink } from '../ui/ButtonLink';
@@ -12,8 +11,8 @@ import { PageLink } from '../ui/PageLink';
 /** Everything that runs when a collection's documents change. */
 export function CollectionTriggers({ collection }: { collection: Collection }) {
   const { name, sql_triggers: sqlTriggers = [] } = collection;
-  const deployed = useQuery({ ...functions, enabled: useOperation('get', '/admin/functions') });
-  const hooks = useQuery({ ...webhooks, enabled: useOperation('get', '/admin/webhooks') });
+  const deployed = useQuery(functions);
+  const hooks = useQuery(webhooks);
   if (deployed.isLoading || hooks.isLoading) return <Loader size="sm" />;
 
   const describe = (triggers: Trigger[]) =>

@@ -61,11 +61,7 @@ function sampleOf(document: JsonObject | undefined): [JsonObject, string, Json] 
 
 const column = (name: string) => (/^\w+$/.test(name) ? name : `"${name}"`);
 
-export function examples(
-  collection: string,
-  document: JsonObject | undefined,
-  realtime: boolean,
-): Example[] {
+export function examples(collection: string, document: JsonObject | undefined): Example[] {
   const [sample, field, value] = sampleOf(document);
   const id = document?.id ?? 'a1';
   const change = { [field]: value };
@@ -148,26 +144,22 @@ export function examples(
         curl: curl('DELETE', `?${one}`),
       },
     },
-    ...(realtime
-      ? [
-          {
-            title: 'Subscribe to changes',
-            code: {
-              JavaScript: [
-                `app.channel(${name})`,
-                `  .on('postgres_changes', { event: '*', schema: 'public', table: ${name} }, console.log)`,
-                '  .subscribe();',
-              ].join('\n'),
-              Python: [
-                '# In a coroutine, with acreate_client instead of create_client',
-                `channel = app.channel(${name})`,
-                `channel.on_postgres_changes("*", schema="public", table=${name}, callback=print)`,
-                'await channel.subscribe()',
-              ].join('\n'),
-              curl: `# Needs the setting client_history\ncurl -sSN "${'$'}{URL%/rest/v1}/api/${encodeURIComponent(collection)}/_changes?follow=true" \\\n  -H "apikey: $${NAME}"`,
-            },
-          },
-        ]
-      : []),
+    {
+      title: 'Subscribe to changes',
+      code: {
+        JavaScript: [
+          `app.channel(${name})`,
+          `  .on('postgres_changes', { event: '*', schema: 'public', table: ${name} }, console.log)`,
+          '  .subscribe();',
+        ].join('\n'),
+        Python: [
+          '# In a coroutine, with acreate_client instead of create_client',
+          `channel = app.channel(${name})`,
+          `channel.on_postgres_changes("*", schema="public", table=${name}, callback=print)`,
+          'await channel.subscribe()',
+        ].join('\n'),
+        curl: `# Needs the setting client_history\ncurl -sSN "${'$'}{URL%/rest/v1}/api/${encodeURIComponent(collection)}/_changes?follow=true" \\\n  -H "apikey: $${NAME}"`,
+      },
+    },
   ];
 }

@@ -28,8 +28,7 @@ export function BucketSettings(props: { bucket: Bucket | undefined; onClose: () 
   const [quota, setQuota] = useState<number | string>(inMb(bucket?.quota_bytes));
   const [types, setTypes] = useState(bucket?.allowed_mime_types ?? []);
   const [store, setStore] = useState(bucket?.store ?? null);
-  // Nodes of an older version have none.
-  const stores = useQuery({ ...objectStores, retry: false }).data ?? [];
+  const stores = useQuery(objectStores).data ?? [];
   const reload = () => client.invalidateQueries({ queryKey: ['files'] });
 
   async function submit() {

@@ -1,6 +1,5 @@
 import { Stack, Tabs } from '@mantine/core';
 import { getRouteApi } from '@tanstack/react-router';
-import { useOperation } from '../api/description';
 import { useEditable } from '../frame/settings';
 import { PageHeader } from '../ui/PageHeader';
 import { Buckets } from './Buckets';
@@ -47,7 +46,6 @@ export function FilesPage() {
 function BucketTabs({ bucket, editable }: { bucket: string; editable: boolean }) {
   const { tab } = route.useSearch();
   const navigate = route.useNavigate();
-  const revocable = useOperation('get', '/admin/storage/signed-urls');
   return (
     <>
       <PageHeader title={bucket} />
@@ -60,7 +58,7 @@ function BucketTabs({ bucket, editable }: { bucket: string; editable: boolean })
       >
         <Tabs.List mb="md">
           <Tabs.Tab value="files">Files</Tabs.Tab>
-          {revocable && <Tabs.Tab value="links">Signed URLs</Tabs.Tab>}
+          <Tabs.Tab value="links">Signed URLs</Tabs.Tab>
         </Tabs.List>
         <Tabs.Panel value="files">
           <Folder bucket={bucket} editable={editable} />

@@ -13,7 +13,6 @@ import { IconSearch, IconUpload } from '@tabler/icons-react';
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { type DragEvent, useState } from 'react';
-import { useOperation } from '../api/description';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { failed } from '../ui/notify';
@@ -37,8 +36,6 @@ const PAUSE_MS = 250;
 export function Folder({ bucket, editable }: { bucket: string; editable: boolean }) {
   const { folder = '', file } = route.useSearch();
   const navigate = route.useNavigate();
-  const resumable = useOperation('post', '/storage/v1/upload/resumable');
-  const searchable = useOperation('post', '/storage/v1/search/{bucket}');
   const [search, setSearch] = useState('');
   const [wanted] = useDebouncedValue(search.trim(), PAUSE_MS);
   const [sorting, setSorting] = useState<Sorting>({ column: 'name', order: 'asc' });
@@ -49,18 +46,17 @@ export function Folder({ bucket, editable }: { bucket: string; editable: boolean
   const setMarked = (names: string[]) => setMarks({ place, names });
   const [over, setOver] = useState(false);
   const { data, error } = useQuery({
-    // Nodes of older versions find beginnings of names in this folder.
-    ...folderQuery(bucket, folder, searchable ? '' : wanted, sorting),
+    ...folderQuery(bucket, folder, sorting),
     placeholderData: keepPreviousData,
   });
   const known = useQuery(buckets).data?.find(({ id }) => id === bucket);
   const entries = data && visible(data);
   const picked = entries?.filter(({ name }) => marked.includes(name)) ?? [];
-  const isSearch = searchable && wanted !== '';
+  const isSearch = wanted !== '';
 
   async function send(files: [string, File][] | Promise<[string, File][]>) {
     try {
-      add(bucket, await filesFor(bucket, folder, await files), resumable);
+      add(bucket, await filesFor(bucket, folder, await files));
     } catch (failure) {
       failed(failure, 'Upload failed');
     }
@@ -119,8 +115,8 @@ export function Folder({ bucket, editable }: { bucket: string; editable: boolean
           size="xs"
           w={320}
           maw="100%"
-          aria-label={searchable ? 'Search this bucket' : 'Search this folder'}
-          placeholder={searchable ? 'Search by any part of the name' : 'Search by name prefix'}
+          aria-label="Search this bucket"
+          placeholder="Search by any part of the name"
           leftSection={<IconSearch size={14} />}
           value={search}
           onChange={(event) => setSearch(event.currentTarget.value)}

@@ -1,6 +1,5 @@
 import { Button } from '@mantine/core';
 import { useQueryClient } from '@tanstack/react-query';
-import { useOperation } from '../api/description';
 import { confirm } from '../ui/confirm';
 import { revokeAll } from './files';
 
@@ -8,8 +7,6 @@ import { revokeAll } from './files';
 export function RevokeLinks(props: { bucket: string; name?: string; onRevoked?: () => void }) {
   const { bucket, name, onRevoked } = props;
   const client = useQueryClient();
-  const revocable = useOperation('delete', '/admin/storage/signed-urls');
-  if (!revocable) return null;
   const what = name === undefined ? `files in ${bucket}` : name;
   return (
     <Button

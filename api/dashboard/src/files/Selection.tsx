@@ -1,7 +1,6 @@
 import { Button, Group, Text, TextInput } from '@mantine/core';
 import { modals } from '@mantine/modals';
 import { useState } from 'react';
-import { useOperation } from '../api/description';
 import { FormModal } from '../ui/FormModal';
 import { count, plural } from '../ui/format';
 import { downloadArchive, downloadFile } from './download';
@@ -19,10 +18,8 @@ export function Selection(props: {
 }) {
   const { bucket, folder, entries, editable, onDone } = props;
   const [moving, setMoving] = useState<'move' | 'rename' | null>(null);
-  const movesFolders = useOperation('post', '/storage/v1/folder/move');
   const [only] = entries.length === 1 ? entries : [];
   const what = only ? only.name : plural(entries.length, 'entry', 'entries');
-  const movable = movesFolders || entries.every(({ id }) => id !== null);
 
   const download = () =>
     only && only.id !== null
@@ -59,7 +56,7 @@ export function Selection(props: {
       <Button size="xs" variant="default" onClick={download}>
         Download
       </Button>
-      {editable && movable && (
+      {editable && (
         <>
           {only && (
             <Button size="xs" variant="default" onClick={() => setMoving('rename')}>

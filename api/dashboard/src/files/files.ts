@@ -103,14 +103,14 @@ export interface Sorting {
   order: 'asc' | 'desc';
 }
 
-export const folder = (bucket: string, prefix: string, search: string, sortBy: Sorting) =>
+export const folder = (bucket: string, prefix: string, sortBy: Sorting) =>
   queryOptions({
-    queryKey: ['files', bucket, prefix, search, sortBy],
+    queryKey: ['files', bucket, prefix, sortBy],
     queryFn: ({ signal }) =>
       exchange<Entry[]>(
         'POST',
         `${ROOT}/object/list/${step(bucket)}`,
-        { prefix, search, limit: ENTRIES, sortBy: { ...sortBy } },
+        { prefix, limit: ENTRIES, sortBy: { ...sortBy } },
         {},
         signal,
       ),

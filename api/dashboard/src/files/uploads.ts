@@ -27,7 +27,6 @@ export interface Upload {
 
 interface Job {
   file: NewFile;
-  resumable: boolean;
   stop?: () => void;
 }
 
@@ -51,10 +50,10 @@ export function useUploads(): Upload[] {
   );
 }
 
-export function add(bucket: string, files: NewFile[], resumable: boolean): void {
+export function add(bucket: string, files: NewFile[]): void {
   for (const file of files) {
     last += 1;
-    jobs.set(last, { file, resumable });
+    jobs.set(last, { file });
     const { name, content } = file;
     all = [...all, { id: last, bucket, name, size: content.size, sent: 0, state: 'waiting' }];
   }
@@ -103,7 +102,7 @@ async function run(one: Upload): Promise<void> {
   if (!job) return;
   change(one.id, { state: 'running' });
   try {
-    await (job.resumable && one.size > PIECE_BYTES ? inPieces(one, job) : whole(one, job));
+    await (one.size > PIECE_BYTES ? inPieces(one, job) : whole(one, job));
     change(one.id, { state: 'done', sent: one.size });
     showNew();
   } catch (error) {

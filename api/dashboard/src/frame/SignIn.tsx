@@ -12,7 +12,6 @@ import {
 import { useQuery } from '@tanstack/react-query';
 import { type FormEvent, useState } from 'react';
 import { type Account, verified } from '../api/account';
-import { useOperation } from '../api/description';
 import { fetchFromCluster } from '../api/members';
 import { hasAuthenticators, signInWithPasskey } from '../api/passkeys';
 import { ApiError, exchange, type Schemas, send } from '../api/request';
@@ -63,7 +62,7 @@ export function SignIn({ reason, over = false }: { reason: unknown; over?: boole
   const [error, setError] = useState<unknown>(reason);
   const [busy, setBusy] = useState(false);
   const ready = useQuery({ queryKey: ['ready'], queryFn: readiness, refetchInterval: 2_000 });
-  const takesPasskeys = useOperation('get', '/auth/v1/passkeys') && hasAuthenticators();
+  const takesPasskeys = hasAuthenticators();
 
   const withPassword = () =>
     exchange<AdminSession>('POST', '/auth/v1/token?grant_type=password', {

@@ -1,6 +1,5 @@
 /** Whether this cluster is local, a fork or in production. */
 import { useQuery } from '@tanstack/react-query';
-import { useOperation } from '../api/description';
 import { isLoopback } from '../api/loopback';
 import { cluster, type Node } from '../api/queries';
 import { read, type Schemas } from '../api/request';
@@ -21,12 +20,11 @@ export function isLocalCluster(
   return nodes.length > 1 && [pageHost, ...addresses].every(isLoopback);
 }
 
-/** `deployment` is missing while it loads, and if the node does not report it. */
+/** `deployment` is missing while it loads, and if the request fails. */
 export function useDeployment(): { deployment?: Deployment; isLoading: boolean } {
   const reported = useQuery({
     queryKey: ['deployment'],
     queryFn: ({ signal }) => read<Deployment>(PATH, signal),
-    enabled: useOperation('get', PATH),
     staleTime: 60_000,
   });
   const { data: isLocal, isFetched } = useQuery({

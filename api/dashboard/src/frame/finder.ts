@@ -3,7 +3,6 @@ import { useDebouncedValue } from '@mantine/hooks';
 import { queryOptions, useQueries, useQuery } from '@tanstack/react-query';
 import { useLocation } from '@tanstack/react-router';
 import { useAccess } from '../api/account';
-import { useOperation } from '../api/description';
 import type { JsonObject } from '../api/json';
 import type { Collection } from '../api/queries';
 import { exchange, step, url } from '../api/request';
@@ -70,13 +69,10 @@ const usersOf = (text: string) =>
     staleTime: FRESH_MS,
   });
 
-/**
- * Files of all folders by any part of their names, and folders that begin with the text. Older nodes
- * (`searches` is false) look only at the beginnings of names in one folder.
- */
-const filesOf = (bucket: string, text: string, searches: boolean) =>
+/** Files of all folders by any part of their names, and folders that begin with the text. */
+const filesOf = (bucket: string, text: string) =>
   queryOptions({
-    queryKey: ['palette', 'files', bucket, text, searches],
+    queryKey: ['palette', 'files', bucket, text],
     queryFn: async ({ signal }) => {
       const slash = text.lastIndexOf('/');
       const prefix = text.slice(0, Math.max(slash, 0));
@@ -84,16 +80,13 @@ const filesOf = (bucket: string, text: string, searches: boolean) =>
       const path = `/storage/v1/object/list/${step(bucket)}`;
       const [entries, found] = await Promise.all([
         exchange<Entry[]>('POST', path, wanted, {}, signal),
-        searches ? search(bucket, text, null, signal, SHOWN_MAX) : undefined,
+        search(bucket, text, null, signal, SHOWN_MAX),
       ]);
-      const listed = visible(entries).map(({ id, name }) => ({
-        bucket,
-        isFolder: id === null,
-        name: prefix ? `${prefix}/${name}` : name,
-      }));
-      if (!found) return listed;
+      const folders = visible(entries)
+        .filter(({ id }) => id === null)
+        .map(({ name }) => ({ bucket, isFolder: true, name: prefix ? `${prefix}/${name}` : name }));
       const files = visible(found.objects).map(({ name }) => ({ bucket, isFolder: false, name }));
-      return [...listed.filter(({ isFolder }) => isFolder), ...files];
+      return [...folders, ...files];
     },
     retry: false,
     staleTime: FRESH_MS,
@@ -108,9 +101,7 @@ export function useFinder(query: string, collections: Collection[]) {
   const readsDocuments = useAccess('documents') !== 'none' && isWanted;
   const readsUsers = useAccess('users') !== 'none' && isWanted;
   const readsFiles = useAccess('files') !== 'none' && isWanted;
-  const searchesFiles = useOperation('post', '/storage/v1/search/{bucket}');
-  const hasFunctions = useOperation('get', '/admin/functions');
-  const readsFunctions = useAccess('functions') !== 'none' && hasFunctions && isWanted;
+  const readsFunctions = useAccess('functions') !== 'none' && isWanted;
 
   // `cities/oslo` looks in collections that begin with `cities`; else the one in sight comes first.
   const slash = settled.indexOf('/');
@@ -135,7 +126,7 @@ export function useFinder(query: string, collections: Collection[]) {
   const files = useQueries({
     queries: there
       .slice(0, BUCKETS_MAX)
-      .map(({ id }) => ({ ...filesOf(id, settled, searchesFiles), enabled: readsFiles })),
+      .map(({ id }) => ({ ...filesOf(id, settled), enabled: readsFiles })),
     combine: (results) => results.flatMap(({ data = [] }) => data),
   });
   const deployed = useQuery({ ...functions, enabled: readsFunctions, refetchInterval: false });

@@ -13,7 +13,6 @@ import {
 } from '@tabler/icons-react';
 import { useQuery } from '@tanstack/react-query';
 import { useAccess, useAccount } from '../api/account';
-import { outline } from '../api/description';
 import { type Collection, collections } from '../api/queries';
 import { type Area, accessOf } from '../api/rights';
 
@@ -26,8 +25,6 @@ export interface PageEntry {
   about: string;
   /** The page is hidden from roles without access to this area. */
   area: Area;
-  /** A route that the page requires and that older nodes lack. */
-  needs?: string;
   /** The heading above the page in its section's column. */
   group?: string;
   /** Whether the overview links to the page. */
@@ -42,13 +39,8 @@ export interface Section {
   list?: 'collections' | 'buckets' | 'functions';
 }
 
-const POLICIES = '/admin/collections/{collection}/policies';
 const storage = { to: '/files', area: 'files' } as const;
-const realtime = {
-  to: '/realtime',
-  area: 'realtime',
-  needs: '/admin/realtime/connections',
-} as const;
+const realtime = { to: '/realtime', area: 'realtime' } as const;
 const authSettings = { to: '/sign-in', area: 'settings', group: 'Configuration' } as const;
 
 export const SECTIONS: Section[] = [
@@ -75,7 +67,6 @@ export const SECTIONS: Section[] = [
         area: 'sql',
         label: 'SQL editor',
         about: 'Scripts, SQL functions and triggers',
-        needs: '/admin/sql/definitions',
         isShortcut: true,
       },
       {
@@ -83,14 +74,12 @@ export const SECTIONS: Section[] = [
         area: 'sql',
         label: 'Enumerated types',
         about: 'Enums for the columns of SQL tables',
-        needs: '/admin/sql/definitions',
       },
       {
         to: '/migrations',
         area: 'sql',
         label: 'Migrations',
         about: 'History, progress and failures',
-        needs: '/admin/sql/migrations',
       },
       {
         to: '/queries',
@@ -103,7 +92,6 @@ export const SECTIONS: Section[] = [
         area: 'collections',
         label: 'Connections',
         about: 'Connection code, PostgreSQL activity and locks',
-        needs: '/admin/connections',
       },
       { to: '/explorer', area: 'collections', label: 'API reference', about: 'Runnable requests' },
     ],
@@ -125,7 +113,6 @@ export const SECTIONS: Section[] = [
         tab: 'kept',
         label: 'Captured emails',
         about: 'Emails kept for testing',
-        needs: '/admin/mails',
       },
     ],
   },
@@ -138,14 +125,12 @@ export const SECTIONS: Section[] = [
         ...storage,
         label: 'All buckets',
         about: 'Files, uploads and signed URLs',
-        needs: '/storage/v1/bucket',
       },
       {
         ...storage,
         tab: 'policies',
         label: 'Storage policies',
         about: 'Access to files',
-        needs: POLICIES,
       },
       // S3 keys give access to all files, so only owners see them.
       {
@@ -154,14 +139,12 @@ export const SECTIONS: Section[] = [
         area: 'settings',
         label: 'S3 access',
         about: 'Endpoint and access keys',
-        needs: '/admin/s3-keys',
       },
       {
         ...storage,
         tab: 'stores',
         label: 'Object stores',
         about: 'External storage for files',
-        needs: '/admin/storage/stores',
       },
     ],
   },
@@ -175,7 +158,6 @@ export const SECTIONS: Section[] = [
         area: 'functions',
         label: 'Functions and webhooks',
         about: 'Server-side code and deliveries',
-        needs: '/admin/functions',
       },
       {
         to: '/secrets',
@@ -183,7 +165,6 @@ export const SECTIONS: Section[] = [
         area: 'collections',
         label: 'Secrets',
         about: 'Environment variables of all functions',
-        needs: '/admin/secrets',
       },
     ],
   },
@@ -199,7 +180,6 @@ export const SECTIONS: Section[] = [
         tab: 'statistics',
         label: 'Statistics',
         about: 'Connections and messages per node',
-        needs: '/admin/realtime/stats',
       },
       {
         ...realtime,
@@ -221,7 +201,6 @@ export const SECTIONS: Section[] = [
         group: 'Configuration',
         label: 'Channel policies',
         about: 'Access to private channels',
-        needs: POLICIES,
       },
     ],
   },
@@ -234,14 +213,12 @@ export const SECTIONS: Section[] = [
         area: 'cluster',
         label: 'Requests',
         about: 'Failed and slow requests, with their causes',
-        needs: '/admin/logs',
       },
       {
         to: '/logs',
         area: 'cluster',
         label: 'Logs',
         about: 'Logs from all nodes and functions',
-        needs: '/admin/logs',
         isShortcut: true,
       },
       {
@@ -249,14 +226,12 @@ export const SECTIONS: Section[] = [
         area: 'cluster',
         label: 'Metrics',
         about: 'Load, memory, disk usage and replication lag',
-        needs: '/admin/metrics/query',
       },
       {
         to: '/advisors',
         area: 'cluster',
         label: 'Advisors',
         about: 'Security and performance problems, with fixes',
-        needs: '/admin/advisors',
         isShortcut: true,
       },
       {
@@ -264,14 +239,12 @@ export const SECTIONS: Section[] = [
         area: 'cluster',
         label: 'Query performance',
         about: 'Slow queries and missing indexes',
-        needs: '/admin/slow-queries',
       },
       {
         to: '/alerts',
         area: 'cluster',
         label: 'Alerts',
         about: 'Active alerts, rules and receivers',
-        needs: '/admin/alerts',
         isShortcut: true,
       },
       {
@@ -301,7 +274,6 @@ export const SECTIONS: Section[] = [
         group: 'Recovery',
         label: 'Snapshots',
         about: 'Compare and restore earlier states',
-        needs: '/admin/snapshots',
         isShortcut: true,
       },
     ],
@@ -322,14 +294,12 @@ export const SECTIONS: Section[] = [
         area: 'cluster',
         label: 'Rate limits',
         about: 'Requests per period by user, API key or IP address',
-        needs: '/admin/rate-limits',
       },
       {
         to: '/settings',
         area: 'cluster',
         label: 'Node settings',
         about: 'Configuration and differences between nodes',
-        needs: '/admin/nodes/{node}/settings',
       },
       {
         to: '/second-factor',
@@ -342,16 +312,12 @@ export const SECTIONS: Section[] = [
   },
 ];
 
-/** The sections, with the pages that the admin's role can access and that this node supports. */
+/** The sections, with the pages that the admin's role can access. */
 export function useSections(): Section[] {
-  const paths = useQuery(outline).data?.paths;
   const role = useAccount()?.operator_role;
-  // Until the routes are known, all are assumed to exist, so that the sidebar does not shift.
-  const isAvailable = ({ needs, area }: PageEntry) =>
-    accessOf(role, area) !== 'none' && (!needs || !paths || paths[needs] !== undefined);
   return SECTIONS.map((section) => ({
     ...section,
-    pages: section.pages.filter(isAvailable),
+    pages: section.pages.filter(({ area }) => accessOf(role, area) !== 'none'),
   })).filter(({ pages }) => pages.length > 0);
 }
 

@@ -2,7 +2,6 @@
 import { useLocalStorage } from '@mantine/hooks';
 import { queryOptions, useQuery, useQueryClient } from '@tanstack/react-query';
 import { useAccess } from '../api/account';
-import { useOperation } from '../api/description';
 import { read, write } from '../api/request';
 import type { Area } from '../api/rights';
 import { failed } from '../ui/notify';
@@ -24,9 +23,8 @@ const look = queryOptions({
 /** The name and colour of the cluster, and their change for those who may make it. */
 export function useLook(): [ClusterLook, ((look: ClusterLook) => Promise<void>) | undefined] {
   const client = useQueryClient();
-  const there = useOperation('put', PATH);
   const editable = useEditable('settings');
-  const { data = NONE } = useQuery({ ...look, enabled: there });
+  const { data = NONE } = useQuery(look);
   async function save(to: ClusterLook) {
     client.setQueryData(look.queryKey, to);
     try {
@@ -36,7 +34,7 @@ export function useLook(): [ClusterLook, ((look: ClusterLook) => Promise<void>) 
       await client.invalidateQueries({ queryKey: look.queryKey });
     }
   }
-  return [data, there && editable ? save : undefined];
+  return [data, editable ? save : undefined];
 }
 
 /** With the lock on, pages offer nothing that changes data. */

@@ -1,7 +1,6 @@
 import { Alert, Badge, Button, Group, Stack, Table, Text, Title } from '@mantine/core';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
-import { useOperation } from '../api/description';
 import { Code } from '../ui/Code';
 import { attempt } from '../ui/confirm';
 import { Failure } from '../ui/Failure';
@@ -20,8 +19,7 @@ import {
 export function Deliveries({ webhook, editable }: { webhook: Webhook; editable: boolean }) {
   const { name, triggers } = webhook;
   const client = useQueryClient();
-  const isListed = useOperation('get', '/admin/webhooks/{name}/deliveries');
-  const { data, error } = useQuery({ ...deliveries(name), enabled: isListed });
+  const { data, error } = useQuery(deliveries(name));
   const waits = triggers.some((trigger) => trigger.error || trigger.waiting_since);
   const sendAgain = () =>
     attempt(
@@ -36,13 +34,13 @@ export function Deliveries({ webhook, editable }: { webhook: Webhook; editable: 
     <Stack gap="sm" component="section" aria-label={`Deliveries for ${name}`}>
       <Group justify="space-between">
         <Title order={2}>Deliveries for {name}</Title>
-        {editable && isListed && waits && (
+        {editable && waits && (
           <Button size="xs" variant="default" onClick={sendAgain}>
             Retry pending deliveries
           </Button>
         )}
       </Group>
-      {editable && isListed && <Trial name={name} />}
+      {editable && <Trial name={name} />}
       <FailedCalls title="Failed deliveries" name={ownerOf(name)} editable={editable} />
       {error && <Failure error={error} />}
       {data?.length === 0 && (

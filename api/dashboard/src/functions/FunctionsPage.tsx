@@ -5,7 +5,6 @@ import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useNavigate } from '@tanstack/react-router';
 import { useState } from 'react';
 import { useAccess } from '../api/account';
-import { useOperation } from '../api/description';
 import { useOpening } from '../frame/opening';
 import { useEditable } from '../frame/settings';
 import { ButtonLink } from '../ui/ButtonLink';
@@ -24,7 +23,6 @@ import { Webhooks } from './Webhooks';
 export function FunctionsPage() {
   const { data, error } = useQuery(functions);
   const editable = useEditable('functions');
-  const hasWebhooks = useOperation('get', '/admin/webhooks');
   const access = useAccess('functions');
   return (
     <Stack maw={1200}>
@@ -85,7 +83,7 @@ export function FunctionsPage() {
           </Table>
         </Table.ScrollContainer>
       )}
-      {hasWebhooks && access === 'write' && <Webhooks editable={editable} />}
+      {access === 'write' && <Webhooks editable={editable} />}
     </Stack>
   );
 }

@@ -201,7 +201,7 @@ export interface WebhookTrial {
 }
 
 export const tryWebhook = (name: string) =>
-  exchange<WebhookTrial>('POST', `/admin/webhooks/${step(name)}/trial`);
+  exchange<WebhookTrial>('POST', `/admin/webhooks/${step(name)}/test`);
 /** Sends what waits for a webhook without a pause. */
 export const sendWaiting = (name: string) =>
   exchange('POST', `/admin/webhooks/${step(name)}/resend`);

@@ -1,7 +1,6 @@
 import { Button, Group, Select, Stack, Text, TextInput } from '@mantine/core';
 import { useQueryClient } from '@tanstack/react-query';
 import { type FormEvent, useState } from 'react';
-import { useField } from '../api/description';
 import { OPERATOR_ROLES, type OperatorRole } from '../api/rights';
 import { ADDRESS } from '../api/site';
 import { useEditable } from '../frame/settings';
@@ -15,7 +14,6 @@ import { invitation, newPassword } from './invitation';
 export function InviteColleague() {
   const client = useQueryClient();
   const editable = useEditable('admins');
-  const hasRoles = useField('Attributes', 'operator_role');
   const [email, setEmail] = useState('');
   const [role, setRole] = useState<OperatorRole>('owner');
   const [message, setMessage] = useState('');
@@ -51,17 +49,15 @@ export function InviteColleague() {
             autoComplete="off"
             required
           />
-          {hasRoles && (
-            <Select
-              size="xs"
-              w={320}
-              label="Role"
-              data={OPERATOR_ROLES.map((one) => ({ value: one, label: OPERATOR_ROLE_TEXTS[one] }))}
-              value={role}
-              onChange={(to) => setRole((to ?? 'owner') as OperatorRole)}
-              allowDeselect={false}
-            />
-          )}
+          <Select
+            size="xs"
+            w={320}
+            label="Role"
+            data={OPERATOR_ROLES.map((one) => ({ value: one, label: OPERATOR_ROLE_TEXTS[one] }))}
+            value={role}
+            onChange={(to) => setRole((to ?? 'owner') as OperatorRole)}
+            allowDeselect={false}
+          />
           <Button size="xs" type="submit">
             Invite
           </Button>

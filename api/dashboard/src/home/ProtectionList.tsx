@@ -2,7 +2,6 @@ import { Group, Stack, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { advisors } from '../advisors/advisors';
 import { useAccess, useAccount } from '../api/account';
-import { useField, useOperation } from '../api/description';
 import { settings } from '../sign-in/settings';
 import { PageLink } from '../ui/PageLink';
 import { admins } from '../users/users';
@@ -20,15 +19,12 @@ export function useReadiness(): ReadinessEntry[] {
   const self = useAccount()?.id;
   const readsUsers = useAccess('users') !== 'none';
   const readsSettings = useAccess('settings') !== 'none';
-  // Older nodes list all users in place of admins.
-  const listsAdmins = useField('Attributes', 'operator_role');
-  const hasAdvisors = useOperation('get', '/admin/advisors');
   const rarely = { staleTime: PAUSE_MS, refetchInterval: PAUSE_MS };
   return unprotected({
     self,
-    admins: useQuery({ ...admins, ...rarely, enabled: readsUsers && listsAdmins }).data,
+    admins: useQuery({ ...admins, ...rarely, enabled: readsUsers }).data,
     settings: useQuery({ ...settings, ...rarely, enabled: readsSettings }).data,
-    report: useQuery({ ...advisors, refetchInterval: PAUSE_MS, enabled: hasAdvisors }).data,
+    report: useQuery({ ...advisors, refetchInterval: PAUSE_MS }).data,
   });
 }
 

@@ -39,7 +39,7 @@ const PAGES = {
 export type ReadinessEntry = ReturnType<typeof unprotected>[number];
 
 export function unprotected(facts: Facts) {
-  // An older node has no list, and a newer one can report other kinds.
+  // A newer node can report other kinds.
   const issues = (facts.report?.readiness ?? []).map(({ kind, title, detail }) => ({
     title,
     text: detail,

@@ -11,24 +11,14 @@ export const keys = queryOptions({
   refetchInterval: 10_000,
 });
 
-/** Publishable keys that this page has created, by id: older nodes do not show them again. */
-const created = queryOptions({
-  queryKey: ['created publishable keys'],
-  queryFn: () => ({}) as Record<string, string>,
-  staleTime: Number.POSITIVE_INFINITY,
-  gcTime: Number.POSITIVE_INFINITY,
-});
-
 /** Publishable keys as their text, by id. They are public: every visitor of an app has them. */
 export function usePublishableKeys(): Record<string, string> {
   const readable = useAccess('settings') !== 'none';
   const { data: listed = [] } = useQuery({ ...keys, enabled: readable });
-  const { data: own = {} } = useQuery(created);
   const ended = ({ expires_at }: Key) => expires_at && Date.parse(expires_at) < Date.now();
-  const found = listed.flatMap((one): [string, string][] => {
-    const text = one.key ?? own[one.id];
-    return text && !ended(one) ? [[one.id, text]] : [];
-  });
+  const found = listed.flatMap((one): [string, string][] =>
+    one.key && !ended(one) ? [[one.id, one.key]] : [],
+  );
   return Object.fromEntries(found);
 }
 
@@ -37,11 +27,6 @@ export function useCreateKey(): (body: Parameters<typeof write>[2]) => Promise<S
   const client = useQueryClient();
   return async (body) => {
     const { value } = await write<Schemas['MadeKey']>('POST', '/admin/api-keys', body);
-    if (value.kind === 'publishable')
-      client.setQueryData(created.queryKey, (before = {}) => ({
-        ...before,
-        [value.id]: value.key,
-      }));
     await client.invalidateQueries({ queryKey: keys.queryKey });
     return value;
   };

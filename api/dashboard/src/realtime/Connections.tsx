@@ -3,7 +3,6 @@ import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { useState } from 'react';
 import { useAccess } from '../api/account';
-import { useParameter } from '../api/description';
 import { send, step } from '../api/request';
 import { ButtonLink } from '../ui/ButtonLink';
 import { confirm } from '../ui/confirm';
@@ -19,7 +18,6 @@ import {
   callerOf,
   connections,
   unanswered,
-  userOf,
 } from './connections';
 import { SendTo } from './SendTo';
 import { UserName } from './UserName';
@@ -41,16 +39,8 @@ export function Connections({ editable }: { editable: boolean }) {
   const set = (name: 'user' | 'channel') => (to: string) =>
     navigate({ search: (before) => ({ ...before, [name]: to || undefined }), replace: true });
   const named = useNamed(text);
-  // Older nodes list all of them.
-  const searches = useParameter(CONNECTIONS, 'user');
-  const { data, error } = useQuery(
-    connections(searches ? named : undefined, searches ? topic : undefined),
-  );
-  const shown = data?.items.filter(
-    (one) =>
-      (!named || named.includes(userOf(callerOf(one).user) ?? '')) &&
-      (!topic || one.channels.some((channel) => channel.topic === topic)),
-  );
+  const { data, error } = useQuery(connections(named, topic));
+  const shown = data?.items;
   if (error) return <Failure error={error} />;
   return (
     <Stack>

@@ -1,14 +1,13 @@
 import { Button, Group, NumberInput, Stack, Table, Text, TextInput, Title } from '@mantine/core';
 import { useInfiniteQuery, useQuery, useQueryClient } from '@tanstack/react-query';
 import { type FormEvent, useState } from 'react';
-import { useParameter } from '../api/description';
 import { stringify } from '../api/json';
 import { exchange, send, step } from '../api/request';
 import { attempt, confirm } from '../ui/confirm';
 import { Failure } from '../ui/Failure';
 import { FilterInput } from '../ui/FilterInput';
 import { duration, time } from '../ui/format';
-import { EVENTS, events, type MessageSearch, topics } from './connections';
+import { events, type MessageSearch, topics } from './connections';
 
 const HOUR = 3_600;
 
@@ -109,7 +108,6 @@ export function Topics({ editable }: { editable: boolean }) {
 /** Stored messages, found by channel, event and content. */
 function Events() {
   const [search, setSearch] = useState<MessageSearch>({ topic: '', event: '', filter: '' });
-  const hasFilter = useParameter(EVENTS, 'filter');
   const { data, error, fetchNextPage, hasNextPage, isFetching, refetch } = useInfiniteQuery(
     events(search),
   );
@@ -131,7 +129,7 @@ function Events() {
       <Group align="flex-end" gap="sm">
         {field('topic', 'Channel')}
         {field('event', 'Event')}
-        {hasFilter && field('filter', 'Filter', '{"payload.text":"hello"}', 280)}
+        {field('filter', 'Filter', '{"payload.text":"hello"}', 280)}
         <Button size="xs" variant="default" onClick={() => refetch()} loading={isFetching}>
           Refresh
         </Button>

@@ -115,7 +115,7 @@ export interface Kept {
   _created_at?: string;
 }
 
-export const EVENTS = '/admin/realtime/events';
+const EVENTS = '/admin/realtime/events';
 
 /** Conditions for stored messages. */
 export interface MessageSearch {

@@ -2,7 +2,6 @@ import { Anchor, Group, Loader, Stack, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { type ReactNode, useState } from 'react';
 import { addFactor } from '../api/account';
-import { useOperation } from '../api/description';
 import { addKey, hasAuthenticators } from '../api/passkeys';
 import { Code } from '../ui/Code';
 import { Failure } from '../ui/Failure';
@@ -12,7 +11,7 @@ import { KeyForm } from './KeyForm';
 /** A new factor: its secret goes into an app, whose first code proves it; or a security key. */
 export function Enrollment(props: { name: string; onAdded?: () => void; children?: ReactNode }) {
   const { name, onAdded, children } = props;
-  const takesKeys = useOperation('get', '/auth/v1/passkeys') && hasAuthenticators();
+  const takesKeys = hasAuthenticators();
   const [isKey, setKey] = useState(false);
   const { data, error } = useQuery({
     queryKey: ['new factor', name],

@@ -1,7 +1,6 @@
 import { Button, Group, Stack, Text, Title } from '@mantine/core';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
-import { useOperation } from '../api/description';
 import {
   addPasskey,
   hasAuthenticators,
@@ -19,11 +18,9 @@ const nameOf = (passkey: Passkey): string => passkey.friendly_name || 'Passkey';
 /** The passkeys of the signed-in admin. */
 export function Passkeys({ editable }: { editable: boolean }) {
   const client = useQueryClient();
-  const there = useOperation('get', '/auth/v1/passkeys');
-  const { data = [], error } = useQuery({ ...passkeys, enabled: there });
+  const { data = [], error } = useQuery(passkeys);
   const [failure, setFailure] = useState<unknown>(null);
   const [busy, setBusy] = useState(false);
-  if (!there) return null;
 
   const reload = () => client.invalidateQueries({ queryKey: passkeys.queryKey });
 

@@ -1,6 +1,5 @@
 import { Button, Group, NumberInput, Stack, Switch, TagsInput, TextInput } from '@mantine/core';
 import { useQueryClient } from '@tanstack/react-query';
-import { useField } from '../api/description';
 import { useDraft } from '../api/drafts';
 import { attempt } from '../ui/confirm';
 import { DraftNotice } from '../ui/DraftNotice';
@@ -22,9 +21,6 @@ export function General({ settings, editable }: { settings: Settings; editable: 
   const draft = useDraft<Edit<GeneralSettings> | null>('sign-in/general', null);
   const present = generalOf(settings);
   const { base, typed } = (editable && draft.value) || { base: present, typed: present };
-  const hasSecureChange = useField('AuthSettings', 'secure_email_change');
-  const hasFactorRule = useField('AuthSettings', 'operators_need_factor');
-  const hasRestrictions = useField('AuthSettings', 'require_email_confirmation');
   const mustConfirm = typed.require_email_confirmation ?? false;
   const hasTransport = settings.sends_mail || settings.mail_server || settings.hooks?.send_email;
   const staysUnconfirmed = !mustConfirm && !hasTransport && !typed.autoconfirm;
@@ -87,24 +83,20 @@ export function General({ settings, editable }: { settings: Settings; editable: 
         onChange={(event) => set({ autoconfirm: event.currentTarget.checked })}
         disabled={!editable || mustConfirm}
       />
-      {hasSecureChange && (
-        <Switch
-          label="Require confirmation of email changes from the old address too"
-          description="Prevents an attacker with a stolen session from changing the email address."
-          checked={typed.secure_email_change ?? false}
-          onChange={(event) => set({ secure_email_change: event.currentTarget.checked })}
-          disabled={!editable}
-        />
-      )}
-      {hasFactorRule && (
-        <Switch
-          label="Require multi-factor authentication (MFA) for admins"
-          description="Admins without a factor must add one before they can use the dashboard."
-          checked={typed.operators_need_factor ?? false}
-          onChange={(event) => set({ operators_need_factor: event.currentTarget.checked })}
-          disabled={!editable}
-        />
-      )}
+      <Switch
+        label="Require confirmation of email changes from the old address too"
+        description="Prevents an attacker with a stolen session from changing the email address."
+        checked={typed.secure_email_change ?? false}
+        onChange={(event) => set({ secure_email_change: event.currentTarget.checked })}
+        disabled={!editable}
+      />
+      <Switch
+        label="Require multi-factor authentication (MFA) for admins"
+        description="Admins without a factor must add one before they can use the dashboard."
+        checked={typed.operators_need_factor ?? false}
+        onChange={(event) => set({ operators_need_factor: event.currentTarget.checked })}
+        disabled={!editable}
+      />
       <PasswordRules
         policy={typed.password}
         onChange={(password) => set({ password })}
@@ -129,7 +121,7 @@ export function General({ settings, editable }: { settings: Settings; editable: 
           disabled={!editable}
         />
       </Group>
-      {hasRestrictions && <Restrictions settings={typed} onChange={set} editable={editable} />}
+      <Restrictions settings={typed} onChange={set} editable={editable} />
       {editable && (
         <Group>
           <Button onClick={save}>Save</Button>

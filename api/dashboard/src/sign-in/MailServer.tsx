@@ -13,7 +13,6 @@ import {
 } from '@mantine/core';
 import { useState } from 'react';
 import { useAccount } from '../api/account';
-import { useOperation } from '../api/description';
 import { useDraft } from '../api/drafts';
 import type { JsonObject } from '../api/json';
 import { DraftNotice } from '../ui/DraftNotice';
@@ -167,13 +166,11 @@ export function MailServerForm(props: {
 
 /** Sends a mail by what the form has now, and shows what the server said. */
 function TrialForm({ url, sender }: { url: string; sender: string }) {
-  const there = useOperation('post', '/admin/mails');
   const own = useAccount()?.email ?? '';
   const [to, setTo] = useState(own);
   const [trial, setTrial] = useState<Trial>();
   const [error, setError] = useState<unknown>(null);
   const [busy, setBusy] = useState(false);
-  if (!there) return null;
 
   async function send() {
     setBusy(true);

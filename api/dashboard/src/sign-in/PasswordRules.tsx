@@ -1,5 +1,4 @@
 import { Checkbox, Group, NumberInput, Stack, Switch, TagsInput, Text, Title } from '@mantine/core';
-import { useField } from '../api/description';
 import { GROUPS, inWords, type PasswordPolicy, refusals, refusedSetting } from './passwords';
 
 /** Rules of passwords, and the sentence that users read before they choose one. */
@@ -9,7 +8,6 @@ export function PasswordRules(props: {
   editable: boolean;
 }) {
   const { policy, onChange, editable } = props;
-  const hasRefused = useField('PasswordPolicy', 'refused');
   const { refusesCommon, own } = refusals(policy.refused);
   const set = (change: Partial<PasswordPolicy>) => onChange({ ...policy, ...change });
   const required = policy.required_characters;
@@ -42,23 +40,19 @@ export function PasswordRules(props: {
           ))}
         </Group>
       </Checkbox.Group>
-      {hasRefused && (
-        <>
-          <Switch
-            label="Reject common passwords, such as “password1”"
-            checked={refusesCommon}
-            onChange={(event) => set({ refused: refusedSetting(event.currentTarget.checked, own) })}
-            disabled={!editable}
-          />
-          <TagsInput
-            label="Additional blocked passwords"
-            description="For example, your company name. Press Enter after each one."
-            value={own}
-            onChange={(to) => set({ refused: refusedSetting(refusesCommon, to) })}
-            disabled={!editable}
-          />
-        </>
-      )}
+      <Switch
+        label="Reject common passwords, such as “password1”"
+        checked={refusesCommon}
+        onChange={(event) => set({ refused: refusedSetting(event.currentTarget.checked, own) })}
+        disabled={!editable}
+      />
+      <TagsInput
+        label="Additional blocked passwords"
+        description="For example, your company name. Press Enter after each one."
+        value={own}
+        onChange={(to) => set({ refused: refusedSetting(refusesCommon, to) })}
+        disabled={!editable}
+      />
       <Text size="sm" c="dimmed">
         Users see: “{inWords(policy)}”
       </Text>

@@ -11,8 +11,8 @@ export type Settings = Schemas['AuthSettings'] & {
   /** Missing where it is off, as is the next one. */
   secure_email_change?: boolean;
   operators_need_factor?: boolean;
-  /** The URL without its password; null without one, missing on older nodes. */
-  mail_server?: string | null;
+  /** The URL without its password; null without one. */
+  mail_server: string | null;
 };
 export type Template = Schemas['Template'];
 

@@ -199,7 +199,7 @@ function Differences({ name }: { name: string }) {
                 <Table.Td>{found.exists ? found.settings.join(', ') : 'dropped'}</Table.Td>
                 <Table.Td>
                   {found.columns
-                    ?.map(({ name, change, to }) => `${name} ${change}${to ? ` to ${to}` : ''}`)
+                    .map(({ name, change, to }) => `${name} ${change}${to ? ` to ${to}` : ''}`)
                     .join(', ')}
                 </Table.Td>
               </Table.Tr>

@@ -22,8 +22,7 @@ export interface CollectionDifferences {
   changed: number;
   deleted: number;
   settings: string[];
-  /** Absent on older nodes. */
-  columns?: { name: string; change: string; to: string | null }[];
+  columns: { name: string; change: string; to: string | null }[];
 }
 
 interface RestoreJob {
@@ -32,8 +31,7 @@ interface RestoreJob {
   undo: string;
   problems: { collection: string; id: string; message: string }[];
   problem_count: number;
-  /** Absent on older nodes. */
-  warnings?: string[];
+  warnings: string[];
 }
 
 const PATH = '/admin/snapshots';
@@ -75,5 +73,5 @@ export async function restore(name: string, collections: string[]): Promise<stri
     const example = first ? `, for example ${place}: ${first.message}` : '';
     throw new Error(`${plural(job.problem_count, 'document')} cannot be restored${example}`);
   }
-  return job.warnings ?? [];
+  return job.warnings;
 }

@@ -1,6 +1,5 @@
 /** SQL tables and views, in the form that their pages share. */
 import { useQuery } from '@tanstack/react-query';
-import { useOperation } from '../api/description';
 import type { Schemas } from '../api/request';
 import { definitions, type SqlDefinitions } from '../sql/sql';
 
@@ -32,8 +31,7 @@ export const findTable = (defined: SqlDefinitions | undefined, collection: strin
 
 /** The definitions, for pages that also work without them. */
 export function useDefinitions(isWanted = true): SqlDefinitions | undefined {
-  const isSupported = useOperation('get', '/admin/sql/definitions');
-  return useQuery({ ...definitions, enabled: isSupported && isWanted }).data;
+  return useQuery({ ...definitions, enabled: isWanted }).data;
 }
 
 /** The foreign key that a column belongs to, preferably one of that column alone. */

@@ -1,6 +1,5 @@
 import { Autocomplete, Select } from '@mantine/core';
 import { useAccess } from '../api/account';
-import { useField } from '../api/description';
 import { OPERATOR_ROLES, type OperatorRole } from '../api/rights';
 
 /** What the roles of admins cover, in words. */
@@ -22,7 +21,6 @@ export function Roles(props: {
 }) {
   const { description, role, onRole, operator, onOperator, editable = true } = props;
   const changesAdmins = useAccess('admins') === 'write';
-  const hasOperators = useField('Attributes', 'operator_role');
   return (
     <>
       <Autocomplete
@@ -33,7 +31,7 @@ export function Roles(props: {
         onChange={onRole}
         disabled={!editable}
       />
-      {hasOperators && role === 'admin' && (
+      {role === 'admin' && (
         <Select
           label="Admin permissions"
           data={OPERATOR_ROLES.map((value) => ({ value, label: OPERATOR_ROLE_TEXTS[value] }))}

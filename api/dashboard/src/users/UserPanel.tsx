@@ -1,7 +1,6 @@
 import { Button, Drawer, Group, Loader, Stack, Table, Tabs, Text } from '@mantine/core';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useAccess } from '../api/account';
-import { useOperation } from '../api/description';
 import { write } from '../api/request';
 import { confirm } from '../ui/confirm';
 import { Failure } from '../ui/Failure';
@@ -65,9 +64,7 @@ export function UserPanel(props: { id: string; editable: boolean; onClose: () =>
 
 function Sessions({ user, editable }: { user: User; editable: boolean }) {
   const client = useQueryClient();
-  const there = useOperation('get', '/auth/v1/admin/users/{user}/sessions');
-  const { data, error } = useQuery({ ...sessions(user.id), enabled: there });
-  if (!there) return null;
+  const { data, error } = useQuery(sessions(user.id));
   const reload = () => client.invalidateQueries({ queryKey: ['users', user.id] });
   const end = (session?: SignInSession) =>
     confirm({
@@ -133,7 +130,6 @@ function Sessions({ user, editable }: { user: User; editable: boolean }) {
 
 function Factors({ user, editable }: { user: User; editable: boolean }) {
   const client = useQueryClient();
-  const there = useOperation('delete', '/auth/v1/admin/users/{user}/factors/{factor}');
   const { factors = [] } = user;
   if (factors.length === 0)
     return (
@@ -147,7 +143,7 @@ function Factors({ user, editable }: { user: User; editable: boolean }) {
         {factor.friendly_name || 'Unnamed factor'} ({factor.factor_type}, {factor.status}), added{' '}
         {time(factor.created_at)}
       </Text>
-      {editable && there && (
+      {editable && (
         <Button
           size="compact-xs"
           variant="default"

@@ -2,7 +2,6 @@ import { Group, Pagination, SegmentedControl, Stack, Table, TextInput } from '@m
 import { IconSearch } from '@tabler/icons-react';
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
-import { useField } from '../api/description';
 import { useEditable } from '../frame/settings';
 import { ButtonLink } from '../ui/ButtonLink';
 import { Empty } from '../ui/Empty';
@@ -25,7 +24,6 @@ export function UsersPage() {
   const navigate = route.useNavigate();
   const editable = useEditable('users');
   const { data, error } = useQuery(users(search, page, role));
-  const hasRoles = useField('Attributes', 'operator_role');
   const pages = Math.ceil((data?.total ?? 0) / PAGE);
   return (
     <Stack maw={1200}>
@@ -46,20 +44,18 @@ export function UsersPage() {
             })
           }
         />
-        {hasRoles && (
-          <SegmentedControl
-            size="xs"
-            aria-label="User filter"
-            value={role}
-            onChange={(to) =>
-              navigate({ search: { search: search || undefined, role: to || undefined } })
-            }
-            data={[
-              { value: '', label: 'All' },
-              { value: 'admin', label: 'Admins' },
-            ]}
-          />
-        )}
+        <SegmentedControl
+          size="xs"
+          aria-label="User filter"
+          value={role}
+          onChange={(to) =>
+            navigate({ search: { search: search || undefined, role: to || undefined } })
+          }
+          data={[
+            { value: '', label: 'All' },
+            { value: 'admin', label: 'Admins' },
+          ]}
+        />
       </Group>
       {error && <Failure error={error} />}
       {data?.total === 0 && (

@@ -126,8 +126,8 @@ async fn grants_and_owners_survive_a_round_trip() -> Result<()> {
         run_client("pg_dump", route[0], &["--schema=app", "-Fc", "-f", path.as_str()]).await?;
         run_client("pg_restore", route[1], &[path.as_str()]).await?;
     }
-    // AeroDB's dump lists the implicit privileges of the API's roles as grants. Remove them, because
-    // the original database has none.
+    // AeroDB's dump lists the implicit privileges of the API's roles as grants. Remove them,
+    // because the original database has none.
     let removal = "drop owned by anon, authenticated, service_role";
     run_client("psql", &returned, &["-Xc", removal]).await?;
     assert_eq!(describe_app(&returned).await?, describe_app(postgres.url()).await?);

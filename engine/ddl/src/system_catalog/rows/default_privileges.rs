@@ -26,7 +26,8 @@ fn add_role_defaults(catalog: &CatalogSnapshot, creator: &str, rows: &mut RowSet
     for (schema, schema_oid) in schemas.chain([("", 0)]) {
         for (kind, letter) in KINDS {
             let mut grants = catalog.list_future_grants(creator, kind, schema);
-            // PostgreSQL's own defaults for `PUBLIC`, and those of login roles, do not reach clients.
+            // PostgreSQL's own defaults for `PUBLIC`, and those of login roles, do not reach
+            // clients.
             let is_initial = kind == FutureKind::Functions && schema.is_empty();
             if creator == OWNER && kind != FutureKind::Types && !is_initial {
                 grants = catalog.name_clients(grants);

@@ -16,7 +16,7 @@ async fn policy_trials_predict_the_result_of_requests() {
         .iter()
         .map(|one| one["code"].as_str().unwrap())
         .collect();
-    assert_eq!(codes, ["may_be_array", "no_index"], "{written}");
+    assert_eq!(codes, ["no_index"], "{written}");
 
     let new = json!({ "email": "ann@x.example", "password": "correct horse" });
     let session = api.done("POST", "/auth/v1/signup", None, &new).await;
@@ -97,6 +97,51 @@ async fn policy_trials_apply_defaults_to_inserts() {
         let trial = json!({ "collection": "notes", "caller": { "sub": "ann" }, "operation": "insert", "document": document });
         let found = api.done("POST", "/admin/policies/test", Some(KEY), &trial).await;
         assert_eq!(found["allowed"], allowed, "{found}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policies_reject_arrays_of_owners_unless_they_are_intended() {
+    let api = TestApi::start().await;
+    api.create("notes").await;
+    let new = json!({ "email": "ann@x.example", "password": "correct horse" });
+    let session = api.done("POST", "/auth/v1/signup", None, &new).await;
+    let token = session["access_token"].as_str();
+    let ann = &session["user"]["id"];
+    let put_policy = async |policy: Value| {
+        api.done("PUT", "/admin/collections/notes/policies/own", Some(KEY), &policy).await
+    };
+    let insert = async |owner: Value| {
+        api.ask("POST", "/api/notes", token, &json!({ "owner": owner }).to_string()).await
+    };
+    let own = json!({ "owner": "$auth.uid" });
+    let shared = json!([ann, "bob"]);
+
+    for policy in [
+        json!({ "operation": "insert", "check": own }),
+        json!({ "operation": "all", "using": own }),
+    ] {
+        put_policy(policy).await;
+        assert_eq!(insert(ann.clone()).await.status, 201);
+        let refusal = insert(shared.clone()).await.refused(403, "forbidden");
+        assert!(refusal["detail"].as_str().unwrap().contains("\"owner\" is an array"), "{refusal}");
+    }
+    api.write(Method::PUT, "/api/notes/a", json!({ "owner": ann }).to_string()).await;
+    let change = json!({ "owner": shared }).to_string();
+    api.ask("PATCH", "/api/notes/a", token, &change).await.refused(403, "forbidden");
+
+    let written = put_policy(json!({ "operation": "all", "using": own, "check": own })).await;
+    assert_eq!(written["warnings"][0]["code"], "may_be_array");
+    assert_eq!(insert(shared.clone()).await.status, 201);
+
+    put_policy(json!({ "operation": "all", "using": own })).await;
+    let schema = json!({ "properties": { "owner": { "type": ["array", "string"] } } });
+    api.done("PATCH", "/admin/collections/notes", Some(KEY), &json!({ "schema": schema })).await;
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(30);
+    while insert(shared.clone()).await.status != 201 {
+        assert!(tokio::time::Instant::now() < deadline, "the schema never took effect");
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     api.end().await;
 }

@@ -447,6 +447,7 @@ impl Catalog {
             (former.id, &former.policies, &former.date_times)
                 == (collection.id, &collection.policies, &collection.date_times)
                 && list_sql_columns(former) == list_sql_columns(&collection)
+                && former.schema == collection.schema
         });
         match collection.policies.is_empty() {
             true => drop(self.policies.remove(&collection.id)),

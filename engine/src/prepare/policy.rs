@@ -7,7 +7,7 @@ use proto::PolicyOperation;
 use super::{Error, InputErrorKind, NAME_BYTES_MAX, body, check_collection_name, check_fields};
 use crate::base::limits::Limits;
 use crate::catalog::credential::ADMIN;
-use crate::catalog::policy::{ANON, AUTHENTICATED, PolicyValidation, check_variable_name};
+use crate::catalog::policy::{ANON, AUTHENTICATED, PolicyValidation, check_variable_name, has_implied_check};
 use crate::document::filter::{DECIDED_TESTS_MAX, Filter, ResolvedFilter};
 use crate::document::json::Value;
 
@@ -121,6 +121,7 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
             vec![AUTHENTICATED.to_owned()]
         }
     });
+    policy.rejects_arrays = has_implied_check(&policy);
     Ok(policy)
 }
 

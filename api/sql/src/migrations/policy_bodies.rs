@@ -19,7 +19,9 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Policy>, D::Error> {
     let read = |body: &Value| {
-        prepare::policy(body.to_string().as_bytes(), &Limits::default()).map_err(D::Error::custom)
+        let policy = prepare::policy(body.to_string().as_bytes(), &Limits::default());
+        // SQL has defined it, so its filters already say which fields are arrays.
+        policy.map(|policy| Policy { rejects_arrays: false, ..policy }).map_err(D::Error::custom)
     };
     Vec::<Value>::deserialize(deserializer)?.iter().map(read).collect()
 }

@@ -2,7 +2,7 @@
 
 use aerodb_api_http::percent::COMPONENT_ESCAPES;
 use aerodb_engine::json::{self, Value};
-use aerodb_engine::policy::SYSTEM_COLLECTIONS;
+use aerodb_engine::policy::{SYSTEM_COLLECTIONS, inherit_array_check};
 use aerodb_engine::prepare::{self, check_collection_name};
 use aerodb_engine::view::StateView;
 use aerodb_proto as proto;
@@ -164,6 +164,11 @@ impl PolicyDescription {
         let mut catalog = PolicyCatalog::of(&view);
         // This node may not have applied the change yet.
         let siblings = catalog.policies.entry(collection.to_owned()).or_default();
+        let mut written = policy.clone();
+        if let Some(stored) = siblings.iter().find(|sibling| sibling.name == policy.name) {
+            inherit_array_check(&mut written, stored);
+        }
+        let policy = &written;
         siblings.retain(|sibling| sibling.name != policy.name);
         siblings.push(policy.clone());
         let warnings = catalog.checker(&view).check(policy, collection)?;

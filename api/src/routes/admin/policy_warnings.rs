@@ -8,11 +8,11 @@ use aerodb_engine::credential::USERS;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
 use aerodb_engine::policy::{
-    AUTHENTICATED, AUTHENTICATED_ONLY, BUILT_IN_ROLES, SYSTEM_COLLECTIONS,
+    AUTHENTICATED, AUTHENTICATED_ONLY, BUILT_IN_ROLES, SYSTEM_COLLECTIONS, list_unchecked_arrays,
 };
 use aerodb_engine::view::{IndexAdvice, ListQuery};
 use aerodb_proto as proto;
-use proto::{Collection, PolicyOperation, Validation};
+use proto::{Collection, PolicyOperation};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -215,9 +215,10 @@ fn own_warnings(
         );
         warn("no_variable", message);
     }
-    if writes && operation != PolicyOperation::Delete {
-        let fields = compared(check);
-        for field in fields.into_iter().filter(|field| may_be_array(name, collection, field)) {
+    if writes && operation != PolicyOperation::Delete && !policy.rejects_arrays {
+        // The catalog lacks the system collections, whose names decide which fields they have.
+        let unlisted = Collection { name: name.to_owned(), ..Collection::default() };
+        for field in list_unchecked_arrays(check, Some(collection.unwrap_or(&unlisted))) {
             let message = format!(
                 "{field:?} can contain an array, which matches if any element matches; add \
                  `\"$not\":{{\"$type\":\"array\"}}` to the condition in `check`, or define a \
@@ -279,10 +280,6 @@ fn is_empty(filter: &Value) -> bool {
     filter.as_object().is_some_and(<[_]>::is_empty)
 }
 
-fn is_variable(value: &Value) -> bool {
-    value.as_str().is_some_and(|text| text.starts_with('$') && !text.starts_with("$$"))
-}
-
 /// All texts in `value` that are no names.
 fn texts(value: &Value) -> Vec<&str> {
     match value {
@@ -305,47 +302,6 @@ fn is_meant_as_variable(text: &str) -> bool {
     let member = name.strip_prefix("auth").unwrap_or(name);
     matches!(member, ".uid" | ".role" | ".email" | ".aal" | ".jwt")
         || member.starts_with(".claims.")
-}
-
-/// The fields that are compared with what belongs to the caller, where an array would match, too.
-fn compared(filter: &Value) -> Vec<&str> {
-    let entries = filter.as_object().unwrap_or_default();
-    let fields = entries.iter().flat_map(|(key, value)| match key.as_str() {
-        "$and" | "$or" => value.as_array().unwrap_or_default().iter().flat_map(compared).collect(),
-        key if key.starts_with('$') => Vec::new(),
-        key => {
-            let listed = value.get("$in").is_some_and(has_variable);
-            let is_equal = is_variable(value) || value.get("$eq").is_some_and(is_variable);
-            if (is_equal || listed) && value.get("$not").is_none() { vec![key] } else { Vec::new() }
-        }
-    });
-    fields.collect()
-}
-
-/// Whether neither the program nor a strict schema keeps arrays out of the field.
-fn may_be_array(name: &str, collection: Option<&Collection>, field: &str) -> bool {
-    if field == "id" {
-        return false;
-    }
-    if SYSTEM_COLLECTIONS.contains(&name) {
-        // Files and messages have fixed members; in some of them is what clients send.
-        let member = field.split('.').next().unwrap_or_default();
-        return field == "folders" || ["metadata", "more", "payload"].contains(&member);
-    }
-    let schema = collection.and_then(|collection| collection.schema.as_ref());
-    let Some(schema) = schema.filter(|schema| schema.validation() == Validation::Strict) else {
-        return true;
-    };
-    let Ok(schema) = serde_json::from_slice::<serde_json::Value>(&schema.json) else { return true };
-    let place = field.split('.').fold(&schema, |place, name| {
-        let is_element = place["type"] == "array" && name.parse::<usize>().is_ok();
-        if is_element { &place["items"] } else { &place["properties"][name] }
-    });
-    match &place["type"] {
-        serde_json::Value::String(kind) => kind == "array",
-        serde_json::Value::Array(kinds) => kinds.iter().any(|kind| kind == "array"),
-        _ => true,
-    }
 }
 
 /// Whether an index of `collection` bounds what `filter` matches.
@@ -465,49 +421,6 @@ mod tests {
             ("ann@x.example", false),
         ] {
             assert_eq!(is_meant_as_variable(text), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn policy_warnings_find_fields_that_may_be_arrays() {
-        for (filter, expected) in [
-            (r#"{"owner":"$auth.uid","kind":"note"}"#, &["owner"][..]),
-            (r#"{"owner":{"$eq":"$auth.uid","$not":{"$type":"array"}}}"#, &[]),
-            (
-                r#"{"$or":[{"a":{"$eq":"$auth.uid"}},{"t":{"$in":{"$from":"m","field":"t","where":{"u":"$auth.uid"}}}}]}"#,
-                &["a", "t"],
-            ),
-            (r#"{"price":"$$5"}"#, &[]),
-        ] {
-            assert_eq!(compared(&value(filter)), expected, "{filter}");
-        }
-        let schema = |validation: Validation| {
-            let json = r#"{"properties":{"owner":{"type":"string"},"tags":{"type":["array","null"]},
-                    "path":{"type":"array","items":{"type":"string"}}}}"#;
-            let schema = proto::Schema {
-                json: json.as_bytes().into(),
-                validation: validation.into(),
-                ..Default::default()
-            };
-            Collection { schema: Some(schema.into()), ..Default::default() }
-        };
-        let strict = schema(Validation::Strict);
-        let loose = schema(Validation::Warn);
-        for (name, collection, field, expected) in [
-            ("notes", Some(&strict), "owner", false),
-            ("notes", Some(&strict), "tags", true),
-            ("notes", Some(&strict), "path", true),
-            ("notes", Some(&strict), "path.0", false),
-            ("notes", Some(&loose), "owner", true),
-            ("notes", Some(&loose), "id", false),
-            ("notes", None, "owner", true),
-            ("_objects", None, "owner", false),
-            ("_objects", None, "folders.0", false),
-            ("_objects", None, "folders", true),
-            ("_objects", None, "metadata.team", true),
-            ("_messages", None, "topic", false),
-        ] {
-            assert_eq!(may_be_array(name, collection, field), expected, "{name} {field}");
         }
     }
 }

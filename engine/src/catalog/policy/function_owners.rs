@@ -107,6 +107,7 @@ impl OwnerRole {
             },
             using: build_template(using),
             check: Some(build_template(check)),
+            rejected_arrays: Vec::new(),
             lookup_collections: Vec::new(),
             reads_tables: Default::default(),
             has_predicates: !using.is_empty() || !check.is_empty(),

@@ -14,6 +14,7 @@
 //! contain *lookups* (`$from`), which list the values of a field in another collection, and
 //! *predicates* (`$sql`), which are SQL conditions that `query::predicates` evaluates.
 
+mod array_checks;
 mod checks;
 mod dependencies;
 mod function_owners;
@@ -51,6 +52,8 @@ use crate::document::matcher::FilterMatcher;
 use crate::document::query_error::QueryError;
 use crate::storage::error::Error;
 use crate::storage::state::body::BodyView;
+pub(crate) use array_checks::has_implied_check;
+pub use array_checks::{inherit_array_check, list_unchecked_arrays, spell_out_check, store_derived_check};
 pub(crate) use checks::check_document;
 pub(crate) use dependencies::PredicateInputs;
 pub use function_owners::FunctionOwner;
@@ -111,7 +114,10 @@ pub struct CollectionPolicies {
 impl InCollection for CollectionPolicies {
     fn in_collection(self, collection: &proto::Collection) -> Self {
         let sql_columns = crate::document::order::list_sql_columns(collection).into();
-        let policies = self.comparing_date_times(collection.date_time_fields());
+        let mut policies = self.comparing_date_times(collection.date_time_fields());
+        for policy in policies.all.iter_mut().filter(|it| it.definition.rejects_arrays) {
+            Arc::make_mut(policy).derive_check(Some(collection));
+        }
         Self {
             sql_columns,
             collection: Some(collection.id),
@@ -131,6 +137,8 @@ struct ParsedPolicy {
     using: Value,
     /// `None` means the same as `using`.
     check: Option<Value>,
+    /// The paths at which a derived `check` rejects arrays.
+    rejected_arrays: Vec<String>,
     /// The collections that its `$from` lookups read, including nested lookups.
     lookup_collections: Vec<String>,
     has_predicates: bool,
@@ -358,17 +366,37 @@ impl CollectionPolicies {
             let lookup_collections =
                 memberships(definition)?.into_iter().map(|one| one.collection).collect();
             let (has_predicates, definition) = (has_predicates(definition)?, definition.clone());
-            Ok(Arc::new(ParsedPolicy {
+            let mut parsed = ParsedPolicy {
                 using,
                 check,
+                rejected_arrays: Vec::new(),
                 lookup_collections,
                 has_predicates,
                 reads_tables: Default::default(),
                 definition,
-            }))
+            };
+            if parsed.definition.rejects_arrays {
+                parsed.derive_check(None);
+            }
+            Ok(Arc::new(parsed))
         };
         let all = policies.iter().map(policy).collect::<Result<_, Error>>()?;
         Ok(Self { all, ..Self::default() })
+    }
+
+    /// A path at which `document` has an array that a policy for this write rejects.
+    pub(crate) fn find_rejected_array(
+        &self,
+        principal: &Principal,
+        operation: AccessOperation,
+        document: &Value,
+    ) -> Option<&str> {
+        let has_array = |path: &&str| {
+            FieldPath::parse(path)
+                .is_ok_and(|path| path.any(document, &mut |value| value.as_array().is_some()))
+        };
+        let applicable = self.all.iter().filter(|policy| policy.applies_to(operation, principal));
+        applicable.flat_map(|policy| &policy.rejected_arrays).map(String::as_str).find(has_array)
     }
 
     /// Whether any policy can read other documents, which may need disk I/O.
@@ -528,6 +556,13 @@ impl CollectionPolicies {
 }
 
 impl ParsedPolicy {
+    /// Sets `check` to `using` without the arrays that `collection` does not declare.
+    fn derive_check(&mut self, collection: Option<&proto::Collection>) {
+        let mut rejected = Vec::new();
+        self.check = Some(array_checks::reject_arrays(&self.using, collection, &mut rejected));
+        self.rejected_arrays = rejected;
+    }
+
     /// Whether this is the generated [`UNEXPOSED_POLICY`], whose filter matches no document.
     fn hides_schema(&self) -> bool {
         let definition = &self.definition;

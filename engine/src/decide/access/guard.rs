@@ -29,6 +29,7 @@ use crate::decide::overlay::Overlay;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::filter::Filter;
+use crate::document::json;
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
 use crate::storage::state::body::BodyView;
@@ -443,10 +444,20 @@ impl OverlayWriter<'_> {
             return guard.check_file_names(self.overlay, target, id, BodyView::Json(body));
         }
         let what = if operation == AccessOperation::Insert { "insert" } else { "update" };
-        let detail = format!(
+        let mut detail = format!(
             "{what} of document {id:?} violates a row-level security policy on {:?}",
             target.name
         );
+        if let Some(policies) = self.overlay.catalog().find_policies(target.id, guard.principal())
+            && let Ok(document) = json::parse(body, &json::STORED)
+            && let Some(path) = policies.find_rejected_array(guard.principal(), operation, &document)
+        {
+            detail += &format!(
+                ": {path:?} is an array. To allow that, declare it as an array in the \
+                 collection's schema, or give the policy a `check` of its own (with `\"using\":{{}}` \
+                 in an insert policy)"
+            );
+        }
         Err(DecideError::from(refusal("forbidden", detail)).with_document_id(id))
     }
 

@@ -51,20 +51,30 @@ pub(in crate::decide) fn change(
         )
         .into());
     }
+    let adapt = |policy: &proto::Policy| {
+        let mut policy = policy.clone();
+        if let Some(at) = at {
+            policy::inherit_array_check(&mut policy, &before.policies[at]);
+        }
+        if overlay.feature_level() < proto::FEATURE_LEVEL_12 {
+            policy::store_derived_check(&mut policy, Some(&before));
+        }
+        policy
+    };
     match (requested, at) {
         (Some(_), Some(_)) if matches!(change.change, Some(Change::Create(_))) => {
             let detail =
                 format!("collection {:?} already has a policy named {name:?}", before.name);
             return Err(refusal("policy_exists", detail).into());
         }
-        (Some(policy), Some(at)) => after.policies[at] = policy.clone(),
+        (Some(policy), Some(at)) => after.policies[at] = adapt(policy),
         (Some(_), None) if before.policies.len() >= POLICIES_MAX => {
             let detail = format!(
                 "the collection has reached the limit of {POLICIES_MAX} policies: drop one first"
             );
             return Err(refusal("too_many_policies", detail).into());
         }
-        (Some(policy), None) => after.policies.push(policy.clone()),
+        (Some(policy), None) => after.policies.push(adapt(policy)),
         (None, Some(at)) => drop(after.policies.remove(at)),
         (None, None) => return Err(refuse_unknown(name).into()),
     }

@@ -246,10 +246,11 @@ impl<'a> FilePlanner<'a> {
             }
             context.check_collection(name)?;
         }
-        let new = policies::read(wanted, self.state)?;
+        let mut new = policies::read(wanted, self.state)?;
+        let old = self.policies.get(name).map_or(&[][..], Vec::as_slice);
+        policies::match_stored(&mut new, old, context.view.collection(name).as_deref())?;
         self.planned.policies.insert(name.to_owned(), new.clone());
         self.policy_files.push(name.to_owned());
-        let old = self.policies.get(name).map_or(&[][..], Vec::as_slice);
         let changes = list_policy_changes(name, old, &new)?;
         if changes.is_empty() {
             return Ok(());

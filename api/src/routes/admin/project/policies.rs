@@ -1,11 +1,13 @@
 //! The policies of a collection as a file of a project: an array, by name. `aerodb policy create
 //! --file` reads it, too.
 
+use aerodb_engine::policy::{inherit_array_check, spell_out_check, store_derived_check};
 use aerodb_engine::prepare;
 use aerodb_proto as proto;
 use serde_json::Value;
 
 use super::super::policies::PolicyDescription;
+use aerodb_api_core::catalog_change::policies::is_equivalent;
 use aerodb_api_core::project::file_of;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -18,7 +20,31 @@ pub(in crate::routes::admin) fn file(policies: &[proto::Policy]) -> Result<Value
 }
 
 fn policy_file(policy: &proto::Policy) -> Result<Value, Problem> {
-    file_of(&PolicyDescription::of(policy)?)
+    let mut policy = policy.clone();
+    spell_out_check(&mut policy);
+    file_of(&PolicyDescription::of(&policy)?)
+}
+
+/// Replaces each of the `wanted` policies with the `stored` one that it describes. A policy of an
+/// earlier release has two forms, with and without its check. Below feature level 12, so has a new
+/// one.
+pub(super) fn match_stored(
+    wanted: &mut [proto::Policy],
+    stored: &[proto::Policy],
+    collection: Option<&proto::Collection>,
+) -> Result<(), Problem> {
+    for policy in wanted {
+        let Some(stored) = stored.iter().find(|it| it.name == policy.name) else { continue };
+        inherit_array_check(policy, stored);
+        let mut explicit = policy.clone();
+        store_derived_check(&mut explicit, collection);
+        let mut pulled = stored.clone();
+        spell_out_check(&mut pulled);
+        if is_equivalent(&pulled, &explicit)? {
+            policy.clone_from(stored);
+        }
+    }
+    Ok(())
 }
 
 /// Reads a file.
@@ -49,6 +75,27 @@ mod tests {
     use proto::change_policies::Change as PolicyChange;
 
     use super::*;
+
+    #[test]
+    fn a_policy_of_an_earlier_release_is_pulled_with_its_check() {
+        let parse = |body: &Value| {
+            let limits = aerodb_engine::Limits::default();
+            prepare::policy(body.to_string().as_bytes(), &limits).unwrap()
+        };
+        for (operation, member) in [("all", "using"), ("insert", "check")] {
+            let older = parse(&serde_json::json!({
+                "name": "p", "operation": operation, member: { "members": "$auth.uid" },
+            }));
+            let stored = [proto::Policy { rejects_arrays: false, ..older.clone() }];
+            let pulled = parse(&file(&stored).unwrap()[0]);
+            assert!(!pulled.rejects_arrays);
+            for form in [older, pulled] {
+                let mut wanted = [form];
+                match_stored(&mut wanted, &stored, None).unwrap();
+                assert_eq!(wanted, stored);
+            }
+        }
+    }
 
     #[test]
     fn policies_are_compared_by_name() {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::policy::SYSTEM_COLLECTIONS;
+use aerodb_engine::policy::{SYSTEM_COLLECTIONS, inherit_array_check};
 use aerodb_engine::{StateView, prepare};
 use aerodb_proto as proto;
 use proto::catalog_change::Change;
@@ -73,12 +73,13 @@ pub fn find_collection(view: &StateView, name: &str) -> Result<Arc<proto::Collec
 }
 
 /// Whether two policies differ at most in the order of the members of their filters.
-fn is_equivalent(old: &proto::Policy, new: &proto::Policy) -> Result<bool, Problem> {
+pub fn is_equivalent(old: &proto::Policy, new: &proto::Policy) -> Result<bool, Problem> {
     if old.operation() == proto::PolicyOperation::Unknown {
         return Err(Problem::internal("the policy was written by a newer version of AeroDB"));
     }
-    let with_old_filters =
+    let mut with_old_filters =
         proto::Policy { using: old.using.clone(), check: old.check.clone(), ..new.clone() };
+    inherit_array_check(&mut with_old_filters, old);
     Ok(*old == with_old_filters
         && is_same_json(&old.using, &new.using)
         && is_same_json(&old.check, &new.check))

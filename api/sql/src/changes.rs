@@ -15,6 +15,7 @@ use super::errors::{OBJECT, sql_problem};
 use super::online::undo::DefinitionUndo;
 pub(crate) use super::ownership::OBJECTS;
 use super::ownership::{changes_file_policies, list_native_policies};
+use super::renamed_lookups::{list_lookup_changes, rename_lookups};
 use super::stored;
 use crate::dependencies::get_dependencies;
 use aerodb_api_core::catalog_change::collections::CollectionDefinition;
@@ -163,12 +164,14 @@ pub(super) fn list_changes(
     }));
     first.extend(names.dropped.into_iter().map(drop));
     if !names.renamed.is_empty() {
-        first
-            .push(Change::RenameCollections(proto::RenameCollections { new_names: names.renamed }));
+        let new_names = names.renamed.clone();
+        first.push(Change::RenameCollections(proto::RenameCollections { new_names }));
+        changes.extend(list_lookup_changes(view, plan, &names.renamed)?);
     }
     if changes_file_policies(view, plan)? {
         let live = find_collection(view, OBJECTS)?.policies.clone();
         let native = list_native_policies(view, OBJECTS, &live, &plan.file_policies_before)?;
+        let native = rename_lookups(native, &names.renamed)?;
         let wanted = policies::add_derived(native, &plan.file_policies_after, state)?;
         changes.extend(list_policy_changes(OBJECTS, &live, &wanted)?);
     }
@@ -202,6 +205,7 @@ fn list_table_changes(
         None => (CollectionDefinition::new(name, state)?, Vec::new()),
     };
     let wanted = own.with_table(after, state)?;
+    let own_policies = rename_lookups(own_policies, &names.renamed)?;
     let wanted_policies = policies::add_derived(own_policies, &after.policies, state)?;
     let Some(((_, stored), remapped)) = existing.zip(remapped).filter(|_| !change.is_recreated)
     else {

@@ -30,6 +30,7 @@ mod online;
 mod ownership;
 mod parameters;
 mod planned_change;
+mod renamed_lookups;
 mod replay;
 mod restore;
 mod retries;

@@ -74,6 +74,7 @@ mod sql_upgrades;
 mod starting;
 mod storage;
 mod stored_queries;
+mod table_renames;
 mod third_party;
 mod time;
 mod unread;

@@ -90,6 +90,7 @@ impl<'c> CatalogChanges<'c> {
             }
             Some(Change::RenameCollections(rename)) => {
                 self.effects.extend(super::renames::rename_collections(writer.overlay, rename)?);
+                super::renamed_mentions::rename_mentions(writer, &rename.new_names)?;
                 return Ok(());
             }
             // SQL definitions are changed last, after the waiting references, which determine how

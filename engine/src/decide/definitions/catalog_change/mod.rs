@@ -13,6 +13,7 @@
 mod changes;
 mod effects;
 mod later_losses;
+mod renamed_mentions;
 mod renames;
 
 use std::collections::{BTreeSet, HashMap};

@@ -27,6 +27,11 @@ const CHECK_MS_MAX = 5_000
 
 // Errors of Node.js that mean that the request has not reached a server.
 const NOT_SENT = new Set(["ECONNREFUSED", "ENOTFOUND", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"])
+// Error codes with which a node refuses a request before it runs a function.
+const NOT_RUN = new Set([
+  "fenced", "no_leader", "node_paused", "overloaded", "quorum_lost", "shutting_down", "starting",
+  "too_stale", "upgrade_unfinished",
+])
 // Storage routes that use POST but only read.
 const STORAGE_READ = /^\/storage\/v1\/object\/(list|list-v2|sign)\//
 const HEARTBEAT_REF = "any-node"
@@ -60,9 +65,11 @@ export function anyNode(urls, options = {}) {
     const { method, credentials, redirect } = request
     const headers = new Headers(request.headers)
     const reads = method === "GET" || method === "HEAD"
-    if (!reads && path.startsWith("/rest/v1/") && !headers.has("idempotency-key")) {
-      headers.set("idempotency-key", crypto.randomUUID())
-    }
+    const getsKey = !reads && path.startsWith("/rest/v1/") && !headers.has("idempotency-key")
+    if (getsKey) headers.set("idempotency-key", crypto.randomUUID())
+    // Only the server knows whether an RPC is a deployed function, which ignores the key. It
+    // refuses to run one for a request that is marked as a retry.
+    const runsOnce = path.startsWith("/rest/v1/rpc/") && (getsKey || !headers.has("idempotency-key"))
     const refreshes = path === "/auth/v1/token" && url.searchParams.get("grant_type") === "refresh_token"
     // The server deduplicates offline sync, which has its own timeouts and retries.
     const isSync = nodes.length > 1 && path.startsWith("/offline/v1/")
@@ -95,13 +102,15 @@ export function anyNode(urls, options = {}) {
           return nodes.length > 1 ? watchBody(response, () => pool.watch(node, 2, abandon)) : response
         }
         pool.leave(node)
+        if (runsOnce && !(await wasRefused(response))) headers.set("aerodb-retry", "true")
         // Storage returns 503 only if it has not written the object.
         if (!hasTime() || !(repeatable || path.startsWith("/storage/v1/"))) return response
       } catch (error) {
         // A cancellation says nothing about the node.
         if (!request.signal.aborted || request.signal.reason?.name !== "AbortError") pool.leave(node)
-        const isSafe = repeatable || NOT_SENT.has(error?.cause?.code)
-        if (request.signal.aborted || !isSafe || !hasTime()) throw error
+        const isUnsent = NOT_SENT.has(error?.cause?.code)
+        if (request.signal.aborted || !(repeatable || isUnsent) || !hasTime()) throw error
+        if (runsOnce && !isUnsent) headers.set("aerodb-retry", "true")
       } finally {
         clearTimeout(timer)
         unwatch()
@@ -109,6 +118,14 @@ export function anyNode(urls, options = {}) {
       if (endsRound) await pause(response, end)
     }
   }
+}
+
+// Whether a node says that it has run nothing. A function can pass on such an error of its own
+// request, so the node marks the responses of functions.
+async function wasRefused(response) {
+  if (response.headers.get("x-relay-error") === "false") return false
+  const body = await response.clone().json().catch(() => undefined)
+  return NOT_RUN.has(body?.code)
 }
 
 // Tracks which node to use. A frozen or powered-off machine closes no socket, and no timeout can

@@ -171,3 +171,31 @@ describe('channels', () => {
     }
   });
 });
+
+test.each([
+  ['a lost connection', () => Promise.reject(new TypeError('Failed to fetch')), true],
+  ['a 503 of the function', async () => new Response('', { status: 503 }), true],
+  ['a 503 of the node', async () => new Response('{"code":"no_leader"}', { status: 503 }), false],
+  [
+    'a 503 that the function passes on',
+    async () =>
+      new Response('{"code":"no_leader"}', { status: 503, headers: { 'x-relay-error': 'false' } }),
+    true,
+  ],
+  [
+    'a refused connection',
+    () => Promise.reject(new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } })),
+    false,
+  ],
+])('an rpc after %s says whether it may have run', async (_, fail, isMarked) => {
+  const marks: boolean[] = [];
+  const send = (url: string, { headers }: RequestInit) => {
+    marks.push(new Headers(headers).has('aerodb-retry'));
+    return url.startsWith('http://a') ? fail() : Promise.resolve(new Response('{}'));
+  };
+  for (const init of [POST, { method: 'GET' }]) {
+    const any = anyNode(['http://a', 'http://b'], { fetch: send as typeof fetch });
+    expect((await any('http://a/rest/v1/rpc/charge', init)).status).toBe(200);
+  }
+  expect(marks).toEqual([false, isMarked, false, isMarked]);
+});

@@ -27,6 +27,9 @@ use aerodb_api_http::route::record_function;
 
 /// Marks an answer that is not the function's: supabase-js reports it as `FunctionsRelayError`.
 pub const RELAY_ERROR: HeaderName = HeaderName::from_static("x-relay-error");
+/// Marks a repeated `rpc()` whose earlier attempt may have run. SQL functions recognize it by its
+/// idempotency key, but a deployed function would run again.
+const RETRY: &str = "aerodb-retry";
 /// Bytes of a body that is kept for an asynchronous call.
 const KEPT_BYTES_MAX: usize = 512 << 10;
 
@@ -234,6 +237,13 @@ pub(crate) async fn rpc(
     mut request: Request,
 ) -> Result<Response, Problem> {
     let answering = async {
+        if request.headers().contains_key(RETRY) {
+            find(&state, &name).await?;
+            let detail = format!(
+                "an earlier attempt may have run function {name:?}, so it was not called again"
+            );
+            return Err(Problem::new(Code::OutcomeUnknown, detail));
+        }
         if request.method() == Method::GET {
             let arguments = query_arguments(&state, request.uri().query())?.to_string();
             *request.method_mut() = Method::POST;
@@ -243,9 +253,14 @@ pub(crate) async fn rpc(
             request.headers_mut().remove(header::CONTENT_LENGTH);
             *request.body_mut() = arguments.into();
         }
-        answer(&state, &name, "", request).await
+        let mut response = answer(&state, &name, "", request).await?;
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            // `anyNode` must not take it for a refusal of the node, after which nothing has run.
+            response.headers_mut().insert(RELAY_ERROR, HeaderValue::from_static("false"));
+        }
+        Ok(response)
     };
-    answering.await.map_err(|problem| problem.in_form(as_postgrest))
+    answering.await.map_err(|problem: Problem| problem.in_form(as_postgrest))
 }
 
 /// The parameters of a query as a JSON body. Credentials of operators are left out, because bodies

@@ -284,3 +284,19 @@ async fn a_sql_function_and_a_deployed_one_share_a_name() {
     assert_eq!(&deployed.body[..], b"1hello\n");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retried_rpc_runs_no_deployed_function() {
+    let dir = TempDir::new().unwrap();
+    let api = TestApi::with(with_functions(&dir), Limits::default(), Router::new()).await;
+    api.run_sql("create function seven() returns int language sql as 'select 7'").await;
+    api.deploy_guest().await;
+    let headers = [("content-type", "application/json"), ("aerodb-retry", "true")];
+    let retry = async |path: &str| api.send(Method::POST, path, &headers, "{}").await;
+    assert_eq!(retry("/rest/v1/rpc/seven").await.json(), 7);
+    assert_eq!(retry("/rest/v1/rpc/missing").await.status, 404);
+    let refused = retry("/rest/v1/rpc/guest").await;
+    assert_eq!(refused.status, 504, "{refused:?}");
+    assert_eq!(refused.json()["code"], "outcome_unknown");
+    api.end().await;
+}

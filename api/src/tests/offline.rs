@@ -333,6 +333,37 @@ async fn changes_follow_documents_that_get_integer_ids() {
     api.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn fields_follow_documents_that_get_integer_ids() {
+    let api = TestApi::start().await;
+    let lists = json!({ "name": "lists", "ids": "integer" });
+    api.done("POST", "/admin/collections", Some(KEY), &lists).await;
+    let references = json!([{ "field": "list", "collection": "lists" }]);
+    let items = json!({ "name": "items", "references": references });
+    api.done("POST", "/admin/collections", Some(KEY), &items).await;
+    let [root, child, grandchild, unknown] =
+        [0, 1, 2, 3].map(|n| format!("0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a0{n}"));
+    let insert = |id: &str, document: Value| json!({ "op": "insert", "id": id, "document": document });
+    let push = async |collection: &str, changes: Value| {
+        let path = format!("/offline/v1/{collection}/push");
+        api.done("POST", &path, Some(KEY), &json!({ "client": "x", "changes": changes })).await
+    };
+    let together = [insert(&root, json!({})), insert(&child, json!({ "parent": root }))];
+    let later = [insert(&grandchild, json!({ "parent": child }))];
+    let changes = json!([{ "key": "1", "operations": together }, { "key": "2", "operations": later }]);
+    push("lists", changes).await;
+    let item = insert("a", json!({ "list": child, "also": { "in": [root, unknown] } }));
+    push("items", json!([{ "key": "1", "operations": [item] }])).await;
+
+    let [first, second] = ["0000000000000001", "0000000000000002"];
+    assert_eq!(api.get("/api/lists/0000000000000002").await.json()["parent"], first);
+    assert_eq!(api.get("/api/lists/0000000000000003").await.json()["parent"], second);
+    let item = api.get("/api/items/a").await.json();
+    assert_eq!(item["list"], second, "{item}");
+    assert_eq!(item["also"], json!({ "in": [first, unknown] }));
+    api.end().await;
+}
+
 /// Documents by id are bounded by bytes, as other pages are, and none is left out.
 #[tokio::test(flavor = "multi_thread")]
 async fn documents_by_id_come_in_pages() {
@@ -379,5 +410,22 @@ async fn revisions_that_exceed_a_pull_require_a_comparison() {
         assert_eq!(page["compare"], compare, "{page}");
         assert_eq!(page["documents"].as_array().unwrap().len(), count, "{page}");
     }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn anonymous_callers_cannot_replace_the_values_of_each_other() {
+    let api = TestApi::start().await;
+    let lists = json!({ "name": "lists", "ids": "integer", "client_history": true });
+    api.done("POST", "/admin/collections", Some(KEY), &lists).await;
+    let open = json!({ "operation": "all", "roles": ["anon"], "using": {} });
+    api.done("PUT", "/admin/collections/lists/policies/open", Some(KEY), &open).await;
+    let [first, second] = [0, 1].map(|n| format!("0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a0{n}"));
+    for (client, id, document) in [("x", &first, json!({})), ("y", &second, json!({ "of": first }))] {
+        let operations = json!([{ "op": "insert", "id": id, "document": document }]);
+        let push = json!({ "client": client, "changes": [{ "key": client, "operations": operations }] });
+        api.done("POST", "/offline/v1/lists/push", None, &push).await;
+    }
+    assert_eq!(api.get("/api/lists/0000000000000002").await.json()["of"], first);
     api.end().await;
 }

@@ -1,8 +1,8 @@
 //! Ids that clients have drawn for new documents, where the cluster numbers them. It remembers
-//! which document each stands for: later changes may name it, and the answer to the first may be
-//! lost.
+//! which document each stands for: later changes may name it, the fields of other documents may
+//! refer to it, and the answer to the first may be lost.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
@@ -27,6 +27,11 @@ pub(crate) const GIVEN_IDS: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
+/// Takes the place of the collection in a second record of each id, which fields are resolved by. A
+/// field need not declare which collection it refers to. Anonymous callers have no such record:
+/// they share one ID, so each could have the values in the others' fields replaced.
+const ANY_COLLECTION: &str = "*";
+
 /// What a drawn id stands for. It is written once, with the document.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct GivenId {
@@ -40,15 +45,17 @@ pub(super) struct GivenId {
     revision: u64,
 }
 
-/// The drawn ids of a push; none where ids are texts.
+/// The drawn ids of a push.
 #[derive(Default)]
 pub(super) struct DrawnIds {
-    /// All that its operations name.
+    /// All that its operations name; none where ids are texts.
     drawn: Vec<String>,
     /// What is known of them.
     given: HashMap<String, GivenId>,
     /// Numbers for new documents that are not written yet.
     taken: HashMap<String, String>,
+    /// The ids that earlier pushes to any collection have given to those in its fields.
+    referenced: HashMap<String, String>,
 }
 
 impl DrawnIds {
@@ -72,6 +79,40 @@ impl DrawnIds {
             }
         }
         Ok(())
+    }
+
+    /// Reads what the drawn ids in the fields of `changes` stand for.
+    pub(super) fn read_referenced(
+        &mut self,
+        view: &StateView,
+        caller: &Caller,
+        changes: &mut [Value],
+    ) -> Result<(), Problem> {
+        if caller.is_anonymous() {
+            return Ok(());
+        }
+        let mut candidates = BTreeSet::new();
+        for operations in changes {
+            visit_field_ids(operations, &mut |id| { candidates.insert(id.clone()); });
+        }
+        for drawn in candidates {
+            let found: Option<GivenId> =
+                GIVEN_IDS.get(view, &record_id(caller, ANY_COLLECTION, &drawn))?;
+            self.referenced.extend(found.map(|id| (drawn, id.given)));
+        }
+        Ok(())
+    }
+
+    /// Replaces the drawn ids in the fields of a change that inserts `inserted`.
+    pub(super) fn replace_referenced(&self, operations: &mut Value, inserted: &[String]) {
+        visit_field_ids(operations, &mut |id| {
+            // A number that a later change has taken is not final, because that change can fail.
+            let is_own = self.given.contains_key(id.as_str()) || inserted.contains(id);
+            let given = if is_own { self.document_id(id) } else { self.referenced.get(id.as_str()) };
+            if let Some(given) = given {
+                id.clone_from(given);
+            }
+        });
     }
 
     /// Takes numbers for the documents that `changes` insert, but those that have one.
@@ -194,6 +235,9 @@ pub(super) fn remembering(
 ) -> Result<SystemWrite, Problem> {
     for (drawn, id) in ids {
         write = write.insert(&GIVEN_IDS, &record_id(caller, collection, drawn), id)?;
+        if !caller.is_anonymous() {
+            write = write.put(&GIVEN_IDS, &record_id(caller, ANY_COLLECTION, drawn), id)?;
+        }
     }
     Ok(write)
 }
@@ -216,4 +260,28 @@ pub(super) fn has_counted_identity(catalog: &aerodb_engine::Catalog, collection:
 fn drawn_id(operation: &Value) -> Option<&str> {
     let id = operation.get("id").or_else(|| operation.get("document")?.get("id"))?;
     id.as_str().filter(|id| is_placeholder_id(id))
+}
+
+/// Calls `visit` with each string that can be a drawn id in the fields that `operations` write.
+fn visit_field_ids(operations: &mut Value, visit: &mut dyn FnMut(&mut String)) {
+    let Value::Array(operations) = operations else { return };
+    for operation in operations {
+        let Value::Object(members) = operation else { continue };
+        for (name, written) in members {
+            if let ("document" | "patch", Value::Object(fields)) = (name.as_str(), written) {
+                for (_, value) in fields.iter_mut().filter(|(name, _)| name != "id") {
+                    visit_ids(value, visit);
+                }
+            }
+        }
+    }
+}
+
+fn visit_ids(value: &mut Value, visit: &mut dyn FnMut(&mut String)) {
+    match value {
+        Value::String(id) if is_placeholder_id(id) => visit(id),
+        Value::Array(items) => items.iter_mut().for_each(|item| visit_ids(item, visit)),
+        Value::Object(members) => members.iter_mut().for_each(|(_, it)| visit_ids(it, visit)),
+        _ => {}
+    }
 }

@@ -113,7 +113,7 @@ pub(super) async fn push(
     if client.is_empty() || client.len() > NAME_BYTES_MAX {
         return Err(invalid("client", "expected a client-generated ID of 1 to 128 bytes"));
     }
-    let (keys, changes) = keyed(changes)?;
+    let (keys, mut changes) = keyed(changes)?;
 
     // What this reads is as new as every accepted change of the client.
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
@@ -132,6 +132,7 @@ pub(super) async fn push(
         false => DrawnIds::default(),
     };
     ids.read(&view, &caller, &name)?;
+    ids.read_referenced(&view, &caller, &mut changes)?;
     let who = caller.who(&view)?;
     // As long as there is a view, the storage frees nothing that it shows.
     drop(view);
@@ -252,11 +253,12 @@ impl ChangeWriter<'_> {
     }
 
     /// Has the cluster decide a change, together with the client's record.
-    async fn submit(&mut self, at: usize, operations: Value) -> Result<u64, Problem> {
+    async fn submit(&mut self, at: usize, mut operations: Value) -> Result<u64, Problem> {
         if let Some(revision) = self.ids.revision_of(&self.keys[at]) {
             return Ok(revision);
         }
         let inserted = inserted_ids(&operations);
+        self.ids.replace_referenced(&mut operations, &inserted);
         let proto::Transaction { mut operations, mut generated_ids, .. } =
             self.operations(operations)?;
         // Only a reserved ID can go into a `GENERATED ALWAYS` key, so the leader must know them.

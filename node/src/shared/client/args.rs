@@ -36,9 +36,10 @@ const QUERY_WAIT: Duration = Duration::from_secs(15);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct ConnectArgs {
-    /// URL of a cluster node. Specify several URLs for failover [default: the node of `aerodb
-    /// start` in this project, this machine's node, or local ports 7400 to 7403]
-    #[arg(long, env = URL_VARIABLE, value_name = "URL", value_delimiter = ',')]
+    /// URL of a cluster node. Specify several URLs for failover [default: the AERODB_URL
+    /// environment variable, the node of `aerodb start` in this project, this machine's node, or
+    /// local ports 7400 to 7403]
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub(crate) url: Vec<String>,
     /// Use only the node of `aerodb start`, whatever the other flags and the environment name
     #[arg(long)]
@@ -88,7 +89,7 @@ impl ConnectArgs {
         let options = self.options(&|name| std::env::var(name).ok())?;
         let timeout = self.request_timeout.unwrap_or(PATIENT_TIMEOUT);
         let options = Options { timeout, refused_timeout: timeout, ..options };
-        let clients = if self.url.is_empty() { 1 } else { options.urls.len() };
+        let clients = if self.has_urls() { options.urls.len() } else { 1 };
         let rotated = (0..clients).map(|first| {
             let mut options = options.clone();
             options.urls.rotate_left(first);
@@ -120,9 +121,10 @@ impl ConnectArgs {
         if self.local {
             return self.of_started_project();
         }
-        let given: Vec<&str> =
-            self.url.iter().map(|url| url.trim()).filter(|url| !url.is_empty()).collect();
-        let started = self.find_started_project();
+        let given = self.list_urls(env);
+        let given: Vec<&str> = given.iter().map(String::as_str).collect();
+        let is_named = self.config.is_some() || !given.is_empty();
+        let started = if is_named { None } else { find_started_project() };
         let settings = match &self.config {
             Some(file) => Some(LocalSettings::read(file)?),
             None if given.is_empty() && started.is_none() => LocalSettings::installed()?,
@@ -150,8 +152,7 @@ impl ConnectArgs {
             }
         };
         let named = self.ca.as_deref().map(TrustedCas::in_file).transpose()?;
-        // Clap has merged the flag and the variable, so only their values tell them apart.
-        let is_from_variable = !given.is_empty() && env(URL_VARIABLE) == Some(self.url.join(","));
+        let is_from_variable = !given.is_empty() && self.url.is_empty();
         Ok(Options {
             url_variable: is_from_variable.then_some(URL_VARIABLE),
             cas: named.unwrap_or(found.cas),
@@ -166,23 +167,53 @@ impl ConnectArgs {
         })
     }
 
-    /// Whether a flag or a variable names the cluster.
-    pub(crate) fn names_cluster(&self) -> bool {
-        self.config.is_some() || self.url.iter().any(|url| !url.trim().is_empty())
+    /// The URLs of `--url`, or else those of the variable.
+    fn list_urls(&self, env: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+        let list = if self.url.is_empty() { env(URL_VARIABLE) } else { Some(self.url.join(",")) };
+        let urls = list.iter().flat_map(|list| list.split(',')).map(str::trim);
+        urls.filter(|url| !url.is_empty()).map(str::to_owned).collect()
     }
 
-    fn find_started_project(&self) -> Option<RunningProject> {
-        if self.names_cluster() {
-            return None;
+    /// Whether the flag or the variable has a URL.
+    pub(crate) fn has_urls(&self) -> bool {
+        !self.list_urls(&|name| std::env::var(name).ok()).is_empty()
+    }
+
+    /// Whether a flag or a variable names the cluster.
+    pub(crate) fn names_cluster(&self) -> bool {
+        self.config.is_some() || self.has_urls()
+    }
+
+    /// For a command that develops a project: fails if the project's node runs and only the
+    /// environment names another cluster. The variable is usually left over from a deployment.
+    pub(crate) fn refuse_ambiguous_target(&self) -> Result<(), UserError> {
+        let running = find_started_project().map(|project| project.url);
+        self.check_target(running.as_deref(), &|name| std::env::var(name).ok())
+    }
+
+    fn check_target(
+        &self,
+        project_url: Option<&str>,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<(), UserError> {
+        let Some(project_url) = project_url else { return Ok(()) };
+        if self.local || !self.url.is_empty() {
+            return Ok(());
         }
-        StateDirectory::of(&find_project_directory()?).read_running()
+        for url in self.list_urls(env) {
+            let url = base_url(&url)?;
+            if url.replace("//localhost:", "//127.0.0.1:") != project_url {
+                let what = format!("this project's node is running, but {URL_VARIABLE} names {url}");
+                let remedy = "pass --local for the project's node, or --url for the cluster";
+                return Err(UserError::usage(what).remedy(remedy));
+            }
+        }
+        Ok(())
     }
 
     /// A token in the environment is probably a cluster's, so it is ignored with the URL.
     fn of_started_project(&self) -> Result<Options, UserError> {
-        let running =
-            find_project_directory().and_then(|it| StateDirectory::of(&it).read_running());
-        let RunningProject { url, service_key, .. } = running.ok_or_else(|| {
+        let RunningProject { url, service_key, .. } = find_started_project().ok_or_else(|| {
             UserError::unavailable("--local needs a running project").remedy("run `aerodb start`")
         })?;
         let token = Secret::new(self.token.as_deref().unwrap_or(&service_key));
@@ -221,6 +252,11 @@ impl ConnectArgs {
         let from_env = ["AERODB_TOKEN", "AERODB_SERVICE_KEY"].into_iter().filter_map(env);
         Ok(from_env.map(|token| Secret::new(&token)).find(|token| !token.expose().is_empty()))
     }
+}
+
+/// The node of `aerodb start` in the project of the working directory.
+fn find_started_project() -> Option<RunningProject> {
+    StateDirectory::of(&find_project_directory()?).read_running()
 }
 
 /// Checks a URL and brings it into the form `http://host:port` or `https://host:port`, to which a
@@ -282,10 +318,26 @@ mod tests {
     #[test]
     fn url_variable_is_named_unless_a_flag_overrides_it() {
         let env = |name: &str| (name == URL_VARIABLE).then(|| "a:1,b:2".to_owned());
-        let find =
-            |url: &str| ConnectArgs::for_url(url, None, None).options(&env).unwrap().url_variable;
-        assert_eq!(find("a:1,b:2"), Some(URL_VARIABLE));
-        assert_eq!(find("c:3"), None);
+        let options = args().options(&env).unwrap();
+        assert_eq!(options.urls, ["http://a:1", "http://b:2"]);
+        assert_eq!(options.url_variable, Some(URL_VARIABLE));
+        let flagged = ConnectArgs::for_url("a:1,b:2", None, None);
+        assert_eq!(flagged.options(&env).unwrap().url_variable, None);
+    }
+
+    #[test]
+    fn url_variable_does_not_override_a_running_project() {
+        let project = Some("http://127.0.0.1:54321");
+        let is_accepted = |args: ConnectArgs, project: Option<&str>, variable: &str| {
+            args.check_target(project, &|_| Some(variable.to_owned())).is_ok()
+        };
+        let cluster = "https://db.example";
+        assert!(!is_accepted(args(), project, cluster));
+        assert!(is_accepted(args(), None, cluster));
+        assert!(is_accepted(args(), project, ""));
+        assert!(is_accepted(args(), project, "localhost:54321"));
+        assert!(is_accepted(ConnectArgs { local: true, ..args() }, project, cluster));
+        assert!(is_accepted(ConnectArgs::for_url(cluster, None, None), project, cluster));
     }
 
     /// Another host must never see the key that a configuration has.
@@ -304,7 +356,7 @@ mod tests {
         let (own, key) = ("http://127.0.0.1:7411".to_owned(), "from-the-configuration".to_owned());
         assert_eq!(options(&[], &|_| None), (own.clone(), Some(key)));
         assert_eq!(options(&["http://db9:7400"], &|_| None), ("http://db9:7400".into(), None));
-        let given = |_: &str| Some("given".to_owned());
+        let given = |name: &str| (name == "AERODB_TOKEN").then(|| "given".to_owned());
         assert_eq!(options(&[], &given), (own, Some("given".into())));
     }
 

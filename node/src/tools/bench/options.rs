@@ -144,11 +144,7 @@ impl BenchSettings {
             },
             collection: command.collection.clone(),
             threads: command.threads.min(command.connections),
-            urls: if command.connect.url.is_empty() {
-                reachable(options.urls)
-            } else {
-                options.urls
-            },
+            urls: if command.connect.has_urls() { options.urls } else { reachable(options.urls) },
             token: options.token,
             cas: options.cas,
             addresses: options.addresses,

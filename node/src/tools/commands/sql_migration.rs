@@ -156,6 +156,7 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
         | MigrationCommand::Mark { source, .. } => &source.connect,
         MigrationCommand::Resume { connect } | MigrationCommand::Revert { connect, .. } => connect,
     };
+    connect.refuse_ambiguous_target()?;
     let client = connect.query_client(Some(CHECK_TIME))?;
     let session = MigrationSession { client: &client, output };
     match command {

@@ -35,7 +35,7 @@ pub(crate) async fn run(command: WaitReadyCommand, output: CommandOutput) -> any
     let mut client = command.connect.client()?;
     let begun = Instant::now();
     // Without --url the list is a guess, and one of its nodes that answers will do.
-    let guessed = command.connect.url.is_empty();
+    let guessed = !command.connect.has_urls();
     loop {
         let seen = look(&client, command.nodes, guessed).await?;
         if seen.is_ready() {

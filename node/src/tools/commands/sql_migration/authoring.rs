@@ -91,6 +91,7 @@ pub(crate) async fn diff_database(
 ) -> anyhow::Result<()> {
     let DiffCommand { file: name, live, source } = command;
     name.as_deref().map_or(Ok(()), check_name)?;
+    source.connect.refuse_ambiguous_target()?;
     let client = source.connect.query_client(Some(CHECK_TIME))?;
     let session = MigrationSession { client: &client, output };
     let root = source.dir.parent().filter(|it| it.is_dir());

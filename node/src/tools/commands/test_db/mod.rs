@@ -62,6 +62,7 @@ async fn run_tests(command: TestDbCommand, output: CommandOutput) -> anyhow::Res
         let error = UserError::usage("no tests were found");
         return Err(error.remedy("add a file such as supabase/tests/notes.sql").into());
     }
+    command.connect.refuse_ambiguous_target()?;
     let source = command.connect.client()?;
     let mut suite = TestSuite { source: &source, committed: Vec::new(), output };
     let mut reports = Vec::new();

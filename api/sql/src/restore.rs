@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_ddl::{
-    DefinitionPlan, SqlFile, StoredCatalog, list_spelled_names, plan_files, select_definitions,
+    DefinitionPlan, RestoreCheck, SqlFile, StoredCatalog, list_restore_checks, list_spelled_names, plan_files, select_definitions,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::RowLayout;
@@ -19,6 +19,7 @@ use utoipa::ToSchema;
 use super::errors::convert_error;
 use super::online;
 use super::planned_change::DefinitionPlanner;
+use super::run_planner;
 use super::stored::{self, DEFINITIONS_FILE, SqlScripts};
 use super::upgrade::access_rules::plan_conversion;
 use aerodb_api_core::caller::Caller;
@@ -56,6 +57,10 @@ pub struct SqlBackupScripts {
 pub(crate) struct RestoredSqlDefinitions {
     /// The revision from which the definitions are in effect.
     revision: u64,
+    /// If the request only checks layouts: the constraints of those tables that restoring rows does
+    /// not enforce, each with the SQL condition for the rows that violate it.
+    #[schema(value_type = Vec<Object>)]
+    checks: Vec<RestoreCheck>,
 }
 
 impl SqlBackupScripts {
@@ -172,6 +177,7 @@ pub(crate) async fn restore(
     JsonBody(mut scripts): JsonBody<SqlBackupScripts, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    let mut checks = Vec::new();
     let revision = if let Some(name) = &scripts.copy {
         let layout = scripts.layouts.get(name);
         let layout =
@@ -186,13 +192,19 @@ pub(crate) async fn restore(
                 }
             }
         }
-        check_layouts(&scripts.layouts, &stored::read_catalog(&view))?;
+        let catalog = stored::read_catalog(&view);
+        check_layouts(&scripts.layouts, &catalog)?;
+        checks = run_planner(&state, &caller, move || {
+            let tables: Vec<_> = scripts.layouts.keys().map(String::as_str).collect();
+            list_restore_checks(&catalog, &tables).map_err(|error| convert_error(&error))
+        })
+        .await?;
         view.revision()
     } else {
         let detail = json!({ "tables": scripts.tables.keys().collect::<Vec<_>>() });
         let planner = DefinitionPlanner::new(move |catalog| scripts.plan(catalog));
         online::reinstate(&state, &caller, planner, "sql_restored", detail).await?
     };
-    let response = serialized(StatusCode::OK, &RestoredSqlDefinitions { revision })?;
+    let response = serialized(StatusCode::OK, &RestoredSqlDefinitions { revision, checks })?;
     Ok(ReadRevision::revision(revision).add_to(response))
 }

@@ -51,6 +51,7 @@ pub use export::{
     diff_catalogs, list_relationships, list_storage_policies, plan_dump, render_attempt,
     suspend_custom_defaults,
 };
+pub use migration::restore_checks::{RestoreCheck, list_restore_checks};
 pub use migration::row_selections::{GeneratedColumn, render_reindex};
 pub use migration::script_parts::{ScriptPart, ScriptSplitter, ScriptSummary};
 pub use migration::test_script::{

@@ -7545,6 +7545,11 @@ export interface components {
         /** @description The result of restoring SQL definitions. */
         RestoredSqlDefinitions: {
             /**
+             * @description If the request only checks layouts: the constraints of those tables that restoring rows does
+             *     not enforce, each with the SQL condition for the rows that violate it.
+             */
+            checks: Record<string, never>[];
+            /**
              * Format: int64
              * @description The revision from which the definitions are in effect.
              */

@@ -335,3 +335,62 @@ async fn a_restore_to_a_point_in_time_removes_later_rows() -> Result<()> {
     expect_rows(&client, "select id from shops order by id", json!([[1], [2]])).await?;
     expect_rows(&client, "select * from notes", json!([[1, 1]])).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_restore_fails_if_its_rows_violate_a_constraint_that_sql_enforces() -> Result<()> {
+    let schema = "
+        create table stays (id int primary key, during int4range,
+          constraint no_overlap exclude using gist (during with &&));
+        create table codes (id int primary key, n int);
+        create unique index one_per_ten on codes ((n / 10));
+        create table shops (region int, code int, primary key (region, code));
+        create table orders (id int primary key, region int, code int,
+          constraint in_shop foreign key (region, code) references shops);
+        insert into stays values (1, '[1,5)'); insert into codes values (1, 11);
+        insert into shops values (1, 1); insert into orders values (1, 1, 1);";
+    let cluster = start_cluster(1, schema).await?;
+    let client = cluster.client(1);
+    let url = cluster.node(1).url();
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("rows.aero");
+    let file = file.to_str().context("a path")?;
+    check(&cluster, &["backup", "create", file], 0, &[]).await;
+    let changes = "
+        delete from stays; insert into stays values (2, '[4,9)');
+        delete from codes; insert into codes values (2, 12);
+        delete from orders; delete from shops";
+    client.query_rows(changes).await?;
+
+    for (table, constraint, repair) in [
+        ("stays", "no_overlap", "delete from stays where id = 2"),
+        ("codes", "one_per_ten", "delete from codes where id = 2"),
+        ("orders", "in_shop", "insert into shops values (1, 1)"),
+    ] {
+        let into = ["backup", "restore", file, "--into", &url, "--collection", table];
+        check(&cluster, &into, 1, &[constraint, "is violated", "snapshot restore"]).await;
+        client.query_rows(repair).await?;
+        check(&cluster, &into, 0, &[]).await;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_restore_fails_if_it_orphans_the_rows_of_another_table() -> Result<()> {
+    let schema = "
+        create table customers (id int primary key, email text unique);
+        create table orders (id int primary key,
+          email text constraint of_customer references customers (email));
+        insert into customers values (1, 'old');";
+    let cluster = start_cluster(1, schema).await?;
+    let url = cluster.node(1).url();
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("rows.aero");
+    let file = file.to_str().context("a path")?;
+    check(&cluster, &["backup", "create", file], 0, &[]).await;
+    let changes = "update customers set email = 'new'; insert into orders values (1, 'new')";
+    cluster.client(1).query_rows(changes).await?;
+
+    let into = ["backup", "restore", file, "--into", &url, "--collection", "customers"];
+    check(&cluster, &into, 1, &["rows of orders reference rows of customers"]).await;
+    Ok(())
+}

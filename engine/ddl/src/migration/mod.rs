@@ -21,6 +21,7 @@ mod key_changes;
 mod locks;
 mod pending;
 mod reloads;
+pub(crate) mod restore_checks;
 mod rewrite;
 pub(crate) mod row_selections;
 pub(crate) mod script_parts;

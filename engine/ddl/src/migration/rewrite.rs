@@ -48,7 +48,7 @@ pub(super) struct TableState {
 }
 
 impl TableState {
-    fn find(model: &DefinitionModel, collection: &str) -> Option<Self> {
+    pub(super) fn find(model: &DefinitionModel, collection: &str) -> Option<Self> {
         let (key, table) =
             model.tables.iter().find(|(it, _)| model.name_collection(it) == collection)?;
         let record = describe_table(model, key, table);

@@ -14,13 +14,13 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
 use super::constraint_checks::list_violations;
-use super::document_sender::{DocumentSender, check_permission};
+use super::document_sender::{DocumentSender, check_support};
 use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::later_rows::{LaterRowPolicy, LaterRows};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
 use super::sql::{
-    check_existing_tables, create_table_copy, find_largest_key, is_sql_table, restore_definitions,
+    check_existing_tables, create_table_copy, find_largest_key, is_sql_table, list_checks, restore_definitions,
     restore_key_sequence, restore_sequences,
 };
 use super::state::{StateAssembly, UserFiles};
@@ -101,9 +101,19 @@ pub(in crate::tools::backup) async fn restore_collections(
         let what = format!("the documents were restored, but {}", failures.join("; "));
         return Err(UserError::failed(what).remedy(remedy).into());
     }
+    let is_created = |name: &str| created.iter().any(|(new, _)| new == name);
+    let checks = list_checks(&client, &view, &collections, is_created).await?;
+    let violations = list_violations(&client, &checks).await?;
+    if !violations.is_empty() {
+        let mut remedy = "fix those rows, or restore the related tables too".to_owned();
+        if let Some(name) = &undo {
+            remedy += &format!("; to undo the restore, run: aerodb snapshot restore {name}");
+        }
+        let what = format!("the rows were restored, but {}", violations.join("; "));
+        return Err(UserError::failed(what).remedy(remedy).into());
+    }
     let describe = |(name, documents): (&String, &u64)| {
-        let is_new = created.iter().any(|(new, _)| new == name);
-        json!({ "collection": name, "documents": documents, "created": is_new })
+        json!({ "collection": name, "documents": documents, "created": is_created(name) })
     };
     let results: Vec<Value> = targets.iter().zip(&counts).map(describe).collect();
     let documents: u64 = counts.iter().sum();

@@ -2,6 +2,7 @@
 //! verify.
 
 mod collection;
+mod constraint_checks;
 mod document_sender;
 mod index_checks;
 mod later_rows;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_api::SqlBackupScripts;
+use aerodb_ddl::RestoreCheck;
 use aerodb_engine::StateView;
 use aerodb_engine::decide::NUMBER_MAX;
 use aerodb_engine::filter::Filter;
@@ -44,6 +45,32 @@ pub(super) async fn check_existing_tables(
         return Ok(());
     }
     send_scripts(client, &SqlBackupScripts::for_checking(layouts)).await
+}
+
+/// The constraints of the restored tables that their rows have bypassed. `is_created` says whether
+/// the restore has created a collection.
+pub(super) async fn list_checks(
+    client: &ClusterClient,
+    backup: &StateView,
+    collections: &[RestoredCollection],
+    is_created: impl Fn(&str) -> bool,
+) -> anyhow::Result<Vec<RestoreCheck>> {
+    // A new copy has no such constraints.
+    let tables = collections.iter().filter(|it| it.name == it.source.name || !is_created(&it.name));
+    let layouts = tables.filter_map(|found| {
+        Some((found.name.clone(), RowLayout::of_backup(&found.source, backup.revision())?))
+    });
+    let layouts: BTreeMap<_, _> = layouts.collect();
+    if layouts.is_empty() {
+        return Ok(Vec::new());
+    }
+    let request = ApiRequest::post(RESTORE_PATH).json(&SqlBackupScripts::for_checking(layouts))?;
+    let response: Value = client.send(&request).await?.json()?;
+    let listed = list_items(&response["checks"]).iter().cloned().map(serde_json::from_value);
+    let mut checks: Vec<RestoreCheck> = listed.collect::<Result<_, _>>()?;
+    // A new table has only the backup's rows, which cannot conflict with each other.
+    checks.retain(|check| check.is_foreign_key || !is_created(&check.collection));
+    Ok(checks)
 }
 
 /// Creates the tables and triggers of `collections`, with the definitions that they use.

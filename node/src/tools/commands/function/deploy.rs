@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::config::apply_config;
 use super::path;
 use super::source::{FunctionArtifact, SourceFile};
-use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, segment};
 use crate::shared::exit::UserError;
 use crate::shared::output::{CommandOutput, cell};
 use crate::tools::env_file::EnvFile;
@@ -100,7 +100,44 @@ pub(super) async fn deploy(
         output.note(format!("verify_jwt: setting the access of {name} to {access}"));
         change.insert("access".to_owned(), access.into());
     }
+    if let Some(Value::Array(triggers)) = change.get_mut("triggers") {
+        choose_record_forms(client, &name, triggers).await?;
+    }
     upload(name, built, change, client, output).await
+}
+
+/// Makes the `triggers` on SQL tables send rows instead of stored documents. If the function
+/// already follows a table, it keeps the form that its code expects.
+async fn choose_record_forms(
+    client: &ClusterClient,
+    function: &str,
+    triggers: &mut [Value],
+) -> anyhow::Result<()> {
+    let deployed = describe_if_present(client, path(function)).await?;
+    for trigger in triggers {
+        let Some(collection) = trigger["collection"].as_str() else { continue };
+        let mut known = deployed["triggers"].as_array().into_iter().flatten();
+        let sends_rows = match known.find(|known| known["collection"] == collection) {
+            Some(known) => known["form"] == "row",
+            None => {
+                let path = format!("/admin/collections/{}", segment(collection));
+                describe_if_present(client, path).await?["defined_in_sql"] == true
+            }
+        };
+        if sends_rows {
+            trigger["form"] = "row".into();
+        }
+    }
+    Ok(())
+}
+
+/// The resource at `path`, or null.
+async fn describe_if_present(client: &ClusterClient, path: String) -> anyhow::Result<Value> {
+    match client.send(&ApiRequest::get(path)).await {
+        Ok(response) => Ok(response.json()?),
+        Err(error) if error.problem().is_some_and(|it| it.status == 404) => Ok(Value::Null),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Stores a new version together with a `change` of the function's settings.

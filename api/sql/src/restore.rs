@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use aerodb_ddl::{
-    DefinitionPlan, RestoreCheck, SqlFile, StoredCatalog, list_restore_checks, list_spelled_names, plan_files, select_definitions,
+    DefinitionPlan, RestoreCheck, SqlFile, StoredCatalog, list_restore_checks, list_spelled_names,
+    plan_files, select_definitions,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::RowLayout;

@@ -343,14 +343,16 @@ async fn fields_follow_documents_that_get_integer_ids() {
     api.done("POST", "/admin/collections", Some(KEY), &items).await;
     let [root, child, grandchild, unknown] =
         [0, 1, 2, 3].map(|n| format!("0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a0{n}"));
-    let insert = |id: &str, document: Value| json!({ "op": "insert", "id": id, "document": document });
+    let insert =
+        |id: &str, document: Value| json!({ "op": "insert", "id": id, "document": document });
     let push = async |collection: &str, changes: Value| {
         let path = format!("/offline/v1/{collection}/push");
         api.done("POST", &path, Some(KEY), &json!({ "client": "x", "changes": changes })).await
     };
     let together = [insert(&root, json!({})), insert(&child, json!({ "parent": root }))];
     let later = [insert(&grandchild, json!({ "parent": child }))];
-    let changes = json!([{ "key": "1", "operations": together }, { "key": "2", "operations": later }]);
+    let changes =
+        json!([{ "key": "1", "operations": together }, { "key": "2", "operations": later }]);
     push("lists", changes).await;
     let item = insert("a", json!({ "list": child, "also": { "in": [root, unknown] } }));
     push("items", json!([{ "key": "1", "operations": [item] }])).await;

@@ -8,7 +8,8 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn key_scopes_rate_limits_and_lookups_follow_a_renamed_table() {
     let api = TestApi::start().await;
-    let run = async |sql: &str| api.done("POST", "/admin/sql", Some(KEY), &json!({ "sql": sql })).await;
+    let run =
+        async |sql: &str| api.done("POST", "/admin/sql", Some(KEY), &json!({ "sql": sql })).await;
     let create = "create table members (id int primary key, team text, who text)";
     run(&format!("{create}; insert into members values (1, 'red', 'ann')")).await;
     api.create("notes").await;
@@ -29,7 +30,8 @@ async fn key_scopes_rate_limits_and_lookups_follow_a_renamed_table() {
     limit["callers"] = json!(["scoped_key"]);
     api.set_rate_limit("reads", &limit).await;
 
-    let get = async |path: &str, credential: Option<&str>| api.ask("GET", path, credential, "").await;
+    let get =
+        async |path: &str, credential: Option<&str>| api.ask("GET", path, credential, "").await;
     // A new primary key copies the table under a temporary name, which nothing follows.
     let new_key = "alter table staff drop constraint members_pkey, add primary key (id, who)";
     run(&format!("alter table members rename to staff; {create}")).await;

@@ -7,7 +7,9 @@ use proto::PolicyOperation;
 use super::{Error, InputErrorKind, NAME_BYTES_MAX, body, check_collection_name, check_fields};
 use crate::base::limits::Limits;
 use crate::catalog::credential::ADMIN;
-use crate::catalog::policy::{ANON, AUTHENTICATED, PolicyValidation, check_variable_name, has_implied_check};
+use crate::catalog::policy::{
+    ANON, AUTHENTICATED, PolicyValidation, check_variable_name, has_implied_check,
+};
 use crate::document::filter::{DECIDED_TESTS_MAX, Filter, ResolvedFilter};
 use crate::document::json::Value;
 

@@ -460,11 +460,14 @@ impl UploadedFile {
             .and_then(|text| text.take(BEGINNING_BYTES).read_to_end(&mut beginning))
             .map_err(unreadable)?;
         let input = text(0).map_err(unreadable)?;
-        let source: Box<dyn RecordSource> = match is_array(&beginning) {
-            true => {
-                Box::new(JsonArraySource::new(input, FilePosition::START, self.id_field.clone()))
-            }
-            false => Box::new(JsonlSource::new(input, FilePosition::START, self.id_field.clone())),
+        let id_field = self.id_field.clone();
+        let columns = &table.sql_columns;
+        let source: Box<dyn RecordSource> = if is_array(&beginning) {
+            Box::new(
+                JsonArraySource::new(input, FilePosition::START, id_field).with_columns(columns),
+            )
+        } else {
+            Box::new(JsonlSource::new(input, FilePosition::START, id_field).with_columns(columns))
         };
         Ok(OpenedFile { source, records_line: FilePosition::START.line, notes: Vec::new(), rows })
     }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::foreign;
+use super::sql_columns::{CellKind, SqlFileColumn};
 
 /// A record that can be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,12 +59,21 @@ impl<'de> Deserialize<'de> for ObjectMembers<'de> {
 struct BorrowedName<'a>(#[serde(borrow)] Cow<'a, str>);
 
 impl ImportDocument {
-    /// Reads one record of JSON.
-    pub(super) fn from_json(text: &[u8], id_field: Option<&str>) -> Result<Self, String> {
+    /// Reads one record of JSON. `columns` are those of the SQL table that receives it, if any.
+    pub(super) fn from_json(
+        text: &[u8],
+        id_field: Option<&str>,
+        columns: &[SqlFileColumn],
+    ) -> Result<Self, String> {
         let members: ObjectMembers =
             serde_json::from_slice(text).map_err(|error| refusal(&error))?;
-        if let Some(document) = foreign::document_of_row(&members)? {
-            return Self::from_json(document.get().as_bytes(), id_field);
+        let is_json_column =
+            |name: &str| columns.iter().any(|it| it.name == name && it.kind() == CellKind::Json);
+        // A table can have the columns of a CouchDB view.
+        if !is_json_column("value")
+            && let Some(document) = foreign::document_of_row(&members)?
+        {
+            return Self::from_json(document.get().as_bytes(), id_field, columns);
         }
         let is_foreign = members.get(foreign::ID).is_some();
         let is_plain = !is_foreign && !has_extended(text);
@@ -92,8 +102,16 @@ impl ImportDocument {
             (id.is_none() || name != "id") && !(is_foreign && foreign::is_internal(name))
         };
         let others = members.0.iter().filter(|(name, _)| is_kept(name));
+        // A JSON column can hold names such as `$date`. They are types only in MongoDB's exports.
+        let convert = |name: &str, value: &RawValue| {
+            if is_json_column(name) && !is_foreign {
+                Ok(value.get().to_owned())
+            } else {
+                foreign::plain(value)
+            }
+        };
         let others: Vec<(&str, String)> = others
-            .map(|(name, value)| Ok((&**name, foreign::plain(value)?)))
+            .map(|(name, value)| Ok((&**name, convert(name, value)?)))
             .collect::<Result<_, String>>()?;
         let id_of_its_own = if id.is_none() { members.get("id").and_then(text_of) } else { None };
         let document =
@@ -178,7 +196,7 @@ mod tests {
     use super::*;
 
     fn check(text: &str, id_field: Option<&str>) -> String {
-        match ImportDocument::from_json(text.as_bytes(), id_field) {
+        match ImportDocument::from_json(text.as_bytes(), id_field, &[]) {
             Ok(document) => {
                 format!(
                     "{} {}",
@@ -245,6 +263,27 @@ mod tests {
             check(r#"{"id":"x","at":{"$date":0}}"#, None),
             r#"x {"id":"x","at":"1970-01-01T00:00:00.000Z"}"#
         );
+    }
+
+    #[test]
+    fn json_columns_keep_names_that_look_like_extended_json() {
+        let column = |name: &str, sql_type: &str| SqlFileColumn {
+            name: name.to_owned(),
+            sql_type: sql_type.to_owned(),
+            not_null: false,
+        };
+        let columns = [column("at", "text"), column("value", "jsonb"), column("doc", "json")];
+        let read = |text: &str| {
+            let document = ImportDocument::from_json(text.as_bytes(), None, &columns).unwrap();
+            String::from_utf8(document.json).unwrap()
+        };
+        assert_eq!(
+            read(r#"{"at":{"$oid":"5f"},"value":{"$date":"x"},"doc":[{"$oid": 7}]}"#),
+            r#"{"at":"5f","value":{"$date":"x"},"doc":[{"$oid": 7}]}"#
+        );
+        let row = r#"{"id":"a","key":"a","value":1,"doc":{"n":1}}"#;
+        assert_eq!(read(row), row);
+        assert_eq!(read(r#"{"_id":"a","value":{"$oid":"5f"}}"#), r#"{"id":"a","value":"5f"}"#);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Documents as other databases export them. Extended JSON (MongoDB) becomes plain values, a row of
-//! a CouchDB view becomes the document in it, and `_id` becomes the id. Names that begin with `$`
-//! are refused by a node, so no document of our own is read otherwise than it is written.
+//! a CouchDB view becomes the document in it, and `_id` becomes the id. A node accepts names that
+//! begin with `$` only in the JSON columns of a table, whose values are left alone.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

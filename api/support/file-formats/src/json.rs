@@ -6,6 +6,7 @@ use super::document::ObjectMembers;
 use super::scan::{JsonScanner, ValueEnd, ValueFraming, last_line};
 use super::{
     FilePosition, ImportDocument, ImportRecord, RECORD_BYTES_MAX, RecordReadError, RecordSource,
+    SqlFileColumn,
 };
 
 /// The longest beginning of an object that holds the array, as CouchDB answers it.
@@ -29,6 +30,7 @@ pub struct JsonArraySource<R> {
     scanner: JsonScanner<R>,
     place: ArrayPosition,
     id_field: Option<String>,
+    columns: Vec<SqlFileColumn>,
 }
 
 /// Whether a file that begins like this holds its records in an array, by itself or within the
@@ -59,7 +61,13 @@ impl<R: Read> JsonArraySource<R> {
     pub fn new(input: R, at: FilePosition, id_field: Option<String>) -> Self {
         let place =
             if at.offset == 0 { ArrayPosition::Before } else { ArrayPosition::BehindElement };
-        Self { scanner: JsonScanner::new(input, at), place, id_field }
+        Self { scanner: JsonScanner::new(input, at), place, id_field, columns: Vec::new() }
+    }
+
+    /// Reads the records for a SQL table with these `columns`.
+    #[must_use]
+    pub fn with_columns(self, columns: &[SqlFileColumn]) -> Self {
+        Self { columns: columns.to_vec(), ..self }
     }
 
     fn broken(&self, why: impl ToString) -> RecordReadError {
@@ -140,7 +148,7 @@ impl<R: Read + Send> RecordSource for JsonArraySource<R> {
             }
         }
         self.place = ArrayPosition::BehindElement;
-        let content = ImportDocument::from_json(&text, self.id_field.as_deref());
+        let content = ImportDocument::from_json(&text, self.id_field.as_deref(), &self.columns);
         Ok(Some(ImportRecord {
             line: start.line,
             last_line: last_line(start.line, &text),

@@ -6,18 +6,26 @@ use std::io::Read;
 use super::scan::{JsonScanner, ValueEnd, ValueFraming, last_line};
 use super::{
     FilePosition, ImportDocument, ImportRecord, RECORD_BYTES_MAX, RecordReadError, RecordSource,
+    SqlFileColumn,
 };
 
 /// Records from objects.
 pub struct JsonlSource<R> {
     scanner: JsonScanner<R>,
     id_field: Option<String>,
+    columns: Vec<SqlFileColumn>,
 }
 
 impl<R: Read> JsonlSource<R> {
     /// Records from an input that begins at a position of its file.
     pub fn new(input: R, at: FilePosition, id_field: Option<String>) -> Self {
-        Self { scanner: JsonScanner::new(input, at), id_field }
+        Self { scanner: JsonScanner::new(input, at), id_field, columns: Vec::new() }
+    }
+
+    /// Reads the records for a SQL table with these `columns`.
+    #[must_use]
+    pub fn with_columns(self, columns: &[SqlFileColumn]) -> Self {
+        Self { columns: columns.to_vec(), ..self }
     }
 }
 
@@ -32,7 +40,7 @@ impl<R: Read + Send> RecordSource for JsonlSource<R> {
         let content = match end {
             ValueEnd::TooLong => Err(format!("the line is longer than {RECORD_BYTES_MAX} bytes")),
             ValueEnd::Whole | ValueEnd::Cut => {
-                ImportDocument::from_json(&text, self.id_field.as_deref())
+                ImportDocument::from_json(&text, self.id_field.as_deref(), &self.columns)
             }
         };
         Ok(Some(ImportRecord {

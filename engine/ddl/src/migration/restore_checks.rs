@@ -64,7 +64,11 @@ pub fn list_restore_checks(
                 let declared = table.foreign_keys.iter().find(|it| it.name == foreign_key.name);
                 let Some(declared) = declared else { continue };
                 let target = quote_key(&declared.table);
-                add(&foreign_key.name, true, render_violation(table, foreign_key, &key.name, &target));
+                add(
+                    &foreign_key.name,
+                    true,
+                    render_violation(table, foreign_key, &key.name, &target),
+                );
             }
         }
         Ok(checks)

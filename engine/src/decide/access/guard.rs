@@ -450,7 +450,8 @@ impl OverlayWriter<'_> {
         );
         if let Some(policies) = self.overlay.catalog().find_policies(target.id, guard.principal())
             && let Ok(document) = json::parse(body, &json::STORED)
-            && let Some(path) = policies.find_rejected_array(guard.principal(), operation, &document)
+            && let Some(path) =
+                policies.find_rejected_array(guard.principal(), operation, &document)
         {
             detail += &format!(
                 ": {path:?} is an array. To allow that, declare it as an array in the \

@@ -203,7 +203,8 @@ impl ConnectArgs {
         for url in self.list_urls(env) {
             let url = base_url(&url)?;
             if url.replace("//localhost:", "//127.0.0.1:") != project_url {
-                let what = format!("this project's node is running, but {URL_VARIABLE} names {url}");
+                let what =
+                    format!("this project's node is running, but {URL_VARIABLE} names {url}");
                 let remedy = "pass --local for the project's node, or --url for the cluster";
                 return Err(UserError::usage(what).remedy(remedy));
             }

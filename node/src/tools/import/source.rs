@@ -4,7 +4,8 @@
 use aerodb_file_formats::{
     CsvAnalysis, CsvColumns, CsvSource, FileFormatError, FilePosition, JsonArraySource,
     JsonlSource, RecordReadError, RecordSource, SqlCsvAnalysis, SqlCsvLayout, SqlCsvSource,
-    TableOptions, TextEncoding, ValueConversion, examine, examine_sql_rows, is_array,
+    SqlFileColumn, TableOptions, TextEncoding, ValueConversion, examine, examine_sql_rows,
+    is_array,
 };
 
 use super::identity::ImportCollection;
@@ -25,10 +26,10 @@ pub(super) struct ParsePlan {
 
 #[derive(Debug)]
 enum InputForm {
-    /// JSON objects, one after the other.
-    Objects,
-    /// A JSON array of objects.
-    Array,
+    /// JSON objects, one after the other, and the columns of the SQL table that receives them.
+    Objects(Vec<SqlFileColumn>),
+    /// A JSON array of objects, and the same columns.
+    Array(Vec<SqlFileColumn>),
     /// A table.
     Table(Box<CsvColumns>),
     /// The rows of a SQL table.
@@ -53,9 +54,9 @@ impl ParsePlan {
             return Err(UserError::usage("there is nothing to import").why("the file is empty"));
         }
         let (form, manner) = if is_array(&beginning) {
-            (InputForm::Array, "array")
+            (InputForm::Array(target.sql_columns.clone()), "array")
         } else {
-            (InputForm::Objects, "objects")
+            (InputForm::Objects(target.sql_columns.clone()), "objects")
         };
         Ok(Self { form, manner: in_encoding(manner, command), notes: Vec::new() })
     }
@@ -121,8 +122,12 @@ impl ParsePlan {
         let text = input.text_from(at.offset).map_err(|error| unreadable(&command.file, &error))?;
         let id_field = command.id_field.clone();
         Ok(match &self.form {
-            InputForm::Objects => Box::new(JsonlSource::new(text, at, id_field)),
-            InputForm::Array => Box::new(JsonArraySource::new(text, at, id_field)),
+            InputForm::Objects(columns) => {
+                Box::new(JsonlSource::new(text, at, id_field).with_columns(columns))
+            }
+            InputForm::Array(columns) => {
+                Box::new(JsonArraySource::new(text, at, id_field).with_columns(columns))
+            }
             InputForm::Rows(layout) => Box::new(SqlCsvSource::new(text, at, layout.clone())),
             InputForm::Table(columns) => {
                 let values = if command.csv_strings {

@@ -93,7 +93,9 @@ impl DrawnIds {
         }
         let mut candidates = BTreeSet::new();
         for operations in changes {
-            visit_field_ids(operations, &mut |id| { candidates.insert(id.clone()); });
+            visit_field_ids(operations, &mut |id| {
+                candidates.insert(id.clone());
+            });
         }
         for drawn in candidates {
             let found: Option<GivenId> =
@@ -108,7 +110,8 @@ impl DrawnIds {
         visit_field_ids(operations, &mut |id| {
             // A number that a later change has taken is not final, because that change can fail.
             let is_own = self.given.contains_key(id.as_str()) || inserted.contains(id);
-            let given = if is_own { self.document_id(id) } else { self.referenced.get(id.as_str()) };
+            let given =
+                if is_own { self.document_id(id) } else { self.referenced.get(id.as_str()) };
             if let Some(given) = given {
                 id.clone_from(given);
             }

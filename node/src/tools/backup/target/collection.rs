@@ -20,8 +20,8 @@ use super::later_rows::{LaterRowPolicy, LaterRows};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
 use super::sql::{
-    check_existing_tables, create_table_copy, find_largest_key, is_sql_table, list_checks, restore_definitions,
-    restore_key_sequence, restore_sequences,
+    check_existing_tables, create_table_copy, find_largest_key, is_sql_table, list_checks,
+    restore_definitions, restore_key_sequence, restore_sequences,
 };
 use super::state::{StateAssembly, UserFiles};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
@@ -112,9 +112,7 @@ pub(in crate::tools::backup) async fn restore_collections(
         let what = format!("the rows were restored, but {}", violations.join("; "));
         return Err(UserError::failed(what).remedy(remedy).into());
     }
-    let describe = |(name, documents): (&String, &u64)| {
-        json!({ "collection": name, "documents": documents, "created": is_created(name) })
-    };
+    let describe = |(name, documents): (&String, &u64)| json!({ "collection": name, "documents": documents, "created": is_created(name) });
     let results: Vec<Value> = targets.iter().zip(&counts).map(describe).collect();
     let documents: u64 = counts.iter().sum();
     let (revision, time) = (view.revision(), time(view.time_ms()));

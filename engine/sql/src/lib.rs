@@ -74,9 +74,7 @@ pub use run::temporary_tables::saved::{SavedTable, SavedTables};
 pub use run::temporary_tables::segments::{RowSegment, SegmentTransfer};
 pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};
 pub use syntax::commands::aggregates::{AggregateSyntax, SupportFunction};
-pub use syntax::commands::definitions::{
-    DefinitionName, SqlStatement, is_level_11_setting, is_tuning_setting,
-};
+pub use syntax::commands::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::commands::jobs::split_job_command;
 pub use syntax::commands::session_commands::{
     DiscardTarget, SessionCommand, SettingChange, TransactionCommand, parse_session_script,

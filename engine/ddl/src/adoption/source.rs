@@ -80,8 +80,6 @@ pub struct AccessOptions {
     pub configured_schemas: Option<Vec<String>>,
     /// The project does not grant new tables to the app's callers.
     pub has_no_default_grants: bool,
-    /// The cluster makes even a deferrable primary key the document ID.
-    pub is_below_level_10: bool,
 }
 
 /// The definitions of a migration's source.
@@ -146,7 +144,6 @@ fn read_statements(
         ..SourceSettings::default()
     };
     let mut lenient = LenientReader::new(DefinitionReader::new(DefinitionModel::new()));
-    lenient.reader.is_below_level_10 = options.is_below_level_10;
     lenient.reader.author = DefinitionAuthor::Import;
     lenient.has_foreign_rows = true;
     lenient.start_statement(0);

@@ -12,11 +12,7 @@ pub(super) fn describe_unenforced(source: &SourceDatabase, notes: &mut Vec<PlanN
     for statement in &source.statements {
         let tokens = tokenize(&statement.text);
         let cursor = TokenCursor(&tokens);
-        let deferral =
-            if source.lenient.reader.is_below_level_10 { describe_deferral(cursor) } else { None };
-        let note = deferral
-            .or_else(|| describe_foreign_table(cursor))
-            .or_else(|| describe_service_policy(cursor));
+        let note = describe_foreign_table(cursor).or_else(|| describe_service_policy(cursor));
         if let Some(note) = note
             && notes.iter().all(|known| known.subject != note.subject)
         {
@@ -47,24 +43,6 @@ pub(super) fn describe_auth_hooks(source: &SourceDatabase, notes: &mut Vec<PlanN
             );
         }
     }
-}
-
-fn describe_deferral(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
-    cursor.eat_any(&["alter table", "create table", "create unlogged table"]).then_some(())?;
-    cursor.eat_any(&["if not exists", "if exists"]);
-    cursor.eat("only");
-    let FullName { schema, name: table } = cursor.qualified_name()?.resolve();
-    let items = cursor.parenthesized().unwrap_or_else(|| cursor.split(","));
-    let is_deferred_key = |mut item: TokenCursor<'_>| {
-        item.take_until(&["primary", "exclude"]);
-        item.take_until(&["initially", "references", "unique"]);
-        item.starts_with("initially deferred")
-    };
-    (is_app_schema(&schema) && items.into_iter().any(is_deferred_key)).then_some(())?;
-    let subject = format!("deferred constraints of {schema}.{table}");
-    let text = "primary keys and exclusion constraints are checked after each statement";
-    let note = PlanNote::new(NoteKind::Differs, subject, text);
-    Some(note.advise("order the writes so that each one is valid"))
 }
 
 fn describe_foreign_table(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {

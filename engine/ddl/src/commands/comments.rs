@@ -1,4 +1,4 @@
-//! `COMMENT ON`. Comments are stored from feature level 10.
+//! `COMMENT ON`.
 //!
 //! A comment belongs to a *part* of an object: a column, constraint, index, policy or trigger, or
 //! `ObjectPart::WHOLE` for the object itself. `model.identities` holds the OID and the comment of

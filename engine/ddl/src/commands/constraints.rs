@@ -315,16 +315,15 @@ impl DefinitionReader {
         if read_timing(&mut ahead)? == ConstraintTiming::Immediate {
             return Ok(false);
         }
-        let reason = if self.is_below_level_10 {
-            "below feature level 10"
-        } else if self.kept_keys.get(key).is_some_and(|kept| kept.as_slice() == columns) {
-            "while it is the document ID; drop and add it in a migration"
-        } else {
+        if self.kept_keys.get(key).is_none_or(|kept| kept.as_slice() != columns) {
             return Ok(true);
-        };
+        }
         *cursor = ahead;
         let table = describe_key(key);
-        let message = format!("the primary key of table {table} cannot be deferred {reason}");
+        let message = format!(
+            "the primary key of table {table} cannot be deferred while it is the document ID; drop \
+             and add it in a migration"
+        );
         self.notify("warning", message);
         Ok(false)
     }

@@ -72,11 +72,8 @@ impl DefinitionReader {
     fn declare_publication(&mut self, name: &str) {
         self.empty_publication(name);
         let level = if name == MESSAGES_PUBLICATION { "notice" } else { "warning" };
-        let mut message =
+        let message =
             format!("publication {name} publishes nothing: logical replication is not supported");
-        if self.is_below_level_10 {
-            message.push_str("; it is not stored below feature level 10");
-        }
         self.notify(level, message);
     }
 

@@ -102,14 +102,12 @@ impl DefinitionReader {
         if !applies_to_connections || !ConnectionSettings::can_have_default(&name) {
             return no_effect_check;
         }
-        // If a default without effect cannot be stored, only warn. Earlier releases accepted these
-        // statements, so they must not start to fail during a rolling upgrade.
-        let was_accepted = no_effect_check.is_ok();
-        let cannot_store = self.is_below_level_11 || assignment.ends_with("from current");
-        if was_accepted && cannot_store && !TIMEOUTS.contains(&name.as_str()) {
-            let message = format!(
-                "the default of {name} is not stored; that needs a value and feature level 11"
-            );
+        // `FROM CURRENT` cannot be stored. For a default without effect, that is only a warning.
+        if no_effect_check.is_ok()
+            && assignment.ends_with("from current")
+            && !TIMEOUTS.contains(&name.as_str())
+        {
+            let message = format!("the default of {name} is not stored; that needs a value");
             self.notify("warning", message);
             return Ok(());
         }

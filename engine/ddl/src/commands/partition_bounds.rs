@@ -87,8 +87,7 @@ pub(super) fn render_condition<'b>(
         }
     }
     if let Some(&largest) = moduli.iter().max() {
-        // If the partitions do not cover all remainders, every write is refused. Nodes below
-        // feature level 10 could not tell which rows lack a partition.
+        // If the partitions do not cover all remainders, every write is refused.
         let covered: i64 = moduli.iter().map(|modulus| largest / modulus).sum();
         return (covered < largest)
             .then(|| render_refusal("a write to a table with a missing hash partition"));

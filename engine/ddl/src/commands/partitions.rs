@@ -232,7 +232,7 @@ impl DefinitionReader {
             if ahead.eat_any(&["add constraint", "add"]) == Some("add constraint") {
                 ahead.read_name()?;
             }
-            if !ahead.is_at("foreign key") || self.is_below_level_11 {
+            if !ahead.is_at("foreign key") {
                 return Ok(false);
             }
             cursor.expect("add")?;

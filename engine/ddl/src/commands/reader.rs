@@ -42,7 +42,7 @@ const STATEMENT_BYTES_MAX: usize = 1 << 20;
 const DEFINITION_STEPS_MAX: usize = 5_000_000;
 /// The maximum number of notices in one plan.
 const NOTICES_MAX: usize = 200;
-/// Only the steps of a transaction can take locks, and those need feature level 10.
+/// Only the steps of a transaction can take locks.
 pub(crate) const IGNORED_LOCK_WARNING: &str =
     "LOCK is ignored here, and does not wait for open transactions; stop the writers first";
 
@@ -95,10 +95,6 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_reading_files: bool,
     /// The statement is being expanded with `session_replication_role = replica`.
     pub(crate) is_replica: bool,
-    /// The cluster can have nodes that do not defer primary keys.
-    pub(crate) is_below_level_10: bool,
-    /// The cluster can have nodes that do not store which default privileges were declared.
-    pub(crate) is_below_level_11: bool,
     pub(crate) initial_grants: InitialGrants,
     pub(crate) author: DefinitionAuthor,
     pub(crate) unapplied: UnappliedStatements,
@@ -141,8 +137,6 @@ impl DefinitionReader {
             is_public_dropped: false,
             is_reading_files: false,
             is_replica: false,
-            is_below_level_10: false,
-            is_below_level_11: false,
             initial_grants: InitialGrants::All,
             author: DefinitionAuthor::Script,
             unapplied: UnappliedStatements::Refuse,

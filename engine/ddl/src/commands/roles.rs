@@ -153,7 +153,9 @@ impl DefinitionReader {
         self.model.roles.edit_all(|role| {
             role.grants.remove_if(|grant| grant.role == name);
         });
-        self.model.edit_all_grants(|grants| grants.remove_if(|grant| grant.role == name));
+        self.model.edit_all_grants(|grants| {
+            grants.remove_if(|grant| grant.role == name);
+        });
         self.forget_database_privileges(name);
         for function in self.model.functions.iter_mut() {
             function.grants.remove_if(|grant| grant.role == name);
@@ -214,7 +216,7 @@ impl DefinitionReader {
         }
         if is_internal_role(member) {
             let inherits = is_for_clients && INHERITING_INTERNAL_ROLES.contains(&member);
-            if !inherits || !self.stores_all_grantees() {
+            if !inherits {
                 return Ok(());
             }
         } else if is_built_in(member) || !is_for_clients {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{ErrorKind, FullName, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement};
+use aerodb_sql::{ErrorKind, FullName, SqlError, SqlFunction, SqlResult, SqlStatement};
 
 use super::database_settings::read_setting_name;
 use super::reader::{DefinitionReader, read_owner};
@@ -17,7 +17,7 @@ use super::type_changes::read_new_key;
 use crate::derivation::ModelCompilation;
 use crate::model::grants::FutureKind;
 use crate::model::{CopyOnWrite, DefinitionModel, ModelFunction, ObjectName, describe_key};
-use crate::syntax::cursor::{StatementCursor, advise, refuse};
+use crate::syntax::cursor::{StatementCursor, advise};
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
@@ -144,10 +144,6 @@ impl DefinitionReader {
     }
 
     pub(super) fn create_aggregate(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        if self.is_below_level_11 {
-            let what = "an aggregate below feature level 11";
-            return Err(refuse(what, "Finish the upgrade of all nodes."));
-        }
         // Stored definitions and project files can have its support functions later.
         if self.is_strict() {
             let extended = self.compile()?.catalog().with_routine(cursor.text)?;
@@ -321,20 +317,6 @@ impl DefinitionReader {
             )
         })
     }
-}
-
-/// Refuses overloads such as `f(text)` and `f(varchar)`, which nodes below feature level 10 would
-/// load as one function.
-pub(crate) fn refuse_variant_overloads(catalog: &SqlCatalog) -> SqlResult<()> {
-    for function in catalog.functions() {
-        let (schema, name) = function.name();
-        if catalog.list_overloads(schema, name).iter().any(|it| it.is_variant_of(function)) {
-            let what = format!("this overload of {schema}.{name} below feature level 10");
-            let hint = "Drop the other function first, or finish the upgrade of all nodes.";
-            return Err(refuse(&what, hint));
-        }
-    }
-    Ok(())
 }
 
 /// Reads an option that `ALTER FUNCTION` can change, and returns its kind and its source.

@@ -16,8 +16,8 @@ use super::sequence_options::{
 use super::tables::USE_COLLECTION_API;
 use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
 use crate::model::{
-    AnnotationKind, DefinitionModel, ElementType, ModelSequence, ObjectName, ObjectPart,
-    ValueSource, report_duplicate_relation, report_missing_relation,
+    AnnotationKind, ElementType, ModelSequence, ObjectName, ObjectPart, ValueSource,
+    report_duplicate_relation, report_missing_relation,
 };
 use crate::rendering::render_type;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
@@ -38,17 +38,6 @@ const IDENTITY_ACTIONS: [&str; 8] = [
     "set cycle",
     "set no",
 ];
-
-/// Removes the bounds of non-cycling sequences that end at the largest `smallint` or `integer`,
-/// which nodes below feature level 10 would discard. Returns whether any were removed.
-pub(crate) fn remove_type_bounds(model: &mut DefinitionModel) -> bool {
-    let mut has_removed = false;
-    for sequence in model.sequences.values_mut() {
-        let removed = sequence.bounds.take_if(|it| !it.cycles && is_type_maximum(it.maximum));
-        has_removed |= removed.is_some();
-    }
-    has_removed
-}
 
 impl DefinitionReader {
     pub(super) fn create_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {

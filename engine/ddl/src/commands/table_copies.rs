@@ -255,8 +255,7 @@ fn spell_query(query: &str) -> String {
 
 /// Rewrites a migration, keeping its line numbers. Temporary tables become ordinary ones without
 /// privileges, and temporary functions get a real schema. Both are dropped at the end.
-/// `offsets` are byte offsets of statements, which move with them.
-pub(crate) fn expand_script<'s>(script: &'s str, offsets: &mut [usize]) -> SqlResult<Cow<'s, str>> {
+pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut temporary = BTreeSet::new();
     let mut has_temporary_functions = false;
@@ -284,11 +283,6 @@ pub(crate) fn expand_script<'s>(script: &'s str, offsets: &mut [usize]) -> SqlRe
     }
     if edits.is_empty() {
         return Ok(Cow::Borrowed(script));
-    }
-    for (range, replacement) in edits.iter().rev() {
-        for offset in offsets.iter_mut().filter(|offset| **offset >= range.end) {
-            *offset = *offset - range.len() + replacement.len();
-        }
     }
     let mut expanded = apply_edits(script, edits);
     if has_temporary_functions {

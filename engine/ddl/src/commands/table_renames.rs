@@ -1,7 +1,4 @@
 //! The renaming of tables, constraints, indexes and sequences.
-//!
-//! Below feature level 9, a renamed table's collection is dropped and a new one is created, so the
-//! table must be empty.
 
 use aerodb_proto::FORMER_TABLE;
 use aerodb_sql::base::sqlstate;

@@ -319,8 +319,7 @@ impl DefinitionReader {
             return Ok(false);
         }
         let column_type = self.edit_column(key, name)?.column_type.clone();
-        let can_sort_bytes =
-            !self.is_below_level_10 && self.model.find_type_collation(&column_type).is_some();
+        let can_sort_bytes = self.model.find_type_collation(&column_type).is_some();
         let wanted = if ahead.read_key()?.name == "C" && can_sort_bytes {
             *cursor = ahead;
             SqlCollation::Bytes

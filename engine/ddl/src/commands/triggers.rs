@@ -18,7 +18,7 @@ const STORAGE_TRIGGER_FUNCTIONS: &str = "delete_prefix_hierarchy_trigger \
     objects_update_cleanup objects_update_level_trigger objects_update_prefix_trigger \
     prefixes_delete_cleanup prefixes_insert_trigger protect_delete update_updated_at_column";
 
-/// Precedes `USER` where a migration has substituted it for `ALL`. Older nodes ignore it.
+/// Precedes `USER` where a migration has substituted it for `ALL`.
 pub(crate) const REPLACED_ALL_COMMENT: &str = "/* instead of all */";
 
 fn report_missing_trigger(name: &str, table: &FullName) -> SqlError {
@@ -212,20 +212,6 @@ impl DefinitionReader {
         match name {
             Some(name) if !is_found => Err(report_missing_trigger(&name, key)),
             _ => Ok(()),
-        }
-    }
-
-    /// Turns `ENABLE ALWAYS` into `ENABLE`, as nodes below feature level 10 do.
-    pub(crate) fn reset_trigger_states(&mut self) {
-        let model = &mut self.model;
-        let mut is_changed = false;
-        for trigger in model.triggers.values_mut().flatten().chain(&mut model.service_triggers) {
-            is_changed |= std::mem::take(&mut trigger.state) != TriggerState::Origin;
-        }
-        if is_changed {
-            self.is_stale = true;
-            let message = "ALWAYS is ignored below feature level 10; repeat it after the upgrade";
-            self.notify("warning", message.to_owned());
         }
     }
 

@@ -56,7 +56,7 @@ impl DefinitionReader {
         if let Some(to) = read_new_key(cursor, key)? {
             return self.rename_type(key, &to);
         }
-        if !self.is_below_level_11 && cursor.eat(RETIRE_LABEL) {
+        if cursor.eat(RETIRE_LABEL) {
             return self.retire_label(key, &cursor.read_string()?);
         }
         if !self.model.enums.contains_key(key) || !cursor.eat("rename value") {

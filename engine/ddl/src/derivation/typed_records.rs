@@ -1,9 +1,9 @@
-//! Fills in two fields that catalog records have from feature level 10 on:
+//! Fills in two fields of catalog records:
 //!
 //! - `declaration`: the definitions in structured form, so that loading them parses no DDL.
 //! - `identities`: the OIDs and comments of objects.
 
-use aerodb_proto::{AccessForm, SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
+use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
 use aerodb_sql::plan::logical::TypeRules;
 use aerodb_sql::{FullName, SqlCatalog, SqlResult};
 
@@ -18,7 +18,6 @@ pub(crate) struct RecordEncoder<'m> {
     identities: CatalogIdentities,
     /// The objects that belong to no table, such as types and functions.
     shared: Vec<ObjectName>,
-    form: AccessForm,
 }
 
 impl<'m> RecordEncoder<'m> {
@@ -27,12 +26,11 @@ impl<'m> RecordEncoder<'m> {
         model: &'m DefinitionModel,
         catalog: &'m SqlCatalog,
         tables: impl Iterator<Item = &'k FullName>,
-        form: AccessForm,
     ) -> Self {
         let shared = model.list_shared_objects(catalog);
         let mut objects = shared.clone();
         objects.extend(tables.flat_map(|key| model.list_table_objects(key)));
-        Self { model, catalog, identities: model.identify_objects(objects, catalog), shared, form }
+        Self { model, catalog, identities: model.identify_objects(objects, catalog), shared }
     }
 
     pub(crate) fn complete_table(
@@ -42,9 +40,6 @@ impl<'m> RecordEncoder<'m> {
     ) -> SqlResult<()> {
         let table = self.model.tables.get(key);
         record.declaration = table.map(|table| Box::new(encode_table(self.model, key, table)));
-        if let Some(declaration) = &mut record.declaration {
-            declaration.convert_access(self.form);
-        }
         record.identities = self.encode_identities(&self.model.list_table_objects(key))?;
         Ok(())
     }
@@ -55,7 +50,6 @@ impl<'m> RecordEncoder<'m> {
             // `lenient_helpers` lists functions that are exempt from strict type checks. Keep only
             // those that would fail the checks.
             declaration.lenient_helpers.retain(|source| self.is_mistyped(source));
-            declaration.convert_access(self.form);
         }
         record.identities = self.encode_identities(&self.shared)?;
         Ok(())

@@ -12,25 +12,21 @@ use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
 use aerodb_sql::{
-    CatalogHost, CodeFacts, CodeFeature, CompiledJsonSchema, FullName, QueryResult, RoleHost,
-    ScanHost, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits,
-    SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, SystemCatalog, SystemContext,
-    TriggerState, WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutSequences,
-    WithoutServices, WithoutSession, WithoutStatements, WithoutStatistics, WithoutTransactions,
-    WithoutWrites,
+    CatalogHost, CompiledJsonSchema, FullName, QueryResult, RoleHost, ScanHost, ScanPage,
+    ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult,
+    SqlSession, SqlStatement, SqlType, SqlValue, SystemCatalog, SystemContext, WithoutCursors,
+    WithoutDefinitions, WithoutLocks, WithoutSequences, WithoutServices, WithoutSession,
+    WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
 };
 
 use super::foreign_keys::is_service_key;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_id_name, name_field};
 use crate::model::{
-    DefinitionModel, ElementType, ModelColumn, ModelTable, ValueSource, describe_key, is_key,
+    DefinitionModel, ElementType, ModelTable, ValueSource, describe_key, is_key,
     report_missing_relation,
 };
 use crate::rendering::{quote_key, render_type};
 use crate::syntax::cursor::refuse;
-use crate::syntax::signatures::TEMPORARY_SCHEMA;
-use crate::syntax::tokens::{TokenCursor, flatten_tokens, tokenize};
-use crate::syntax::trigger_events::TriggerEvents;
 use crate::translation::references::has_integer_ids;
 
 /// The limits of one probe.
@@ -101,174 +97,6 @@ pub(crate) fn refuse_hidden_hstore(model: &DefinitionModel) -> SqlResult<()> {
         return Err(refuse(what, "Rename the type or relation."));
     }
     Ok(())
-}
-
-/// Refuses the definitions that nodes below feature level 9 cannot read back.
-pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
-    let fields = model.composite_types.values().flatten().map(|field| &field.1);
-    let mut named = fields.clone().filter_map(|it| it.named());
-    let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
-    let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
-    let has_column = |test: &dyn Fn(&ModelColumn) -> bool| {
-        model.tables.values().flat_map(|it| &it.columns).any(test)
-    };
-    let functions: Vec<_> =
-        model.functions.iter().map(|it| CodeFacts::of_script(&it.source)).collect();
-    let what = if named.any(|key| !model.enums.contains_key(key)) {
-        "a nested composite type"
-    } else if model.domains.values().any(|it| model.is_composite(&it.base))
-        || has_column(&|it| model.is_composite(&it.column_type))
-    {
-        "a column or domain of a composite type"
-    } else if has_column(&|it| {
-        it.column_type.is_array && model.find_domain(&it.column_type).is_some()
-    }) {
-        "an array of a domain"
-    } else if has_column(&|it| it.name != "id" && name_field(&it.name) != it.name) {
-        "a column name that starts with _ or $, or contains a dot,"
-    } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "oid")) {
-        "the type oid"
-    } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(is_service_key) {
-        "a foreign key to storage or Vault"
-    } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(|key| {
-        !key.assigned_on_delete.is_empty()
-            || key.on_delete == "set default"
-            || key.on_update == "set default"
-    }) {
-        "SET DEFAULT, or SET NULL with a list of columns,"
-    } else if model.sequences.values().any(|it| it.bounds.is_some()) {
-        "a sequence with CYCLE or MAXVALUE"
-    } else if model.tables.values().flat_map(|it| &it.indexes).any(|it| it.is_primary) {
-        "a primary key of type citext or with a name such as _id"
-    } else if functions.iter().any(|it| it.has(CodeFeature::RelationVariable)) {
-        "the type regclass"
-    } else if functions.iter().any(|it| it.has(CodeFeature::CallStack)) {
-        "GET DIAGNOSTICS with PG_CONTEXT"
-    } else if model.schemas.contains(TEMPORARY_SCHEMA) {
-        "a temporary function"
-    } else if model.tables.values().any(|table| table.partitioning.is_some()) {
-        "a partitioned table"
-    } else if model.views.keys().any(|key| key.schema == aerodb_sql::MATERIALIZED_SCHEMA) {
-        "a materialized view"
-    } else if model
-        .service_triggers
-        .iter()
-        .any(|trigger| TriggerEvents::read(&trigger.source).is_ok_and(|it| it.is_instead))
-    {
-        "an INSTEAD OF trigger"
-    } else {
-        return Ok(());
-    };
-    Err(refuse(&format!("{what} below feature level 9"), "Finish the upgrade of all nodes."))
-}
-
-/// Whether stored code has a list that nodes below feature level 11 cannot parse.
-fn has_long_lists(model: &DefinitionModel) -> bool {
-    let is_newer = |source: &str| CodeFacts::of_script(source).has(CodeFeature::Level11Syntax);
-    let functions = model.functions.iter().map(|function| &function.source);
-    let mut code = functions.chain(model.views.values().map(|view| &view.query));
-    let lists =
-        model.tables.values().map(|table| &table.policies).chain(model.service_policies.values());
-    let policies = lists.flatten().chain(&model.file_policies);
-    let checks = model.tables.values().flat_map(|table| &table.checks).map(|it| &it.expression);
-    let mut conditions = policies.flat_map(|it| it.using.iter().chain(&it.check)).chain(checks);
-    code.any(|it| is_newer(it)) || conditions.any(|it| is_newer(&format!("select ({it})")))
-}
-
-/// Counts the definitions that name the built-in type or function `hstore`.
-fn count_hstore_uses(model: &DefinitionModel) -> usize {
-    let can_name = |source: &str| source.to_ascii_lowercase().contains("hstore");
-    let types = model.enums.keys().chain(model.domains.keys()).chain(model.composite_types.keys());
-    let has_own_type =
-        types.chain(model.tables.keys()).chain(model.views.keys()).any(|key| key.name == "hstore");
-    let has_own_function = model
-        .functions
-        .iter()
-        .filter(|it| can_name(&it.source))
-        .filter_map(|it| SqlStatement::parse(&it.source).ok()?.created_name())
-        .any(|key| key.name == "hstore");
-    let is_use = |facts: &CodeFacts| {
-        (!has_own_type && facts.types.iter().any(|it| it.name == "hstore"))
-            || (!has_own_function && facts.calls.iter().any(|it| it.name == "hstore"))
-    };
-    let definitions = model.list_definitions(|_, source| can_name(source));
-    definitions.iter().filter(|it| is_use(&it.collect_facts())).count()
-}
-
-/// Refuses the function `source` if it sets a parameter that nodes below feature level 11 lack.
-pub(crate) fn refuse_level_11_settings(source: &str) -> SqlResult<()> {
-    let header = tokenize(source);
-    let body = flatten_tokens(source);
-    let mut clauses: Vec<_> =
-        TokenCursor(&header).take_until(&["begin"]).after_each("set").collect();
-    // Elsewhere in a body, `SET` belongs to an `UPDATE`.
-    for start in ["; set", "as set", "begin set", "then set", "else set", "loop set"] {
-        clauses.extend(TokenCursor(&body).after_each(start));
-    }
-    for mut clause in clauses {
-        clause.eat("local");
-        if let Some(name) = clause.name()
-            && aerodb_sql::is_level_11_setting(&name.to_ascii_lowercase())
-        {
-            let what = format!("SET {name} in a function below feature level 11");
-            return Err(refuse(&what, "Remove it, or finish the upgrade of all nodes."));
-        }
-    }
-    Ok(())
-}
-
-/// Refuses the definitions that nodes below feature level 10 cannot read back.
-pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
-    let mut columns = model.tables.values().flat_map(|table| &table.columns);
-    let lists =
-        model.tables.values().map(|table| &table.policies).chain(model.service_policies.values());
-    let mut policies = lists.flatten().chain(&model.file_policies);
-    let functions = model.functions.iter().map(|function| &function.source);
-    let mut code = functions.chain(model.views.values().map(|view| &view.query));
-    let mut triggers = model.triggers.values().flatten().chain(&model.service_triggers);
-    let what = if code.any(|source| CodeFacts::of_script(source).has(CodeFeature::Level10Syntax)) {
-        "a function or view with newer syntax, such as MERGE or grouping sets,"
-    } else if columns.any(|column| column.stored_form.is_some()) {
-        "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
-    } else if !super::service_policies::list_channel_denials(model).is_empty() {
-        "REVOKE on realtime.messages"
-    } else if triggers.any(|trigger| trigger.state == TriggerState::Replica) {
-        "ENABLE REPLICA"
-    } else if !model.list_file_revocations().is_empty() {
-        "REVOKE on storage.objects or its schema"
-    } else if model.tables.values().any(|table| table.collection.is_some()) {
-        "a table whose collection name is taken (aerodb.collection)"
-    } else if policies.any(|policy| policy.name.contains(char::is_control)) {
-        "a line break or tab in the name of a policy"
-    } else if model
-        .tables
-        .keys()
-        .chain(model.sequences.keys())
-        .any(|it| it.schema == EXTENSIONS_SCHEMA)
-    {
-        "a table or sequence in the schema extensions"
-    } else {
-        return Ok(());
-    };
-    Err(refuse(&format!("{what} below feature level 10"), "Finish the upgrade of all nodes."))
-}
-
-/// Refuses the definitions that nodes below feature level 11 cannot read back.
-pub(crate) fn refuse_level_11_forms(
-    old: &DefinitionModel,
-    model: &DefinitionModel,
-) -> SqlResult<()> {
-    let what = if model.tables.values().any(|table| table.columns.is_empty()) {
-        "a table without columns"
-    } else if has_long_lists(model) {
-        "a list of AND, OR or UNION of this length"
-    } else if stores_hstore(model) || count_hstore_uses(model) > count_hstore_uses(old) {
-        // Older nodes accept a function that makes unknown calls, so existing ones can stay.
-        "the type hstore"
-    } else {
-        return Ok(());
-    };
-    Err(refuse(&format!("{what} below feature level 11"), "Finish the upgrade of all nodes."))
 }
 
 fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {

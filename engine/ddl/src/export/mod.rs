@@ -59,7 +59,9 @@ fn load_model(stored: &StoredCatalog) -> SqlResult<DefinitionModel> {
     join_materialized_views(&mut model);
     // Exported SQL gives the access that roles have here. In PostgreSQL, `TRUNCATE` would bypass
     // their policies, and `MAINTAIN` needs version 17.
-    model.edit_all_grants(|grants| grants.remove_if(|grant| is_inert(grant.privilege)));
+    model.edit_all_grants(|grants| {
+        grants.remove_if(|grant| is_inert(grant.privilege));
+    });
     model.roles.edit_all(|role| {
         role.grants.remove_if(|grant| is_inert(grant.privilege));
     });

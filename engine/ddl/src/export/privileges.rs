@@ -29,15 +29,13 @@ pub(super) fn name_backend_roles(model: &mut DefinitionModel) {
         for grant in shared.cloned().collect::<Vec<_>>() {
             grants.grant(grant.object, roles.iter().map(|role| (role, grant.privilege)));
         }
-        grants.remove_if(|grant| grant.role == BACKEND_ROLE)
+        grants.remove_if(|grant| grant.role == BACKEND_ROLE);
     };
     for sequence in model.sequences.values_mut() {
         sequence.grants.remove_closure_mark();
     }
     model.edit_all_grants(replace);
-    model.roles.edit_all(|role| {
-        replace(&mut role.grants);
-    });
+    model.roles.edit_all(|role| replace(&mut role.grants));
     for function in model.functions.iter_mut() {
         replace(&mut function.grants);
     }

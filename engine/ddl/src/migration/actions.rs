@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use aerodb_sql::FullName;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, visit_expressions};
 
-use super::rewrite::{ColumnMove, read_move};
+use super::rewrite::ColumnConversion;
 use super::{adds_primary_key, eat_table_head, read_table_head};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
@@ -55,7 +55,7 @@ fn order_actions(actions: Vec<String>, table: &str) -> Option<Vec<String>> {
     let mut pending = Vec::new();
     let mut others = Vec::new();
     for statement in actions.iter().cloned() {
-        if let Some(ColumnMove::Retype { column, expression }) = read_move(&statement) {
+        if let Some(ColumnConversion { column, expression }) = ColumnConversion::read(&statement) {
             pending.push(Conversion { statement, column, inputs: list_inputs(&expression, table) });
         } else {
             others.push(statement);

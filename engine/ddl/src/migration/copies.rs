@@ -16,20 +16,16 @@ use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{RowTarget, copy_target};
 
 /// A `COPY ... FROM stdin` statement of a script, with the lines of data that follow it.
-pub(super) struct CopyBlock<'s> {
+struct CopyBlock<'s> {
     /// The quoted table and columns.
-    pub(super) target: String,
-    pub(super) options: Vec<CopyOption>,
+    target: String,
+    options: Vec<CopyOption>,
     /// The line breaks between the start of the statement and its first row.
-    pub(super) line_breaks: String,
-    pub(super) first_row_line: u64,
-    pub(super) rows: Vec<&'s str>,
+    line_breaks: String,
+    rows: Vec<&'s str>,
 }
 
-/// Renders the statement that replaces a block. It must take as many lines as the block did.
-type BlockRenderer = fn(&CopyBlock<'_>) -> SqlResult<String>;
-
-pub(super) fn locate_line(mut error: SqlError, line: u64) -> SqlError {
+fn locate_line(mut error: SqlError, line: u64) -> SqlError {
     error.position = Some(SourcePosition { line, column: 1 });
     error
 }
@@ -44,11 +40,6 @@ pub(super) struct ExpandedCopies<'s> {
 /// Joins each `COPY ... FROM stdin` with its rows, and removes psql's `\restrict` commands.
 /// Line numbers are preserved, so that errors point to the original file.
 pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
-    replace_blocks(script, |block| Ok(render_copy(block)))
-}
-
-/// Replaces each `COPY ... FROM stdin` and its rows with the statement that `render` returns.
-pub(super) fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<ExpandedCopies<'_>> {
     let mut originals = BTreeMap::new();
     let has =
         |word: &[u8]| script.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word));
@@ -96,7 +87,6 @@ pub(super) fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<E
                 target: quote_target(&target),
                 options,
                 line_breaks: "\n".repeat(output[first..].matches('\n').count()),
-                first_row_line: number + 1,
                 rows: take_rows(&mut lines).map_err(|it| locate_line(it, number))?,
             };
             // A `COPY` without rows leaves only its line breaks.
@@ -109,7 +99,7 @@ pub(super) fn replace_blocks(script: &str, render: BlockRenderer) -> SqlResult<E
                 let copy_start = locate(line) + line.len() - output[first..].len();
                 let copy_end = lines.clone().next().map_or(script.len(), |(_, next)| locate(next));
                 originals.insert(first, &script[copy_start..copy_end]);
-                render(&block)?
+                render_copy(&block)
             };
             output.truncate(first);
             output += &statement;
@@ -137,13 +127,10 @@ fn read_options(statement: &str) -> SqlResult<Vec<CopyOption>> {
     if !options.iter().all(is_supported) {
         return Err(refuse_copy());
     }
-    build_format(&options)?;
-    Ok(options)
-}
-
-pub(super) fn build_format(options: &[CopyOption]) -> SqlResult<CopyFormat> {
     let row_type = RowType::new(Vec::new())?;
-    CopyFormat::new(options, &row_type, CopyDirection::FromClient)
+    // Building the format validates the values of the options.
+    CopyFormat::new(&options, &row_type, CopyDirection::FromClient)?;
+    Ok(options)
 }
 
 /// Consumes the lines up to the end marker, and returns those before it.
@@ -192,6 +179,7 @@ fn escape_row(row: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
+/// Renders the statement that replaces `block`. It takes as many lines as the block did.
 fn render_copy(block: &CopyBlock<'_>) -> String {
     let CopyBlock { target, line_breaks, .. } = block;
     let render_option = |option: &CopyOption| match option.values.first() {

@@ -57,7 +57,6 @@ impl MigrationPlanner<'_, '_> {
             // If all steps share one transaction, dividing a statement gains nothing.
             if self.inputs.is_transaction {
                 self.plan_verbatim(statement);
-                self.note_copy(statement);
                 continue;
             }
             // Under `session_replication_role = replica`, triggers do not fire. Such statements
@@ -86,7 +85,6 @@ impl MigrationPlanner<'_, '_> {
             self.planned.locks_tables |=
                 with_calls.calls.iter().any(|it| it.can_mean("aerodb_guards", "lock_table"));
             if self.try_add_to_identity_step(&with_calls, statement)? {
-                self.note_copy(statement);
                 continue;
             }
             if !is_replica && let Some(action) = read_batched_write(model, text, &facts) {
@@ -95,9 +93,7 @@ impl MigrationPlanner<'_, '_> {
             }
             for text in parts.unwrap_or_else(|| vec![text.to_owned()]) {
                 // Join the previous step if it has the same trigger mode and enough space.
-                let last =
-                    self.planned.steps.last_mut().filter(|it| !is_replica || !it.is_internal);
-                let previous = match last.map(|step| &mut step.action) {
+                let previous = match self.planned.steps.last_mut().map(|step| &mut step.action) {
                     Some(StepAction::Run(statements)) if !is_replica => Some(statements),
                     Some(StepAction::Load(statements)) if is_replica => Some(statements),
                     _ => None,
@@ -110,7 +106,6 @@ impl MigrationPlanner<'_, '_> {
                     let build = if is_replica { StepAction::Load } else { StepAction::Run };
                     self.push(statement.position, build(vec![text]));
                 }
-                self.note_copy(statement);
             }
         }
         Ok(())

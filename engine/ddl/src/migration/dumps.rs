@@ -238,7 +238,6 @@ pub(super) fn order_deletions(model: &DefinitionModel, statements: &mut [ScriptS
 pub(super) fn list_postponed_keys(
     model: &DefinitionModel,
     statements: &[ScriptStatement<'_>],
-    can_pin_forms: bool,
 ) -> (Vec<String>, Vec<String>) {
     // The positions of the first and the last `INSERT` into each table.
     let mut inserts = BTreeMap::new();
@@ -266,7 +265,7 @@ pub(super) fn list_postponed_keys(
             let mut columns = record.columns.iter().filter(|it| foreign.columns.contains(&it.name));
             if let Some(column) = columns.find(|it| it.stores_integer_id) {
                 // A single statement is checked after its last row.
-                if last == first || !can_pin_forms {
+                if last == first {
                     continue;
                 }
                 // Without its key, the column would store numbers, which a reference cannot use.

@@ -24,12 +24,7 @@ impl MigrationPlanner<'_, '_> {
         let mut statements = Vec::new();
         for key in stored.model.tables.keys() {
             let collection = stored.model.name_collection(key);
-            let may_have_rows = self.inputs.populated.contains(&collection);
-            let may_also_be_empty = self.inputs.uncertain.contains(&collection);
-            // Pinning needs feature level 10. Below that level, leave a possibly empty table
-            // unpinned, so that the change still succeeds if the table has no rows.
-            let relies_on_empty = self.catalog.is_below_level_10 && may_also_be_empty;
-            if relies_on_empty || !may_have_rows {
+            if !self.inputs.populated.contains(&collection) {
                 continue;
             }
             let change = plan.collections.iter().find(|change| change.name == collection);

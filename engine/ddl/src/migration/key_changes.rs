@@ -7,40 +7,36 @@
 use aerodb_proto::{FORMER_TABLE, SqlColumnSource};
 use aerodb_sql::{FullName, SqlResult};
 
-use super::rewrite::{ColumnMove, TableState};
+use super::rewrite::{ColumnConversion, TableState};
 use super::{MigrationPlanner, PlacedStatement, RowSelection, StepAction, eat_table_head};
 use crate::commands::table_renames::SET_ASIDE;
 use crate::derivation::foreign_keys::is_key_to_id;
-use crate::derivation::records::is_id_counter;
 use crate::model::DefinitionModel;
 use crate::model::column_edits::ColumnEdit;
 use crate::planning::column_edits::follow_column;
 use crate::planning::rewrites::changes_id_counter;
-use crate::rendering::{quote_always, quote_key, quote_string};
+use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
 
-/// A table and all definitions, before and after one statement.
+/// A table before and after one statement.
 pub(super) struct KeyChange<'k> {
-    pub(super) old: (&'k TableState, &'k DefinitionModel),
-    pub(super) new: (&'k TableState, &'k DefinitionModel),
-    /// The column that the statement renames or converts, if any.
-    pub(super) moved: Option<&'k ColumnMove>,
+    pub(super) old: &'k TableState,
+    pub(super) new: &'k TableState,
+    /// All definitions after the statement.
+    pub(super) model: &'k DefinitionModel,
+    /// The change of a column's type that the statement makes, if any.
+    pub(super) conversion: Option<&'k ColumnConversion>,
 }
 
 impl KeyChange<'_> {
     /// The statement that copies the rows, up to its `WHERE`. `None` if the key does not change, or
     /// a copy cannot make the change.
     fn render_insert(&self) -> Option<String> {
-        let (old, _) = self.old;
-        let (new, model) = self.new;
-        let converted = match self.moved {
-            Some(ColumnMove::Retype { column, expression }) => Some((column, expression)),
-            _ => None,
-        };
+        let Self { old, new, model, conversion } = *self;
         let changes_key = old.record.primary_key != new.record.primary_key
             || changes_id_counter(&old.record, &new.record)
-            || converted.is_some_and(|(column, _)| new.record.primary_key.contains(column));
+            || conversion.is_some_and(|it| new.record.primary_key.contains(&it.column));
         // References would fail while the rows that they point to are missing.
         let keys = model.tables.values().flat_map(|table| &table.foreign_keys);
         let own = old.table.foreign_keys.iter().chain(&new.table.foreign_keys);
@@ -56,7 +52,7 @@ impl KeyChange<'_> {
         if !changes_key
             || needing_rows.any(|key| key.table == new.key)
             || has_lost_default
-            || (converted.is_none() && !new.table.rewritten_columns.is_empty())
+            || (conversion.is_none() && !new.table.rewritten_columns.is_empty())
         {
             return None;
         }
@@ -68,8 +64,8 @@ impl KeyChange<'_> {
                 continue;
             };
             targets.push(quote_always(&target.name));
-            values.push(match converted.filter(|(name, _)| **name == column.name) {
-                Some((_, expression)) => format!("({expression})"),
+            values.push(match conversion.filter(|it| it.column == column.name) {
+                Some(ColumnConversion { expression, .. }) => format!("({expression})"),
                 None => quote_always(&column.name),
             });
         }
@@ -85,33 +81,9 @@ impl KeyChange<'_> {
     }
 
     fn select_former_rows(&self) -> RowSelection {
-        let (old, _) = self.old;
+        let old = self.old;
         let table = quote_key(&FullName::new(old.key.schema.clone(), FORMER_TABLE));
         RowSelection { table, ..old.select("true".to_owned()) }
-    }
-
-    /// The `setval` calls that move sequences past the copied values. Below feature level 10, a
-    /// sequence that is, or was, the collection's counter of IDs loses its state in the copy.
-    fn list_sequence_updates(&self) -> Vec<String> {
-        let (_, before) = self.old;
-        let (new, after) = self.new;
-        let table = quote_key(&new.key);
-        let restarted = new.table.columns.iter().filter(|column| {
-            let sequence = column.source.sequence();
-            sequence.is_some_and(|it| is_id_counter(before, it) || is_id_counter(after, it))
-        });
-        let updates = restarted.filter_map(|column| {
-            let (minimum, maximum) =
-                after.find_sequence_range(column.source.sequence()?).into_inner();
-            let names = [&table, &column.name];
-            let name = quote_always(&column.name);
-            let names = names.map(|it| quote_string(it)).join(", ");
-            Some(format!(
-                "select setval(pg_get_serial_sequence({names}), max({name})) from {table} \
-                 where {name} between {minimum} and {maximum} having max({name}) > 0"
-            ))
-        });
-        updates.collect()
     }
 }
 
@@ -122,12 +94,8 @@ impl MigrationPlanner<'_, '_> {
         statement: &PlacedStatement,
         change: &KeyChange<'_>,
     ) -> SqlResult<bool> {
-        if self.catalog.is_below_level_9 {
-            return Ok(false);
-        }
         let Some(head) = change.render_insert() else { return Ok(false) };
-        let (old, _) = change.old;
-        let (new, _) = change.new;
+        let KeyChange { old, new, .. } = *change;
         let position = statement.1;
         let set_aside = format!("alter table {} {SET_ASIDE}", quote_key(&old.key));
         self.flush(vec![(set_aside, position), statement.clone()])?;
@@ -135,10 +103,6 @@ impl MigrationPlanner<'_, '_> {
         let drop = format!("drop table {}", rows.table);
         self.push(position, StepAction::Write { rows, head, fires_triggers: false });
         self.inputs.populated.insert(new.table.name_collection(&new.key));
-        let updates = change.list_sequence_updates();
-        if self.catalog.is_below_level_10 && !updates.is_empty() {
-            self.push_internal(position, StepAction::Run(updates));
-        }
         for action in new.verify_constraints(Some(old)) {
             self.push(position, action);
         }

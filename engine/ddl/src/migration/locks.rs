@@ -89,15 +89,13 @@ impl MigrationPlanner<'_, '_> {
     /// Adds the step for a `LOCK`. Returns its relations for which there is no table to lock.
     fn plan_lock(&mut self, statement: &ScriptStatement<'_>) -> SqlResult<Vec<FullName>> {
         self.planned.locks_tables = true;
-        let LockStatement { relations, options, blocks_writers } =
-            match LockStatement::parse(statement.text) {
-                Ok(lock) if !self.catalog.is_below_level_10 => lock,
-                // 0.2.0 accepted any text after `LOCK`, so a syntax error only warns too.
-                _ => {
-                    self.warn(IGNORED_LOCK_WARNING.to_owned())?;
-                    return Ok(Vec::new());
-                }
-            };
+        // 0.2.0 accepted any text after `LOCK`, so a syntax error only warns.
+        let Ok(LockStatement { relations, options, blocks_writers }) =
+            LockStatement::parse(statement.text)
+        else {
+            self.warn(IGNORED_LOCK_WARNING.to_owned())?;
+            return Ok(Vec::new());
+        };
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
         let mut names = Vec::new();

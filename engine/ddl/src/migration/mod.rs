@@ -8,7 +8,6 @@
 //! are *closed* to clients. Its last definition step opens them again.
 
 mod actions;
-mod below_level_11;
 mod check;
 mod copies;
 mod data;
@@ -31,6 +30,7 @@ mod transaction;
 mod truncation;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use aerodb_proto::SqlNotice;
 use aerodb_sql::{FullName, SourcePosition, SqlResult, TriggerMode};
@@ -55,7 +55,6 @@ use crate::planning::{
 };
 use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::tokens::tokenize;
-use copies::ExpandedCopies;
 use dumps::{ReplicaSections, SkippedStatement};
 use pending::PendingDefinitions;
 
@@ -72,7 +71,7 @@ pub struct MigrationStep {
     pub line: u64,
     /// What it does.
     pub action: StepAction,
-    /// The planner wrote the statements of this `Run` or `Load`, so they run as the owner even in a
+    /// The planner wrote the statements of this `Run`, so they run as the owner even in a
     /// transaction that has set a role.
     #[serde(skip)]
     pub is_internal: bool,
@@ -82,7 +81,8 @@ pub struct MigrationStep {
     /// This `Load` runs under `DISABLE TRIGGER ALL`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_disabled_triggers: bool,
-    /// Which statements of this `Run` or `Load` stand for `COPY ... FROM`, below feature level 11.
+    /// Which statements of this `Run` or `Load` are an `INSERT` that stands for `COPY ... FROM`.
+    /// Only an unfinished migration that was planned below feature level 11 has any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copy_positions: Vec<u32>,
 }
@@ -97,6 +97,13 @@ impl MigrationStep {
             has_disabled_triggers: false,
             copy_positions: Vec::new(),
         }
+    }
+
+    /// The [`Self::copy_positions`] that are in the range of statements `batch`, counted from the
+    /// start of that range. It serves a request that sends only those statements.
+    pub fn list_copies_in(&self, batch: Range<usize>) -> Vec<u32> {
+        let copies = self.copy_positions.iter().filter(|at| batch.contains(&(**at as usize)));
+        copies.map(|at| at - batch.start as u32).collect()
     }
 
     /// Which triggers its writes fire.
@@ -127,7 +134,7 @@ pub enum StepAction {
     },
     /// One transaction of data statements.
     Run(Vec<String>),
-    /// Like `Run`, without ordinary triggers. It needs feature level 9.
+    /// Like `Run`, without ordinary triggers.
     Load(Vec<String>),
     /// An `UPDATE` or `DELETE`, in batches.
     Write {
@@ -138,7 +145,7 @@ pub enum StepAction {
         /// True for the user's own statement, and false for one that the planner generated.
         fires_triggers: bool,
     },
-    /// Empties tables at one revision, without firing triggers. It needs feature level 11.
+    /// Empties tables at one revision, without firing triggers.
     Truncate {
         /// Their quoted names, including those that `CASCADE` adds.
         tables: Vec<String>,
@@ -254,7 +261,6 @@ pub fn plan_migration(
         review,
         planned,
         awaits_builds: false,
-        copies: BTreeSet::new(),
         replica_sections: ReplicaSections::default(),
         identity: identity::IdentitySection::default(),
     };
@@ -271,28 +277,16 @@ struct MigrationPlanner<'p, 'r> {
     planned: MigrationSteps,
     /// Whether the latest definitions add a constraint that is validated in the background.
     awaits_builds: bool,
-    /// Where the script has a `COPY ... FROM`.
-    copies: BTreeSet<SourcePosition>,
     replica_sections: ReplicaSections,
     identity: identity::IdentitySection,
 }
 
 impl MigrationPlanner<'_, '_> {
     fn plan_script(&mut self, source: &str) -> SqlResult<()> {
-        let ExpandedCopies { script, originals } = if self.catalog.is_below_level_11 {
-            below_level_11::expand_to_inserts(source)?
-        } else {
-            copies::expand_copies(source)?
-        };
+        let script = copies::expand_copies(source)?.script;
         self.planned.has_expansions |= script != source;
-        let mut copy_offsets: Vec<usize> = originals.into_keys().collect();
-        let script = expand_script(&script, &mut copy_offsets)?;
+        let script = expand_script(&script)?;
         let mut statements = classify_script(&script)?;
-        for statement in &statements {
-            if copy_offsets.binary_search(&statement.offset_in(&script)).is_ok() {
-                self.copies.insert(statement.position);
-            }
-        }
         if let Some(found) = statements.iter().find(|it| it.kind == StatementKind::Rollback) {
             return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
         }
@@ -399,8 +393,7 @@ impl MigrationPlanner<'_, '_> {
     /// reference. The affected foreign keys are dropped for that time.
     fn plan_load(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
-        let can_pin_forms = !self.catalog.is_below_level_10;
-        let (drops, additions) = dumps::list_postponed_keys(&stored.model, group, can_pin_forms);
+        let (drops, additions) = dumps::list_postponed_keys(&stored.model, group);
         let mut ordered = group.to_vec();
         if !self.inputs.is_transaction {
             dumps::order_deletions(&stored.model, &mut ordered);
@@ -458,12 +451,6 @@ impl MigrationPlanner<'_, '_> {
             has_disabled_triggers: is_load && !self.replica_sections.are_explicit,
             ..MigrationStep::new(position.line, action)
         });
-    }
-
-    fn push_internal(&mut self, position: SourcePosition, action: StepAction) {
-        self.planned
-            .steps
-            .push(MigrationStep { is_internal: true, ..MigrationStep::new(position.line, action) });
     }
 
     /// Adds a definition that is part of a rewrite.

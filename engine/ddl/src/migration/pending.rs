@@ -35,10 +35,6 @@ impl PendingDefinitions {
         catalog: &StoredCatalog,
         populated: &BTreeSet<String>,
     ) -> bool {
-        // A plan adapts the definitions to older nodes, which the draft does not.
-        if catalog.is_below_level_9 || catalog.is_below_level_10 {
-            return true;
-        }
         let Ok(old) = StoredState::load(catalog) else { return true };
         let start = || SchemaDraft { reader: old.start_reader(), applied_count: 0 };
         let SchemaDraft { mut reader, applied_count } = self.draft.take().unwrap_or_else(start);

@@ -6,7 +6,7 @@
 //!   changes the definition, and copies them back.
 //! - A new primary key copies the table; see `key_changes`.
 //!
-//! Only clusters below feature level 9 rewrite rows to rename or drop a column.
+//! Renaming or dropping a column rewrites no rows; see `planning::column_edits`.
 
 use aerodb_engine::sql::CONVERTED_COLUMN;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
@@ -23,8 +23,8 @@ use crate::commands::type_changes::LabelRename;
 use crate::derivation::foreign_keys::render_violation;
 use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::list_conflicts;
+use crate::model::column_edits::ColumnEdit;
 use crate::model::{DefinitionModel, ModelTable};
-use crate::planning::StoredCatalog;
 use crate::planning::column_edits::{follow_column, reads_column};
 use crate::planning::rewrites::{changes_id_counter, list_new_keys, recollates_constraint};
 use crate::planning::stored_state::StoredState;
@@ -32,10 +32,32 @@ use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
 
-/// A change that moves the values of a column.
-pub(super) enum ColumnMove {
-    Rename { from: String, to: String },
-    Retype { column: String, expression: String },
+/// A change of a column's type, which moves its values.
+pub(super) struct ColumnConversion {
+    pub(super) column: String,
+    /// The expression that computes the new value.
+    pub(super) expression: String,
+}
+
+impl ColumnConversion {
+    /// Recognizes an `ALTER TABLE` whose only action changes the type of a column.
+    pub(super) fn read(text: &str) -> Option<Self> {
+        let tokens = tokenize(text);
+        let mut cursor = StatementCursor::new(text, &tokens);
+        if !eat_table_head(&mut cursor) {
+            return None;
+        }
+        cursor.eat_any(&["alter column", "alter"])?;
+        let column = cursor.read_name().ok()?;
+        cursor.eat_any(&["set data type", "type"])?;
+        cursor.take_until(&["using", ","]);
+        let expression = if cursor.eat("using") {
+            cursor.take_until(&[","]).to_owned()
+        } else {
+            quote_always(&column)
+        };
+        cursor.is_done().then_some(Self { column, expression })
+    }
 }
 
 /// A table before or after a statement.
@@ -80,8 +102,8 @@ impl TableState {
         StepAction::Write { rows: self.select(filter), head, fires_triggers: false }
     }
 
-    /// Stores each row again, which removes the fields that are no longer columns.
-    fn remove_dropped_fields(&self) -> StepAction {
+    /// Stores each row again, which computes its generated columns.
+    fn recompute_rows(&self) -> StepAction {
         let is_computed = |column: &&SqlColumn| {
             matches!(column.source(), SqlColumnSource::Identity | SqlColumnSource::Generated)
         };
@@ -249,35 +271,12 @@ pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlErr
     error
 }
 
-/// Recognizes an `ALTER TABLE` that renames a column or changes its type.
-pub(super) fn read_move(text: &str) -> Option<ColumnMove> {
-    let tokens = tokenize(text);
-    let mut cursor = StatementCursor::new(text, &tokens);
-    if !eat_table_head(&mut cursor) {
-        return None;
-    }
-    let verb = cursor.eat_any(&["rename", "alter"])?;
-    cursor.eat("column");
-    let column = cursor.read_name().ok()?;
-    if verb == "rename" {
-        cursor.expect("to").ok()?;
-        return Some(ColumnMove::Rename { from: column, to: cursor.read_name().ok()? });
-    }
-    cursor.eat_any(&["set data type", "type"])?;
-    cursor.take_until(&["using", ","]);
-    let expression = if cursor.eat("using") {
-        cursor.take_until(&[","]).to_owned()
-    } else {
-        quote_always(&column)
-    };
-    cursor.is_done().then_some(ColumnMove::Retype { column, expression })
-}
-
 /// Whether the steps of [`MigrationPlanner::plan_rewrite`] can make the change.
-fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -> bool {
-    let moved = moved.map(|moved| match moved {
-        ColumnMove::Rename { from: name, .. } | ColumnMove::Retype { column: name, .. } => name,
-    });
+fn can_rewrite(old: &TableState, new: &TableState, conversion: Option<&ColumnConversion>) -> bool {
+    // The steps match columns by name, so they would take a renamed column for an added one.
+    if new.table.column_edits.iter().any(|edit| matches!(edit, ColumnEdit::Rename { .. })) {
+        return false;
+    }
     let is_supported = |before: &SqlColumn| {
         let after = new.find_column(&before.name);
         if after.is_some_and(|after| recollates_constraint(&new.table, before, after)) {
@@ -286,7 +285,7 @@ fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -
         let is_stored_alike =
             after.is_none_or(|after| after.stores_integer_id == before.stores_integer_id);
         // Only an ordinary column can move: not a generated one, an identity or a key.
-        if moved == Some(&before.name) {
+        if conversion.is_some_and(|it| it.column == before.name) {
             let is_reference =
                 old.table.foreign_keys.iter().any(|it| it.columns.contains(&before.name));
             return matches!(before.source(), SqlColumnSource::Plain | SqlColumnSource::Default)
@@ -343,9 +342,7 @@ impl MigrationPlanner<'_, '_> {
             }
             return self.commit(&plan);
         }
-        if !self.catalog.is_below_level_11
-            && let Some(rename) = LabelRename::read(&text)
-        {
+        if let Some(rename) = LabelRename::read(&text) {
             let changes = plan.collections.iter().filter(|it| it.requires_empty.is_some());
             let tables: Option<Vec<_>> =
                 changes.map(|it| TableState::find(&reader.model, &it.name)).collect();
@@ -358,34 +355,30 @@ impl MigrationPlanner<'_, '_> {
         }
         let states =
             TableState::find(model, &collection).zip(TableState::find(&reader.model, &collection));
-        let moved = read_move(&text);
+        let conversion = ColumnConversion::read(&text);
         // The remaining strategies work only if no second table needs a rewrite.
         if rewrites.is_empty()
             && let Some((old, new)) = &states
         {
-            let old = (old, model);
-            let new = (new, &reader.model);
-            let change = KeyChange { old, new, moved: moved.as_ref() };
+            let change =
+                KeyChange { old, new, model: &reader.model, conversion: conversion.as_ref() };
             if self.plan_key_change(&(text.clone(), position), &change)? {
                 return Ok(());
             }
         }
         let is_recreated = plan.collections.iter().any(|it| it.is_recreated);
-        // Values cannot move in a statement that also renames or drops columns in the catalog.
-        let mut mapped = plan.collections.iter().flat_map(|it| it.list_column_changes());
-        let moves_mapped = moved.is_some() && mapped.next().is_some();
-        let is_possible = rewrites.is_empty() && !is_recreated && !moves_mapped;
+        let is_possible = rewrites.is_empty() && !is_recreated;
         let states =
-            states.filter(|(old, new)| is_possible && can_rewrite(old, new, moved.as_ref()));
+            states.filter(|(old, new)| is_possible && can_rewrite(old, new, conversion.as_ref()));
         let mut key_checks = Vec::new();
         if let Some((old, new)) = &states
-            && let Some(ColumnMove::Retype { column, expression }) = &moved
+            && let Some(ColumnConversion { column, expression }) = &conversion
             && let Some(column) = new.find_column(column)
         {
             key_checks = old.verify_referrers(model, column, expression);
         }
-        let actions = states.and_then(|(old, new)| match &moved {
-            Some(moved) => list_move_actions(text.clone(), &old, &new, moved, self.catalog),
+        let actions = states.and_then(|(old, new)| match &conversion {
+            Some(conversion) => list_move_actions(text.clone(), &old, &new, conversion),
             None => Some(list_fill_actions(text.clone(), &old, &new)),
         });
         // Without a strategy, the statement succeeds only if the table is empty.
@@ -422,7 +415,7 @@ fn list_domain_actions<'c>(
     actions
 }
 
-/// The steps for added and dropped columns, and for new constraints.
+/// The steps for added columns and new constraints.
 fn list_fill_actions(text: String, old: &TableState, new: &TableState) -> Vec<StepAction> {
     let added = new.record.columns.iter().filter(|it| old.find_column(&it.name).is_none());
     let verifications = new.verify_constraints(Some(old));
@@ -440,9 +433,6 @@ fn list_fill_actions(text: String, old: &TableState, new: &TableState) -> Vec<St
         let missing: Vec<_> = filled.iter().map(|it| format!("{it} is null")).collect();
         actions.push(new.update(&assignments.join(", "), missing.join(" or ")));
     }
-    if old.record.columns.iter().any(|it| new.find_column(&it.name).is_none()) {
-        actions.push(new.remove_dropped_fields());
-    }
     actions.extend(verifications);
     actions
 }
@@ -452,39 +442,29 @@ fn list_move_actions(
     text: String,
     old: &TableState,
     new: &TableState,
-    moved: &ColumnMove,
-    catalog: &StoredCatalog,
+    ColumnConversion { column, expression }: &ColumnConversion,
 ) -> Option<Vec<StepAction>> {
-    let (source, target) = match moved {
-        ColumnMove::Rename { from, to } => (from.as_str(), new.find_column(to)?),
-        ColumnMove::Retype { column, .. } => (CONVERTED_COLUMN, new.find_column(column)?),
-    };
+    let target = new.find_column(column)?;
     let temporary = TemporaryColumn {
         collection: new.table.name_collection(&new.key),
-        name: source.to_owned(),
+        name: CONVERTED_COLUMN.to_owned(),
         sql_type: target.sql_type.clone(),
         stores_integer_id: target.stores_integer_id,
-        vacated: source.to_owned(),
+        vacated: CONVERTED_COLUMN.to_owned(),
     };
-    let source = quote_always(source);
+    let source = quote_always(CONVERTED_COLUMN);
     let name = quote_always(&target.name);
-    let mut actions = Vec::new();
-    if let ColumnMove::Retype { expression, .. } = moved {
-        let converted = format!("({expression})::{}", target.sql_type);
-        // This is never true. It raises the error of a value that cannot be converted.
-        let converts = format!("length(({converted})::text) < 0");
-        let converting = TemporaryColumn { vacated: target.name.clone(), ..temporary.clone() };
-        actions.push(old.verify(
-            converts,
-            sqlstate::DATA_EXCEPTION,
-            format!("column {name} cannot be converted"),
-        ));
-        actions.extend(new.verify_conversion(target, &converted));
-        actions.extend([
-            define(None, Some(converting)),
-            old.update(&format!("{source} = ({expression}), {name} = null"), "true".to_owned()),
-        ]);
-    }
+    let converted = format!("({expression})::{}", target.sql_type);
+    // This is never true. It raises the error of a value that cannot be converted.
+    let converts = format!("length(({converted})::text) < 0");
+    let message = format!("column {name} cannot be converted");
+    let mut actions = vec![old.verify(converts, sqlstate::DATA_EXCEPTION, message)];
+    actions.extend(new.verify_conversion(target, &converted));
+    let converting = TemporaryColumn { vacated: target.name.clone(), ..temporary.clone() };
+    actions.extend([
+        define(None, Some(converting)),
+        old.update(&format!("{source} = ({expression}), {name} = null"), "true".to_owned()),
+    ]);
     // `IS NOT NULL` is false for a composite value with a null field.
     let has_value = if new.composites.contains(&target.name) {
         format!("num_nulls({source}) = 0")
@@ -496,13 +476,10 @@ fn list_move_actions(
         new.update(&format!("{name} = {source}, {source} = null"), has_value),
         define(None, None),
     ]);
-    // Older leaders store the nulls of the temporary column. Generated values must be computed
-    // under the final definition, also in the rows that had no value to move.
-    if catalog.is_below_level_11
-        || matches!(moved, ColumnMove::Rename { .. })
-        || new.record.columns.iter().any(|it| it.source() == SqlColumnSource::Generated)
-    {
-        actions.push(new.remove_dropped_fields());
+    // Generated values must be computed under the final definition, also in the rows that had no
+    // value to move.
+    if new.record.columns.iter().any(|it| it.source() == SqlColumnSource::Generated) {
+        actions.push(new.recompute_rows());
     }
     actions.extend(new.verify_constraints(None));
     Some(actions)

@@ -41,7 +41,7 @@ pub struct ScriptSummary {
     pub locks_tables: bool,
     /// The number of its parts.
     pub part_count: usize,
-    /// Its size once each `COPY` has become an `INSERT`, as it does below feature level 11.
+    /// Its size, with the rows of each `COPY` counted like those of an `INSERT`.
     expanded_bytes: usize,
     /// What follows the rows of each `INSERT` that is divided.
     insert_tails: Vec<String>,
@@ -74,7 +74,8 @@ pub struct ScriptSplitter {
     segment: Vec<u8>,
     /// The current part.
     text: String,
-    /// The bytes that the `COPY` rows of `text` gain as an `INSERT`.
+    /// The bytes that the `COPY` rows of `text` would gain as an `INSERT`. Counting them gives a
+    /// part the same number of rows in either form.
     expansion_bytes: usize,
     line_offset: i64,
     /// The line breaks so far.

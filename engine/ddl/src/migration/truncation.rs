@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult};
 
-use super::{MigrationPlanner, StepAction};
+use super::{MigrationPlanner, MigrationStep, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::derivation::records::is_id_counter;
 use crate::model::{
@@ -23,10 +23,7 @@ use crate::syntax::trigger_events::TriggerEvents;
 const ALTERNATIVE: &str = "Use DELETE.";
 
 /// The other tables that have a foreign key to the table `key`.
-pub(super) fn list_referencing<'m>(
-    model: &'m DefinitionModel,
-    key: &FullName,
-) -> Vec<&'m FullName> {
+fn list_referencing<'m>(model: &'m DefinitionModel, key: &FullName) -> Vec<&'m FullName> {
     let others = model.tables.iter().filter(|(other, _)| *other != key);
     let found = others.filter(|(_, table)| table.foreign_keys.iter().any(|it| it.table == *key));
     found.map(|(other, _)| other).collect()
@@ -141,7 +138,8 @@ impl MigrationPlanner<'_, '_> {
     fn push_restart(&mut self, sequence: &FullName, value: i64, position: SourcePosition) {
         let name = quote_string(&quote_key(sequence));
         let statement = format!("select setval({name}, {value}, false)");
-        self.push_internal(position, StepAction::Run(vec![statement]));
+        let step = MigrationStep::new(position.line, StepAction::Run(vec![statement]));
+        self.planned.steps.push(MigrationStep { is_internal: true, ..step });
     }
 
     fn plan_truncation(
@@ -168,25 +166,21 @@ impl MigrationPlanner<'_, '_> {
             // that may also be empty.
             if self.inputs.populated.contains(&collection) {
                 if restarts_identity {
-                    self.require_atomic_restart(model, table)?;
+                    self.require_atomic_restart(model, table);
                 }
                 // The table is not certainly empty afterwards, because clients can insert rows.
                 self.inputs.uncertain.insert(collection);
             }
         }
-        if self.catalog.is_below_level_11 {
-            self.push_deletions(model, &tables, &partitions, statement.position);
-        } else {
-            let action = StepAction::Truncate {
-                tables: tables.iter().map(quote_key).collect(),
-                collections: tables.iter().map(|key| model.name_collection(key)).collect(),
-                partitions: partitions.iter().map(quote_key).collect(),
-            };
-            self.push(statement.position, action);
-        }
+        let action = StepAction::Truncate {
+            tables: tables.iter().map(quote_key).collect(),
+            collections: tables.iter().map(|key| model.name_collection(key)).collect(),
+            partitions: partitions.iter().map(quote_key).collect(),
+        };
+        self.push(statement.position, action);
         if restarts_identity {
             for key in &tables {
-                self.restart_sequences(model, key, statement.position)?;
+                self.restart_sequences(model, key, statement.position);
             }
         }
         Ok(())
@@ -239,45 +233,24 @@ impl MigrationPlanner<'_, '_> {
     /// Outside a transaction, a client can insert a row between the deletion and the restart, and
     /// the sequence would later repeat that row's number. Only a collection's counter of document
     /// IDs is safe, because it skips numbers that are in use.
-    fn require_atomic_restart(
-        &mut self,
-        model: &DefinitionModel,
-        table: &ModelTable,
-    ) -> SqlResult<()> {
+    fn require_atomic_restart(&mut self, model: &DefinitionModel, table: &ModelTable) {
         let mut sequences = table.columns.iter().filter_map(|it| it.source.sequence());
-        if self.inputs.is_transaction || sequences.all(|sequence| is_id_counter(model, sequence)) {
-            return Ok(());
+        if !self.inputs.is_transaction && sequences.any(|key| !is_id_counter(model, key)) {
+            self.planned.restarts_identity = true;
         }
-        if self.catalog.is_below_level_11 {
-            return Err(refuse("RESTART IDENTITY of a table with rows", "Omit it."));
-        }
-        self.planned.restarts_identity = true;
-        Ok(())
     }
 
-    /// Restarts the sequences that `table` owns. Below feature level 9, a counter of document IDs
-    /// cannot be restarted, which causes a warning.
+    /// Restarts the sequences that `table` owns.
     fn restart_sequences(
         &mut self,
         model: &DefinitionModel,
         table: &FullName,
         position: SourcePosition,
-    ) -> SqlResult<()> {
+    ) {
         for (key, sequence) in &model.sequences {
-            if sequence.owner.as_ref().is_none_or(|(owner, _)| owner != table) {
-                continue;
-            }
-            if is_id_counter(model, key) && self.catalog.is_below_level_9 {
-                let message = format!(
-                    "RESTART IDENTITY does not reset the IDs of {}; new rows continue after the \
-                     highest ID that was ever assigned",
-                    describe_key(table)
-                );
-                self.warn(message)?;
-            } else {
+            if sequence.owner.as_ref().is_some_and(|(owner, _)| owner == table) {
                 self.push_restart(key, sequence.start, position);
             }
         }
-        Ok(())
     }
 }

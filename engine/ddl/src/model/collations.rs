@@ -50,18 +50,4 @@ impl DefinitionModel {
             _ => SqlCollation::OfType,
         }
     }
-
-    /// Gives each column the collation of its type, and returns whether any had another one.
-    pub(crate) fn clear_collations(&mut self) -> bool {
-        let mut has_changed = false;
-        for table in self.tables.values_mut() {
-            if table.columns.iter().any(|column| column.collation != SqlCollation::OfType) {
-                has_changed = true;
-                for column in &mut table.columns {
-                    column.collation = SqlCollation::OfType;
-                }
-            }
-        }
-        has_changed
-    }
 }

@@ -13,8 +13,6 @@
 
 use std::collections::BTreeMap;
 
-use super::roles::SERVICE_ROLE;
-
 /// The lowercase keyword of a privilege, such as `select`.
 pub(crate) type Privilege = &'static str;
 
@@ -293,22 +291,6 @@ impl GrantSet {
     pub(crate) fn remove_if(&mut self, is_removed: impl Fn(&Grant) -> bool) -> bool {
         let count = self.0.len();
         self.0.retain(|grant, state| *state == GrantState::Revoked || !is_removed(grant));
-        self.0.len() < count
-    }
-
-    /// Removes all revocations from `service_role`, and its grants on columns and future sequences,
-    /// which exist only as exceptions to them. Returns whether there were any revocations.
-    pub(crate) fn clear_service_revocations(&mut self) -> bool {
-        self.remove_if(|grant| {
-            grant.role == SERVICE_ROLE
-                && matches!(
-                    grant.object,
-                    GrantObject::Column(_)
-                        | GrantObject::Future { kind: FutureKind::Sequences, .. }
-                )
-        });
-        let count = self.0.len();
-        self.0.retain(|grant, state| *state != GrantState::Revoked || grant.role != SERVICE_ROLE);
         self.0.len() < count
     }
 

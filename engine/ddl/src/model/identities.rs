@@ -5,7 +5,7 @@
 //!
 //! A new OID is a hash of the object's name, or the next free one after that. So creating an object
 //! changes no shared counter, and all nodes compute the same OIDs for a catalog that stores none.
-//! From feature level 10, OIDs are stored, and survive renames.
+//! OIDs are stored, and survive renames.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -140,25 +140,23 @@ impl DefinitionModel {
         revoked
     }
 
-    /// Applies `edit` to the grants of the model and of its relations. `edit` returns whether it
-    /// has made a change that matters to the caller, and this returns whether any call has.
-    pub(crate) fn edit_all_grants(&mut self, edit: impl Fn(&mut GrantSet) -> bool) -> bool {
-        let mut is_changed = edit(&mut self.grants);
+    /// Applies `edit` to the grants of the model and of its relations.
+    pub(crate) fn edit_all_grants(&mut self, edit: impl Fn(&mut GrantSet)) {
+        edit(&mut self.grants);
         for table in self.tables.values_mut() {
             // Edit a copy and assign it only if it differs. Mutable access would copy the table,
             // and an unchanged table must stay shared with the stored model.
             let mut grants = table.grants.clone();
-            is_changed |= edit(&mut grants);
+            edit(&mut grants);
             if grants != table.grants {
                 table.grants = grants;
             }
         }
         for view in self.views.values_mut() {
-            is_changed |= edit(&mut view.grants);
+            edit(&mut view.grants);
         }
         for sequence in self.sequences.values_mut() {
-            is_changed |= edit(&mut sequence.grants);
+            edit(&mut sequence.grants);
         }
-        is_changed
     }
 }

@@ -84,16 +84,4 @@ impl DefinitionModel {
             whole.annotations.insert(AnnotationKind::SequenceType, values);
         }
     }
-
-    /// Removes the recorded minimums, which cannot be stored below feature level 10.
-    pub(crate) fn clear_sequence_minimums(&mut self) {
-        let kind = AnnotationKind::SequenceMinimum;
-        for key in self.sequences.keys() {
-            if self.find_sequence_clause(key, kind).is_some() {
-                let object = ObjectName::Relation(key.clone());
-                let parts = &mut self.identities.edit(&object).parts;
-                parts.entry(ObjectPart::WHOLE).or_default().annotations.remove(&kind);
-            }
-        }
-    }
 }

@@ -8,19 +8,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
 use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::{FullName, SqlError};
 
 use super::index_forms::choose_forms;
-use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
 use super::sequence_moves::list_sequence_moves;
 use super::stored_state::StoredState;
 use super::table_changes::{CollectionOrigins, TableComparison, WantedTable, list_renamed};
-use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile};
+use super::{CollectionChange, DefinitionError, DefinitionPlan};
 use crate::commands::reader::DefinitionReader;
-use crate::commands::sequences::remove_type_bounds;
 use crate::derivation::codec::encode_translation;
 use crate::derivation::foreign_keys::check_key_targets;
 use crate::derivation::owner_roles::check_owner_roles;
@@ -28,19 +25,16 @@ use crate::derivation::records::{describe_definitions, describe_native};
 use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
 use crate::derivation::validate::{
-    bind_expressions, check_storage, refuse_hidden_hstore, refuse_level_9_forms,
-    refuse_level_10_forms, refuse_level_11_forms, refuse_level_11_settings, run_probe,
+    bind_expressions, check_storage, refuse_hidden_hstore, run_probe,
 };
 use crate::derivation::{CatalogDerivation, is_local_change};
-use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
-use crate::model::roles::{SERVICE_ROLE, is_server_role};
+use crate::model::roles::is_server_role;
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{DefinitionModel, ModelTable, StatementOrigin, describe_key};
 use crate::rendering::settings::CONVERTED_MARK;
 use crate::rendering::{quote_key, render_definitions, render_table};
 use crate::syntax::cursor::{advise, exceed, refuse};
-use crate::system_catalog::refuse_catalog_uses;
 use crate::translation::references::order_collections;
 
 /// The maximum total size of the rendered definitions, excluding functions and triggers.
@@ -72,7 +66,7 @@ pub(crate) fn plan_changes(
     origins: Option<&CollectionOrigins>,
 ) -> Result<DefinitionPlan, DefinitionError> {
     let is_incremental = origins.is_none();
-    choose_forms(old, &mut reader.model, is_incremental);
+    choose_forms(&old.model, &mut reader.model, is_incremental);
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
@@ -115,9 +109,6 @@ pub(crate) fn plan_changes(
     let mut collections = Vec::new();
     let mut notices = Vec::new();
     for (WantedTable { key, table, .. }, change) in changes {
-        if old.stored.is_below_level_10 {
-            refuse_hidden_key(&change).map_err(attribute(table.origin))?;
-        }
         let known = comparison.find_stored(change.stored_name());
         let known = if change.before.is_some() && !change.is_recreated { known } else { None };
         let known = known.map(|(key, it)| (it, old.model.is_exposed(&key.schema)));
@@ -157,8 +148,8 @@ pub(crate) fn plan_changes(
                 continue;
             }
             change.requires_empty = Some(format!(
-                "renaming table {name} requires it to be empty below feature level 9, and in a \
-                 transaction that also drops a table of either name or rewrites its rows"
+                "renaming table {name} requires it to be empty in a transaction that also drops a \
+                 table of either name or rewrites its rows"
             ));
         }
     }
@@ -167,7 +158,7 @@ pub(crate) fn plan_changes(
         reader.notify(level, message);
     }
     add_routine_notices(old, &wanted, &mut reader);
-    let recreated_sequences = list_recreated_sequences(old, &wanted, &mut reader);
+    let recreated_sequences = list_recreated_sequences(old, &wanted, &reader);
     let sequence_moves = if is_incremental {
         list_sequence_moves(old, &mut reader, &wanted.definitions, &collections)
     } else {
@@ -178,11 +169,7 @@ pub(crate) fn plan_changes(
     let definitions = if !must_store && old.keeps_shared_record(&derivation, &wanted.definitions) {
         None
     } else {
-        let mut definitions = derivation.add_table_entries(wanted.definitions);
-        if old.stored.is_below_level_10 {
-            // Older nodes do not derive these records, so they would look like a change.
-            definitions.sequence_usage.retain(|usage| usage.function != "select");
-        }
+        let definitions = derivation.add_table_entries(wanted.definitions);
         (must_store || definitions != *old.stored.definitions).then_some(definitions)
     };
     old.keep_planned(derivation.clone());
@@ -216,20 +203,6 @@ fn add_service_functions(
     }
 }
 
-/// Older nodes derive no `SELECT` policy for a role that cannot read the primary key, so their
-/// `DROP POLICY` would leave one in force that this node has written.
-fn refuse_hidden_key(change: &CollectionChange) -> Result<(), SqlError> {
-    let mut policies = change.after.iter().flat_map(|after| &after.policies);
-    if policies.all(|policy| policy.name != HIDDEN_KEY_POLICY) {
-        return Ok(());
-    }
-    let what = format!(
-        "changing table {}, whose column grants omit its primary key, below feature level 10",
-        change.name
-    );
-    Err(refuse(&what, "Finish the upgrade of all nodes."))
-}
-
 /// Adds the generated triggers that enforce constraints. A new constraint does not check existing
 /// rows, so this returns, for each table with one, the message that it must be empty.
 fn add_row_constraints(
@@ -243,14 +216,9 @@ fn add_row_constraints(
     {
         let table = &derivation.model.tables[key];
         for constraint in list_triggered(key, table, &derived.translation) {
-            // Older nodes derive the immediate form whatever the timing, and may have stored it.
+            // An earlier release can have stored the immediate form, whatever the timing.
             let (immediate, _) = constraint.render_trigger(ConstraintTiming::Immediate);
-            let timing = if old.stored.is_below_level_10 {
-                ConstraintTiming::Immediate
-            } else {
-                constraint.index.timing
-            };
-            let (function, trigger) = constraint.render_trigger(timing);
+            let (function, trigger) = constraint.render_trigger(constraint.index.timing);
             let name = &constraint.index.name;
             let mut stored = old.stored.definitions.functions.iter();
             if stored.all(|it| it.source != function.source && it.source != immediate.source) {
@@ -276,8 +244,7 @@ fn add_row_constraints(
                     describe_key(key)
                 );
                 // A new name changes the function, but not what the rows satisfy.
-                let is_renamed = !old.stored.is_below_level_9
-                    && constraint.index.origin.is_none()
+                let is_renamed = constraint.index.origin.is_none()
                     && (!table.column_edits.is_empty() || table.stored_key.is_some());
                 if !is_renamed && !is_stored {
                     unverified.insert(key.clone(), reason);
@@ -320,7 +287,6 @@ fn describe_wanted(
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
     refuse_hidden_hstore(&reader.model)?;
-    adapt_to_older_nodes(old, reader)?;
     for (key, table) in checked {
         check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;
     }
@@ -334,11 +300,8 @@ fn describe_wanted(
     };
     let model = &reader.model;
     let changed = list_changed_tables(old, &derivation);
-    // Older nodes write records that lack newer fields, and a conversion can change any table.
-    let keys: BTreeSet<_> = if reader.revalidates_all
-        || old.stored.is_below_level_10
-        || old.stored.awaits_access_conversion()
-    {
+    // A conversion can change any table.
+    let keys: BTreeSet<_> = if reader.revalidates_all || old.stored.awaits_access_conversion() {
         model.tables.keys().collect()
     } else {
         changed.iter().chain(old.outdated()).collect()
@@ -387,121 +350,20 @@ fn list_changed_tables(old: &StoredState<'_>, new: &CatalogDerivation) -> BTreeS
     keys.filter(|key| !(old.shares_collection(new, key) && is_reproduced(key))).cloned().collect()
 }
 
-/// During a rolling upgrade, refuses or removes what the older nodes could not store or enforce.
-fn adapt_to_older_nodes(
-    old: &StoredState<'_>,
-    reader: &mut DefinitionReader,
-) -> Result<(), DefinitionError> {
-    let has_older_nodes = old.stored.is_below_level_9 || old.stored.is_below_level_10;
-    if has_older_nodes && reader.model.edit_all_grants(GrantSet::clear_service_revocations) {
-        let message = "REVOKE from service_role is not enforced below feature level 10; run it \
-                       again after the upgrade";
-        reader.notify("warning", message.to_owned());
-    }
-    if has_older_nodes && reader.model.views.values().any(|view| view.is_check_local) {
-        reader.model.views.values_mut().for_each(|view| view.is_check_local = false);
-        let message = "a LOCAL check option is CASCADED below feature level 10";
-        reader.notify("warning", message.to_owned());
-    }
-    if has_older_nodes && reader.model.clear_collations() {
-        reader.is_stale = true;
-        let message = "a column has the collation of its type below feature level 10";
-        reader.notify("warning", message.to_owned());
-    }
-    if has_older_nodes && remove_type_bounds(&mut reader.model) {
-        let message = "a sequence maximum of 32767 or 2147483647 is not enforced below feature \
-                       level 10; declare it again after the upgrade";
-        reader.notify("warning", message.to_owned());
-    }
-    if old.stored.is_below_level_11 {
-        reader.collect_routines();
-        refuse_level_11_forms(&old.model, &reader.model)?;
-        for function in reader.model.functions.iter() {
-            if !old.model.functions.contains(function) {
-                refuse_level_11_settings(&function.source)?;
-            }
-        }
-    }
-    if old.stored.is_below_level_10 {
-        reader.collect_routines();
-        refuse_level_10_forms(&reader.model)?;
-        reader.reset_trigger_states();
-        reader.model.clear_sequence_minimums();
-        if reader.model.identities.iter().any(|(_, it)| it.list_comments().next().is_some()) {
-            let message =
-                "comments are not stored below feature level 10; add them after the upgrade";
-            reader.notify("warning", message.to_owned());
-        }
-        let (model, compiled) = reader.compile_model()?;
-        refuse_catalog_uses(model, compiled.catalog())?;
-        crate::commands::routines::refuse_variant_overloads(compiled.catalog())?;
-    }
-    if old.stored.is_below_level_9 {
-        reader.collect_routines();
-        refuse_level_9_forms(&reader.model)?;
-        // Older nodes would discard these grants and `INCLUDE` when they change a definition.
-        reader.model.grants.remove_if(|grant| {
-            matches!(grant.object, GrantObject::Schema(_)) && grant.role == SERVICE_ROLE
-        });
-        let mut had_deferral = false;
-        for table in reader.model.tables.values_mut() {
-            let table = &mut **table;
-            table.indexes.iter_mut().for_each(|index| index.included.clear());
-            let indexes = table.indexes.iter_mut().map(|it| &mut it.timing);
-            for timing in indexes.chain(table.foreign_keys.iter_mut().map(|it| &mut it.timing)) {
-                had_deferral |= std::mem::take(timing) != ConstraintTiming::Immediate;
-            }
-        }
-        if had_deferral {
-            let message = "constraints cannot be deferred below feature level 9; declare them \
-                           again after the upgrade";
-            reader.notify("warning", message.to_owned());
-        }
-        // Older nodes would drop these fields. No view can be written without its grants.
-        for view in reader.model.views.values_mut() {
-            view.grants.remove_if(|grant| grant.privilege != "select");
-            view.has_check_option = false;
-        }
-    }
-    Ok(())
-}
-
-/// Limits the size of all sources. Below feature level 10, later statements start from `source`, so
-/// one that does not read back must never be stored.
+/// Limits the size of all sources.
 fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), DefinitionError> {
-    let tables = wanted.records.iter().map(|(name, (_, it))| SqlFile { name, content: &it.source });
-    let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
-    let mut sources: Vec<_> = tables.chain([shared]).collect();
+    let tables = wanted.records.values().map(|(_, record)| record.source.len());
+    let written_bytes = tables.sum::<usize>() + wanted.definitions.source.len();
     let replaced =
         wanted.changed.iter().filter_map(|key| old.tables.get(key)).map(|it| &it.collection.name);
     let others: BTreeSet<_> =
         replaced.chain(wanted.records.keys()).chain(old.model.native_collections.keys()).collect();
     let records = others.into_iter().filter_map(|name| old.find_record(name));
     let unchanged_bytes = old.source_bytes() - records.map(|it| it.source.len()).sum::<usize>();
-    if unchanged_bytes + sources.iter().map(|file| file.content.len()).sum::<usize>()
-        > SOURCES_BYTES_MAX
-    {
+    if unchanged_bytes + written_bytes > SOURCES_BYTES_MAX {
         return Err(exceed("sources_bytes_max", SOURCES_BYTES_MAX).into());
     }
-    if !old.stored.is_below_level_10 {
-        return Ok(());
-    }
-    let is_stored =
-        |name: &str, source: &str| old.find_record(name).is_some_and(|it| it.source == source);
-    sources.retain(|file| !is_stored(file.name, file.content));
-    let model = read_sources(load_native(old.stored), &sources)?;
-    let is_equal = |(key, record): &(FullName, SqlTableSchema)| {
-        is_stored(&model.name_collection(key), &record.source)
-            || model
-                .tables
-                .get(key)
-                .is_some_and(|it| render_table(&model, key, it) == record.source)
-    };
-    if wanted.records.values().all(is_equal) && render_definitions(&model) == shared.content {
-        return Ok(());
-    }
-    let what = "a definition that does not read back from its stored form";
-    Err(refuse(what, "Use plain names and standard string literals.").into())
+    Ok(())
 }
 
 /// The notes of `derivation`, except those of the tables that it shares with `other`.
@@ -644,24 +506,18 @@ fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut
     }
 }
 
-/// The sequences that must start over. An older leader cannot do that, which causes a warning.
+/// The sequences that must start over.
 fn list_recreated_sequences(
     old: &StoredState<'_>,
     wanted: &WantedState,
-    reader: &mut DefinitionReader,
+    reader: &DefinitionReader,
 ) -> Vec<String> {
     let mut recreated = Vec::new();
-    for FullName { schema, name } in reader.sequence_origins.keys().cloned().collect::<Vec<_>>() {
+    for FullName { schema, name } in reader.sequence_origins.keys() {
         let has_it = |definitions: &SqlDefinitions| {
-            definitions.sequences.iter().any(|it| it.schema == schema && it.name == name)
+            definitions.sequences.iter().any(|it| it.schema == *schema && it.name == *name)
         };
-        if !has_it(&old.stored.definitions) || !has_it(&wanted.definitions) {
-            continue;
-        }
-        if old.stored.is_below_level_9 || old.stored.is_below_level_10 {
-            let message = format!("sequence {name} continues from its last value; use setval");
-            reader.notify("warning", message);
-        } else {
+        if has_it(&old.stored.definitions) && has_it(&wanted.definitions) {
             recreated.push(format!("{schema}.{name}"));
         }
     }

@@ -1,4 +1,4 @@
-//! Adds, renames and drops columns without rewriting rows, which needs feature level 9.
+//! Adds, renames and drops columns without rewriting rows.
 //!
 //! `ADD COLUMN n int DEFAULT 5` becomes an entry in the catalog, which says that older rows have 5
 //! in that field. The engine applies such entries when it reads a row. To *follow* a name means to
@@ -115,7 +115,6 @@ pub(crate) struct EditedTable<'t> {
     pub(crate) compiled: &'t SqlSchema,
     pub(crate) now_micros: i64,
     pub(crate) zone: &'t SessionZone,
-    pub(crate) is_below_level_10: bool,
 }
 
 impl EditedTable<'_> {
@@ -186,8 +185,6 @@ impl EditedTable<'_> {
         // A foreign key can change how the column's values are stored.
         let mut keys = self.table.foreign_keys.iter();
         if is_truncated
-            // Older nodes cannot read an infinity or order `NaN`.
-            || (self.is_below_level_10 && value.has_infinity())
             || value.has_nan()
             || column.sql_type != *sql_type
             || keys.any(|key| key.columns.iter().any(|it| it == name))
@@ -196,8 +193,7 @@ impl EditedTable<'_> {
         }
         let collection = self.table.name_collection(self.key);
         let mapped = self.compiled.tables().find(|table| table.collection == collection)?;
-        let keeps_json_verbatim = !self.is_below_level_10;
-        let json = mapped.write_planned_column(at, &value, keeps_json_verbatim).ok()?.to_bytes();
+        let json = mapped.write_planned_column(at, &value).ok()?.to_bytes();
         (json.len() <= DEFAULT_BYTES_MAX).then_some((InitialValue::Constant(expression), json))
     }
 }

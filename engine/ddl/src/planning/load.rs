@@ -416,7 +416,7 @@ fn complete_model(
     Ok(model)
 }
 
-/// Adds the views, functions and shared triggers, which all feature levels store as source.
+/// Adds the views, functions and shared triggers, which typed records also store as source.
 fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
     model.views = stored.definitions.views.iter().map(ModelView::decode).collect();
     let functions = stored.definitions.functions.iter().filter(|it| !is_generated(&it.source));
@@ -452,7 +452,7 @@ fn import_sources(
 }
 
 /// Applies rendered `source` fields to `model`.
-pub(super) fn read_sources(
+fn read_sources(
     model: DefinitionModel,
     sources: &[SqlFile<'_>],
 ) -> Result<DefinitionModel, DefinitionError> {

@@ -56,13 +56,6 @@ pub struct StoredCatalog {
     pub definitions: CopyOnWrite<SqlDefinitions>,
     /// All user collections, including those that SQL did not create.
     pub collections: Vec<CopyOnWrite<StoredCollection>>,
-    /// Whether new indexes must have forms that nodes at feature level 8 can maintain, and column
-    /// changes must rewrite the rows.
-    pub is_below_level_9: bool,
-    /// Whether definitions must have forms that nodes at feature level 9 can read back.
-    pub is_below_level_10: bool,
-    /// Whether definitions must have forms that nodes at feature level 10 can read back.
-    pub is_below_level_11: bool,
     /// The default privileges that apply to the objects that statements create.
     pub initial_grants: InitialGrants,
     /// Who has sent the statements.
@@ -241,8 +234,6 @@ fn plan_replacement(
         settings.exposes_connection_objects = old.model.api_settings.exposes_connection_objects;
         settings.private_logins.clone_from(&old.model.api_settings.private_logins);
         reader.earlier = Some(old.derivation.clone());
-        reader.is_below_level_10 = stored.is_below_level_10;
-        reader.is_below_level_11 = stored.is_below_level_11;
         reader.initial_grants = stored.initial_grants;
         // A revert must restore each key exactly as it was.
         if revert_origins.is_none() {

@@ -61,8 +61,8 @@ pub(crate) struct RecordedChange<'c> {
 }
 
 impl RecordedChange<'_> {
-    /// Adds the fields of feature level 10, including translations, to the new catalog records
-    /// `tables` and `definitions`. Returns the translations to replace and to keep.
+    /// Adds declarations, identities and translations to the new catalog records `tables` and
+    /// `definitions`. Returns the translations to replace and to keep.
     pub(super) fn complete_records(
         &self,
         tables: &mut BTreeMap<String, (FullName, SqlTableSchema)>,
@@ -76,16 +76,8 @@ impl RecordedChange<'_> {
             file_policies_before: old.files.native.policies.clone(),
             file_policies_after: wanted.files.native.policies.clone(),
         };
-        if old.stored.is_below_level_10 {
-            return Ok(owned);
-        }
         let keys = tables.values().map(|(key, _)| key);
-        let encoder = RecordEncoder::new(
-            &wanted.model,
-            wanted.compiled.catalog(),
-            keys,
-            old.stored.access_form(),
-        );
+        let encoder = RecordEncoder::new(&wanted.model, wanted.compiled.catalog(), keys);
         for (name, (key, record)) in tables {
             encoder.complete_table(key, record)?;
             let Some(derived) = wanted.tables.get(&*key) else { continue };

@@ -117,8 +117,8 @@ pub(super) fn describe_rewrite(
     ))
 }
 
-/// Whether the collection's counter of IDs and a sequence replace each other. In project files
-/// and below feature level 10, neither knows the numbers that the other has assigned.
+/// Whether the collection's counter of IDs and a sequence replace each other. In project files,
+/// neither knows the numbers that the other has assigned.
 pub(crate) fn changes_id_counter(old: &SqlTableSchema, new: &SqlTableSchema) -> bool {
     let has_expression = |record: &SqlTableSchema| {
         let mut ids = record.columns.iter().filter(|it| it.field == "id" && it.stores_integer_id);

@@ -33,16 +33,13 @@ fn locate(model: &DefinitionModel, named: &BTreeSet<FullName>, key: &FullName) -
     Some(Kind::Counter(model.name_collection(table)))
 }
 
-/// The moves that the statements of `reader` need. An older leader cannot make any.
+/// The moves that the statements of `reader` need.
 pub(super) fn list_sequence_moves(
     old: &StoredState<'_>,
     reader: &mut DefinitionReader,
     wanted: &SqlDefinitions,
     changes: &[CollectionChange],
 ) -> Vec<SqlSequenceMove> {
-    if old.stored.is_below_level_9 || old.stored.is_below_level_10 {
-        return Vec::new();
-    }
     if is_local_change(&old.model, &reader.model)
         && reader.sequence_origins.is_empty()
         && reader.renamed_collections.is_empty()

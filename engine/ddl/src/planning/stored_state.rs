@@ -10,7 +10,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use aerodb_proto::{AccessForm, Collection, SqlDefinitions, SqlTableSchema};
+use aerodb_proto::{Collection, SqlDefinitions, SqlTableSchema};
 use aerodb_sql::FullName;
 
 use super::access_conversion::convert_stored;
@@ -257,8 +257,7 @@ impl<'s> StoredState<'s> {
         record: &SqlDefinitions,
     ) -> bool {
         let remove_entries = || self.remove_table_entries(&self.stored.definitions);
-        !self.stored.is_below_level_10
-            && record.functions == self.stored.definitions.functions
+        record.functions == self.stored.definitions.functions
             && wanted.has_same_entries(&self.derivation)
             && self.loaded.shared_record.get_or_init(remove_entries).as_ref() == Some(record)
     }
@@ -274,8 +273,6 @@ impl<'s> StoredState<'s> {
         reader.compiled = Some(self.compiled.clone());
         reader.dependencies = self.stored.cache.lock().dependencies.clone();
         reader.zone = self.stored.zone.clone();
-        reader.is_below_level_10 = self.stored.is_below_level_10;
-        reader.is_below_level_11 = self.stored.is_below_level_11;
         reader.initial_grants = self.stored.initial_grants;
         reader.author = self.stored.author.clone();
         reader.unapplied = self.stored.unapplied;
@@ -296,18 +293,9 @@ impl StoredCatalog {
         self.collections.iter().find(|it| it.name == collection)?.table.as_ref()
     }
 
-    /// The form of roles and grants that every node can read.
-    pub(super) fn access_form(&self) -> AccessForm {
-        if self.is_below_level_11 { AccessForm::Released } else { AccessForm::Current }
-    }
-
     /// Whether a plan for one of the two catalogs is valid for the other.
     pub fn has_same_definitions(&self, other: &Self) -> bool {
-        self.is_below_level_9 == other.is_below_level_9
-            && self.is_below_level_10 == other.is_below_level_10
-            && self.is_below_level_11 == other.is_below_level_11
-            && self.collections == other.collections
-            && self.definitions == other.definitions
+        self.collections == other.collections && self.definitions == other.definitions
     }
 }
 

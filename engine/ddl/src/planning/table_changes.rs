@@ -28,7 +28,7 @@ pub(super) fn list_renamed(old: &StoredState<'_>, model: &DefinitionModel) -> Co
     let origins: CollectionOrigins = renamed.collect();
     let displaces =
         |name: &String| old.find_record(name).is_some() && origins.values().all(|it| it != name);
-    if old.stored.is_below_level_9 || origins.keys().any(displaces) {
+    if origins.keys().any(displaces) {
         return CollectionOrigins::new();
     }
     origins
@@ -131,7 +131,7 @@ impl<'c> TableComparison<'c> {
         }
         let renames_id = before.id_name != after.id_name;
         let retypes_id = before.integer_ids != after.integer_ids;
-        let maps_names = origin.is_some() || self.maps_columns();
+        let maps_names = origin.is_some() || self.is_incremental;
         if renames_id && !retypes_id && maps_names && change.requires_empty.is_none() {
             change.columns.get_or_insert_default().id_name = Some(after.id_name.clone());
         } else if renames_id || retypes_id {
@@ -147,11 +147,6 @@ impl<'c> TableComparison<'c> {
         (!is_same).then_some(change)
     }
 
-    /// Whether columns can be added, renamed and dropped in the catalog, without rewriting rows.
-    fn maps_columns(self) -> bool {
-        self.is_incremental && !self.old.stored.is_below_level_9
-    }
-
     /// Sets the column changes of `change`, and whether it requires an empty table.
     fn compare_rows(
         self,
@@ -164,17 +159,10 @@ impl<'c> TableComparison<'c> {
         let zone = &self.old.stored.zone;
         let mut followed = None;
         let mut initial = None;
-        if self.maps_columns() {
-            let edited = EditedTable {
-                key,
-                table,
-                stored,
-                wanted: record,
-                compiled,
-                now_micros,
-                zone,
-                is_below_level_10: self.old.stored.is_below_level_10,
-            };
+        // Only statements can add, rename and drop columns without rewriting rows.
+        if self.is_incremental {
+            let edited =
+                EditedTable { key, table, stored, wanted: record, compiled, now_micros, zone };
             let (columns, values) = edited.plan_columns();
             change.columns = columns;
             initial = Some(values);

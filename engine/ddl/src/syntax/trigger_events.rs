@@ -5,9 +5,8 @@ use aerodb_sql::SqlResult;
 use super::cursor::StatementCursor;
 use super::tokens::tokenize;
 
-/// The properties of a trigger that the interpreter's catalog does not keep.
+/// The events of a trigger, not all of which the interpreter's catalog keeps.
 pub(crate) struct TriggerEvents {
-    pub(crate) is_instead: bool,
     /// Such as `insert`.
     events: Vec<String>,
 }
@@ -23,7 +22,7 @@ impl TriggerEvents {
         cursor.take_until(&["trigger"]);
         cursor.expect("trigger")?;
         cursor.read_name()?;
-        let is_instead = cursor.eat_any(&["before", "after", "instead of"]) == Some("instead of");
+        cursor.eat_any(&["before", "after", "instead of"]);
         let mut events = Vec::new();
         loop {
             events.push(cursor.read_name()?);
@@ -31,7 +30,7 @@ impl TriggerEvents {
                 cursor.read_list(StatementCursor::read_name)?;
             }
             if !cursor.eat("or") {
-                return Ok(Self { is_instead, events });
+                return Ok(Self { events });
             }
         }
     }

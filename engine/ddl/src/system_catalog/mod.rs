@@ -6,7 +6,6 @@
 //! the text of a definition each time that a query uses it.
 
 pub(crate) mod declarations;
-mod feature_level;
 pub(crate) mod functions;
 mod live_columns;
 mod objects;
@@ -23,7 +22,6 @@ mod wire_types;
 
 use aerodb_sql::{CodeFacts, QualifiedName};
 
-pub(crate) use feature_level::refuse_catalog_uses;
 pub(crate) use snapshot::CatalogSnapshot;
 
 use declarations::{INFORMATION_SCHEMA, PG_CATALOG, SystemRelation};

@@ -47,17 +47,13 @@ fn every_relation_has_distinct_oids() {
 }
 
 #[test]
-fn stored_uses_need_feature_level_10() {
-    let older = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+fn stored_definitions_can_use_the_catalog() {
     for script in [
         "create view names as select relname from pg_class",
         "create function label(regtype) returns text language sql as 'select $1::text'",
         "create table notes (id int primary key, server text default version())",
     ] {
-        let statements = classify_script(script).unwrap();
-        plan_statements(&StoredCatalog::default(), &statements).unwrap();
-        assert_eq!(plan_statements(&older, &statements).unwrap_err().error.code, "0A000");
+        let plan = plan_statements(&StoredCatalog::default(), &classify_script(script).unwrap());
+        assert!(plan.is_ok(), "{script}: {plan:?}");
     }
-    let released = "create view known as select to_regclass('notes') is not null as is_known";
-    plan_statements(&older, &classify_script(released).unwrap()).unwrap();
 }

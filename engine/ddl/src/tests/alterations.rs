@@ -142,7 +142,7 @@ fn tables_copy_the_columns_of_tables_and_queries() {
         assert!(files.contains(expected), "{files}");
     }
     let script = "create temp table _t on commit drop as -- all\n select 1 as a; select 2";
-    let expanded = expand_script(script, &mut []).unwrap();
+    let expanded = expand_script(script).unwrap();
     let statements = classify_script(&expanded).unwrap();
     let commands: Vec<_> = statements.iter().map(|it| (&*it.command, it.position.line)).collect();
     let expected = [("CREATE TABLE", 1), ("REVOKE", 1), ("INSERT", 1), ("SELECT", 2)];
@@ -160,7 +160,7 @@ fn only_tables_that_are_still_temporary_are_dropped_at_the_end() {
         ("do $$ begin if false then alter table work rename to sales; end if; end $$", None),
     ] {
         let script = format!("create temp table work (a int); {changes}");
-        let expanded = expand_script(&script, &mut []).unwrap();
+        let expanded = expand_script(&script).unwrap();
         let cleanup = expanded.split_once(changes).unwrap().1;
         let expected = dropped.map(|name| format!("\n;drop table if exists public.{name} cascade"));
         assert_eq!(cleanup, expected.unwrap_or_default(), "{changes}");
@@ -208,15 +208,6 @@ fn valid_definitions_are_never_syntax_errors() {
     ] {
         assert_eq!(try_plan(&stored, script).unwrap_err().error.code, "0A000", "{script}");
     }
-}
-
-#[test]
-fn older_nodes_get_neither_comments_nor_names_with_line_breaks() {
-    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    let plan = apply(&mut stored, "create table t (id int primary key); comment on table t is 'a'");
-    assert!(plan.notices.iter().any(|it| it.message.starts_with("comments are not stored")));
-    let failure = try_plan(&stored, "create policy \"a\nb\" on t using (true)").unwrap_err();
-    assert_eq!(failure.error.code, "0A000");
 }
 
 #[test]

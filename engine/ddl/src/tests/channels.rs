@@ -1,5 +1,5 @@
 //! Tests that `GRANT` and `REVOKE` on `realtime.messages` and `storage.objects` control access to
-//! realtime channels and to files. Revoking needs feature level 10.
+//! realtime channels and to files.
 
 use super::alterations::render_after;
 use super::exports::diff_change;
@@ -10,8 +10,6 @@ use crate::planning::StoredCatalog;
 fn a_revoked_privilege_closes_channels_until_it_is_granted_again() {
     let mut stored = StoredCatalog::default();
     let revoke = "revoke insert on realtime.messages from authenticated";
-    let older = StoredCatalog { is_below_level_10: true, ..stored.clone() };
-    assert!(try_plan(&older, revoke).is_err());
     apply(&mut stored, revoke);
     for (script, is_denied) in [
         ("create policy members on realtime.messages using (true)", true),
@@ -31,8 +29,6 @@ fn policies_open_no_operation_on_files_that_is_revoked() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, "create policy photos on storage.objects using (bucket_id = 'photos')");
     let revoke = "revoke all on storage.objects from anon, authenticated";
-    let older = StoredCatalog { is_below_level_10: true, ..stored.clone() };
-    assert!(try_plan(&older, revoke).is_err());
     assert!(apply(&mut stored, revoke).file_policies_after.is_empty());
     let plan = apply(&mut stored, "grant select on storage.objects to anon");
     let [policy] = &plan.file_policies_after[..] else { panic!("expected one policy") };
@@ -44,8 +40,6 @@ fn policies_open_no_operation_on_files_that_is_revoked() {
 fn a_revocation_of_the_schema_storage_is_kept_in_files_and_diffs() {
     let mut stored = StoredCatalog::default();
     let revoke = "revoke usage on schema storage from anon";
-    let older = StoredCatalog { is_below_level_10: true, ..stored.clone() };
-    assert_eq!(try_plan(&older, revoke).unwrap_err().error.code, "0A000");
     assert!(render_after(&mut stored, revoke).contains(revoke));
     assert!(render_after(&mut stored, "grant all on storage.objects to anon").contains(revoke));
     assert!(!render_after(&mut stored, "grant all on schema storage to anon").contains(revoke));

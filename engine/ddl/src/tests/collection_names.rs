@@ -59,11 +59,3 @@ fn a_named_collection_must_be_free_and_valid() {
         assert_eq!(try_plan(&stored, script).unwrap_err().error.code, code, "{script}");
     }
 }
-
-#[test]
-fn older_nodes_never_see_a_numbered_collection() {
-    let stored = StoredCatalog { is_below_level_10: true, ..Default::default() };
-    let script =
-        "create schema shop; create table shop.items (n int); create table shop_items (n int)";
-    assert_eq!(try_plan(&stored, script).unwrap_err().error.code, sqlstate::FEATURE_NOT_SUPPORTED);
-}

@@ -54,15 +54,6 @@ fn a_temporary_table_is_closed_to_custom_roles() {
 }
 
 #[test]
-fn defaults_of_custom_roles_need_level_10() {
-    for is_below_level_10 in [false, true] {
-        let mut stored = StoredCatalog { is_below_level_10, ..StoredCatalog::default() };
-        apply(&mut stored, SCHEMA);
-        assert_eq!(stored.definitions.source.contains("default privileges"), !is_below_level_10);
-    }
-}
-
-#[test]
 fn project_files_store_privileges_on_types_and_the_database() {
     let content = "alter default privileges grant usage on types to anon;
         create type grade as enum ('a');
@@ -130,22 +121,20 @@ fn records_and_diffs_keep_privileges_on_languages() {
 }
 
 #[test]
-fn inert_privileges_need_level_11_and_are_never_in_force() {
+fn inert_privileges_are_recorded_but_never_in_force() {
     let change = r#"alter default privileges grant trigger on tables to "Editor";
         create table closed (id int);
         revoke all on closed from anon, authenticated, dashboard_user;
         grant all on closed, earlier_ids to anon;
         grant references (id) on closed to authenticated;
         revoke select, insert, update, delete on closed from anon, "Editor""#;
-    for (is_below_level_11, expected) in [(false, 6), (true, 0)] {
-        let mut stored = StoredCatalog { is_below_level_11, ..StoredCatalog::default() };
-        apply(&mut stored, SCHEMA);
-        apply(&mut stored, change);
-        let model = run_guarded(|| load_stored(&stored)).unwrap();
-        let grants = &model.tables[&FullName::new("public", "closed")].grants;
-        assert_eq!(grants.iter_recorded().count(), expected);
-        assert_eq!(grants.iter().next(), None);
-    }
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, SCHEMA);
+    apply(&mut stored, change);
+    let model = run_guarded(|| load_stored(&stored)).unwrap();
+    let grants = &model.tables[&FullName::new("public", "closed")].grants;
+    assert_eq!(grants.iter_recorded().count(), 6);
+    assert_eq!(grants.iter().next(), None);
     assert!(!diff_change(SCHEMA, change).script.contains("truncate"));
 }
 

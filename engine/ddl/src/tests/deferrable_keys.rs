@@ -1,6 +1,7 @@
 //! A deferrable primary key is a unique index, unless it was created below feature level 10.
 
 use super::apply;
+use super::stored_records::remove_typed_records;
 use crate::planning::table_changes::CollectionOrigins;
 use crate::planning::upgrade::plan_upgrade;
 use crate::planning::{
@@ -32,13 +33,13 @@ fn assert_key_is_document_id(stored: &StoredCatalog) {
 
 #[test]
 fn a_key_from_below_level_10_stays_the_document_id() {
-    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    assert_key_is_document_id(&apply_plan(&stored, &push(&stored, SEATS)));
-    assert!(has_warning(&apply(&mut stored, SEATS)));
-    assert_key_is_document_id(&stored);
+    let mut stored = StoredCatalog::default();
+    // Those releases ignored the clause.
+    apply(&mut stored, &SEATS.replace(" initially deferred", ""));
+    let mut stored = remove_typed_records(&stored);
     let pulled = pull(&stored);
+    assert_key_is_document_id(&apply_plan(&stored, &push(&stored, SEATS)));
 
-    stored.is_below_level_10 = false;
     let mut upgrade = plan_upgrade(&stored).unwrap();
     stored.collections[0].table = Some(upgrade.tables.remove(0).0);
     stored.definitions = upgrade.definitions.into();

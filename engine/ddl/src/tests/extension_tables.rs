@@ -10,9 +10,6 @@ fn a_table_in_extensions_is_like_one_in_an_unexposed_schema() {
         revoke delete on all tables in schema extensions from authenticated;
         alter table extensions.counts enable row level security;
         create policy own on extensions.counts using (owner = auth.uid())";
-    let older = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    assert!(try_plan(&older, script).is_err());
-
     let mut stored = StoredCatalog::default();
     apply(&mut stored, "create schema hidden; grant usage on schema hidden to public");
     let expected = apply(&mut stored, &script.replace("extensions", "hidden"));

@@ -24,8 +24,6 @@ fn a_policy_does_not_inline_the_function_of_a_custom_role() {
     assert!(list_policies(&apply(&mut stored, NOTES), "notes").contains("$from"));
     let plan = apply(&mut stored, "create role clerk; alter function is_member owner to clerk");
     assert!(!list_policies(&plan, "notes").contains("$from"));
-    // A cluster at feature level 9 must refuse to store the owner.
-    assert!(aerodb_engine::levels::check_definitions(9, plan.definitions.as_ref()).is_err());
 }
 
 #[test]

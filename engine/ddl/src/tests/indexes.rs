@@ -1,5 +1,6 @@
-//! The native forms of indexes, across feature levels.
+//! The native forms of indexes, including those that earlier releases have stored.
 
+use super::stored_records::remove_typed_records;
 use super::*;
 use crate::planning::upgrade::read_translations;
 use crate::planning::{SqlFile, StoredCatalog, plan_files};
@@ -11,7 +12,7 @@ const PEOPLE: &str = r#"
     create index by_email on people (email);
     create index by_part on people using gin (name extensions.gin_trgm_ops);
     create index by_name on people (name collate "en-x-icu");"#;
-const LEVEL_9_PATHS: [&str; 5] =
+const FORM_PATHS: [&str; 5] =
     ["name.$lower", "email.$lower", "name.$substrings", "name", "name.$collate1"];
 
 /// The first field of each index that SQL owns.
@@ -30,20 +31,26 @@ fn check_unchanged_by_push(stored: &StoredCatalog) {
 fn new_indexes_keep_their_forms_in_the_stored_source() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, PEOPLE);
-    assert_eq!(list_paths(&stored), LEVEL_9_PATHS);
+    assert_eq!(list_paths(&stored), FORM_PATHS);
     check_unchanged_by_push(&stored);
 }
 
 #[test]
-fn indexes_of_level_8_change_only_through_reindex() {
-    let mut stored = StoredCatalog { is_below_level_9: true, ..Default::default() };
-    apply(&mut stored, PEOPLE);
-    stored.is_below_level_9 = false;
+fn indexes_without_forms_change_only_through_reindex() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, PEOPLE.split(';').next().unwrap());
+    let mut stored = remove_typed_records(&stored);
+    // Below feature level 9, the source had no operator classes and collations.
+    stored.collections[0].table.as_mut().unwrap().source += "
+        create index by_lower on public.people (lower(name));
+        create index by_email on public.people (email);
+        create index by_part on public.people using gin (name);
+        create index by_name on public.people (name);";
     apply(&mut stored, "alter table people add age int");
     assert_eq!(list_paths(&stored), ["email", "name"]);
     check_unchanged_by_push(&stored);
     apply(&mut stored, "reindex table people");
-    assert_eq!(list_paths(&stored), LEVEL_9_PATHS[..4]);
+    assert_eq!(list_paths(&stored), FORM_PATHS[..4]);
 }
 
 #[test]
@@ -66,7 +73,7 @@ fn an_index_that_serves_no_query_has_a_warning() {
 }
 
 #[test]
-fn a_unique_key_on_a_name_has_ascii_rules_from_feature_level_10() {
+fn a_unique_key_on_a_name_has_ascii_rules() {
     let script = "create table people (id int primary key, login name);
         create unique index by_login on people (lower(login))";
     let mut stored = StoredCatalog::default();
@@ -75,9 +82,7 @@ fn a_unique_key_on_a_name_has_ascii_rules_from_feature_level_10() {
     check_unchanged_by_push(&stored);
 
     // Only the upgrade replaces an existing index.
-    let mut older = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    apply(&mut older, script);
-    older.is_below_level_10 = false;
+    let mut older = remove_typed_records(&stored);
     apply(&mut older, "alter table people add age int");
     assert_eq!(list_paths(&older), ["login.$lower"]);
 }

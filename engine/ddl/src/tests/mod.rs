@@ -324,12 +324,6 @@ fn only_changes_to_existing_rows_require_an_empty_table() {
             "{action}"
         );
     }
-    let older = StoredCatalog { is_below_level_9: true, ..stored.clone() };
-    for action in ["add a int default 1", "rename size to a", "drop tags, add tags text[]"] {
-        let plan = try_plan(&older, &format!("alter table notes {action}")).unwrap();
-        let change = find_change(&plan, "notes");
-        assert!(change.requires_empty.is_some() && change.columns.is_none(), "{action}");
-    }
     let plan = try_plan(&stored, "alter type mood add value 'idle' before 'busy'").unwrap();
     assert_eq!(find_change(&plan, "notes").requires_empty, None);
     let plan = try_plan(&stored, "drop table notes; create table notes (a int)").unwrap();
@@ -362,10 +356,8 @@ fn column_grants_become_field_policies_and_follow_their_columns() {
 #[test]
 fn a_renamed_table_keeps_its_definitions_and_its_rows() {
     let (stored, _) = create_catalog();
-    let older = StoredCatalog { is_below_level_9: true, ..stored.clone() };
     for script in ["", "; create table notes (a int)"] {
         let script = format!("alter table notes rename to memos{script}");
-        assert!(find_change(&try_plan(&older, &script).unwrap(), "notes").requires_empty.is_some());
         let plan = try_plan(&stored, &script).unwrap();
         assert!(plan.collections.iter().all(|it| it.requires_empty.is_none() && !it.is_recreated));
         assert_eq!(find_change(&plan, "memos").stored_name(), "notes");

@@ -92,20 +92,11 @@ fn a_type_change_moves_composite_values_with_null_fields() {
 }
 
 #[test]
-fn stored_forms_need_feature_level_10() {
-    let mut stored = StoredCatalog { is_below_level_10: true, ..define(LIBRARY) };
-    assert_eq!(migrate(&mut stored, SWAP_KEYS).unwrap_err().code, sqlstate::FEATURE_NOT_SUPPORTED);
-}
-
-#[test]
-fn a_type_change_writes_each_row_twice_from_level_11() {
-    for (is_below_level_11, expected) in [(false, 2), (true, 3)] {
-        let defined = define("create table t (id int primary key, n int)");
-        let mut stored = StoredCatalog { is_below_level_11, ..defined };
-        let actions = migrate(&mut stored, "alter table t alter n type text").unwrap();
-        let writes = actions.iter().filter(|it| matches!(it, StepAction::Write { .. }));
-        assert_eq!(writes.count(), expected);
-    }
+fn a_type_change_writes_each_row_twice() {
+    let mut stored = define("create table t (id int primary key, n int)");
+    let actions = migrate(&mut stored, "alter table t alter n type text").unwrap();
+    let writes = actions.iter().filter(|it| matches!(it, StepAction::Write { .. }));
+    assert_eq!(writes.count(), 2);
 }
 
 #[test]
@@ -177,15 +168,12 @@ fn only_a_trigger_on_truncate_prevents_it() {
 }
 
 #[test]
-fn truncate_empties_each_table_once_and_a_cycle_in_one_statement() {
+fn truncate_empties_each_table_once_and_a_cycle_in_one_step() {
     let mut stored = define(LIBRARY);
     assert_eq!(migrate(&mut stored, "truncate books, books").unwrap().len(), 1);
     apply(&mut stored, "alter table authors add debut bigint references books");
     let actions = migrate(&mut stored, "truncate authors, books").unwrap();
     assert!(matches!(actions[..], [StepAction::Truncate { .. }]), "{actions:?}");
-    stored.is_below_level_11 = true;
-    let actions = migrate(&mut stored, "truncate authors, books").unwrap();
-    assert!(matches!(actions[0], StepAction::Load(_)), "{actions:?}");
 }
 
 /// A statement trigger fires even if no row is deleted, so the planner must then assume that

@@ -21,16 +21,13 @@ fn a_sequence_keeps_its_maximum_unless_its_column_enforces_it() {
 }
 
 #[test]
-fn revocations_from_the_service_role_are_stored_from_level_10() {
-    for is_below_level_10 in [false, true] {
-        let mut stored = StoredCatalog { is_below_level_10, ..StoredCatalog::default() };
-        let revoke = "revoke update on sequence public.s from service_role";
-        apply(&mut stored, &format!("create sequence s; {revoke}"));
-        assert_eq!(stored.definitions.source.contains(revoke), !is_below_level_10);
-        for usage in &stored.definitions.sequence_usage {
-            let is_denied = usage.function == "setval" && !is_below_level_10;
-            assert_eq!(usage.is_denied_to_service, is_denied, "{}", usage.function);
-        }
+fn revocations_from_the_service_role_are_stored() {
+    let mut stored = StoredCatalog::default();
+    let revoke = "revoke update on sequence public.s from service_role";
+    apply(&mut stored, &format!("create sequence s; {revoke}"));
+    assert!(stored.definitions.source.contains(revoke));
+    for usage in &stored.definitions.sequence_usage {
+        assert_eq!(usage.is_denied_to_service, usage.function == "setval", "{}", usage.function);
     }
 }
 
@@ -40,11 +37,11 @@ fn the_upgrade_lets_only_roles_with_select_read_a_sequence() {
         let records = definitions.sequence_usage.iter().filter(|it| it.function == "select");
         records.flat_map(|it| it.grantees.clone()).collect()
     };
-    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    let mut stored = StoredCatalog::default();
     apply(&mut stored, "create sequence s; revoke select on sequence s from anon");
-    assert!(list_readers(&stored.definitions).is_empty());
+    let mut stored = stored_records::remove_typed_records(&stored);
+    stored.definitions.sequence_usage.retain(|usage| usage.function != "select");
 
-    stored.is_below_level_10 = false;
     let readers = list_readers(&crate::plan_upgrade(&stored).unwrap().definitions);
     for (role, can_read) in [("authenticated", true), ("anon", false), ("scoped_key", false)] {
         assert_eq!(readers.iter().any(|it| it == role), can_read, "{role}");
@@ -52,14 +49,10 @@ fn the_upgrade_lets_only_roles_with_select_read_a_sequence() {
 }
 
 #[test]
-fn the_minimum_is_stored_from_level_10() {
-    for is_below_level_10 in [false, true] {
-        let mut stored = StoredCatalog { is_below_level_10, ..StoredCatalog::default() };
-        apply(&mut stored, "create sequence s minvalue 0 start 1");
-        let is_stored =
-            stored.definitions.source.contains("start with 1 increment by 1 minvalue 0");
-        assert_eq!(is_stored, !is_below_level_10);
-    }
+fn the_minimum_is_stored() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create sequence s minvalue 0 start 1");
+    assert!(stored.definitions.source.contains("start with 1 increment by 1 minvalue 0"));
 }
 
 #[test]

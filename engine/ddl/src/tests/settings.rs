@@ -58,16 +58,13 @@ fn a_script_can_restate_a_default_in_any_spelling() {
 }
 
 #[test]
-fn a_function_sets_newer_parameters_only_from_level_11() {
-    let older = StoredCatalog { is_below_level_11: true, ..StoredCatalog::default() };
-    for (rest, is_released) in [
-        ("set commit_delay = 1 as 'begin null; end'", false),
-        ("as 'begin set local commit_delay = 1; end'", false),
-        ("set work_mem = 64 set jit_provider = a as 'begin null; end'", true),
-        ("as 'begin update t set commit_delay = 1; end'", true),
+fn a_function_can_set_tuning_parameters() {
+    for rest in [
+        "set commit_delay = 1 as 'begin null; end'",
+        "as 'begin set local commit_delay = 1; end'",
+        "set work_mem = 64 set jit_provider = a as 'begin null; end'",
     ] {
         let script = format!("create function f() returns void language plpgsql {rest}");
-        assert_eq!(try_plan(&older, &script).is_ok(), is_released, "{rest}");
         assert!(try_plan(&StoredCatalog::default(), &script).is_ok(), "{rest}");
     }
 }

@@ -1,6 +1,6 @@
-//! Tests how definitions are stored. From feature level 10, the catalog has *typed records*
-//! (structured declarations) beside the SQL source, and each object has a stable OID and can have a
-//! comment. Both must survive renames and deploys.
+//! Tests how definitions are stored. The catalog has *typed records* (structured declarations)
+//! beside the SQL source, and each object has a stable OID and can have a comment. Both must
+//! survive renames and deploys.
 
 use std::collections::BTreeSet;
 
@@ -94,15 +94,6 @@ fn typed_records_are_loaded_without_their_source() {
     assert_eq!(load_stored(&stored).unwrap(), expected);
 }
 
-#[test]
-fn nothing_new_is_stored_below_level_10() {
-    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    apply(&mut stored, &format!("{NOTES}{COMMENTS}"));
-    let older = remove_typed_records(&stored);
-    assert_eq!(stored.collections, older.collections);
-    assert_eq!(stored.definitions, older.definitions);
-}
-
 fn convert_access(stored: &StoredCatalog, form: AccessForm) -> StoredCatalog {
     let mut converted = stored.clone();
     if let Some(shared) = &mut converted.definitions.declaration {
@@ -115,8 +106,7 @@ fn convert_access(stored: &StoredCatalog, form: AccessForm) -> StoredCatalog {
 }
 
 #[test]
-fn both_forms_of_roles_and_grants_convert_into_each_other() {
-    let mut released = StoredCatalog { is_below_level_11: true, ..StoredCatalog::default() };
+fn the_released_form_of_roles_and_grants_loads_and_can_be_changed() {
     let mut current = StoredCatalog::default();
     for script in [
         "alter database postgres set aerodb.postgres_rules = on",
@@ -135,18 +125,16 @@ fn both_forms_of_roles_and_grants_convert_into_each_other() {
         "alter default privileges in schema public revoke all on sequences from service_role",
         "revoke usage on schema public from service_role",
     ] {
-        for stored in [&mut released, &mut current] {
-            let plan = try_plan(stored, script).unwrap();
-            *stored = crate::apply_plan(stored, &plan);
-        }
-        assert_eq!(load_stored(&released).unwrap(), load_stored(&current).unwrap(), "{script}");
-        for (converted, expected) in [
-            (convert_access(&released, AccessForm::Current), &current),
-            (convert_access(&current, AccessForm::Released), &released),
-        ] {
-            assert_eq!(converted.collections, expected.collections, "{script}");
+        let change =
+            |stored: &StoredCatalog| crate::apply_plan(stored, &try_plan(stored, script).unwrap());
+        let changed_from_released = change(&convert_access(&current, AccessForm::Released));
+        current = change(&current);
+        for older in [changed_from_released, convert_access(&current, AccessForm::Released)] {
+            assert_eq!(load_stored(&older).unwrap(), load_stored(&current).unwrap(), "{script}");
+            let converted = convert_access(&older, AccessForm::Current);
+            assert_eq!(converted.collections, current.collections, "{script}");
             assert_eq!(
-                converted.definitions.declaration, expected.definitions.declaration,
+                converted.definitions.declaration, current.definitions.declaration,
                 "{script}"
             );
         }
@@ -302,25 +290,7 @@ fn dumps_and_diffs_have_comments() {
 }
 
 #[test]
-fn newer_syntax_needs_feature_level_10() {
-    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    apply(&mut stored, "create table t (id int primary key)");
-    for script in [
-        "create view v as select id from t group by rollup (id)",
-        "create view v as select count(*) over (order by id range 1 preceding) from t",
-        "create view v as select now()::time(0)",
-        "create view v as select '1.234 s'::interval(2)",
-        "create view v as select interval '1.234' second(2)",
-        "create function f() returns void language sql as
-         'merge into t using t s on true when matched then delete'",
-    ] {
-        let error = try_plan(&stored, script).unwrap_err().error;
-        assert!(error.message.contains("below feature level 10"), "{error}");
-    }
-}
-
-#[test]
-fn a_column_keeps_its_collation_from_feature_level_10() {
+fn a_column_keeps_its_collation() {
     let script = "create table t (a name, b text);
         create table copied as select a::text, b::name from t with no data";
     let mut stored = StoredCatalog::default();
@@ -329,36 +299,17 @@ fn a_column_keeps_its_collation_from_feature_level_10() {
     let files = render_files(&stored);
     assert!(files.contains(r#"a text collate "C""#), "{files}");
     assert!(files.contains(r#"b name collate "default""#), "{files}");
-
-    let mut older = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    apply(&mut older, script);
-    assert!(!render_files(&older).contains("collate"));
-    assert!(try_plan(&older, r#"create table u (a text collate "C")"#).is_err());
 }
 
 #[test]
-fn a_hidden_primary_key_needs_feature_level_10() {
-    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    apply(&mut stored, "create table people (id int primary key, handle text)");
-    let script = "revoke all on people from anon; grant select (handle) on people to anon";
-    let error = try_plan(&stored, script).unwrap_err().error;
-    assert!(error.message.contains("below feature level 10"), "{error}");
-
-    stored.is_below_level_10 = false;
-    apply(&mut stored, script);
-}
-
-#[test]
-fn newer_tables_need_feature_level_11() {
-    let older = StoredCatalog { is_below_level_11: true, ..StoredCatalog::default() };
+fn empty_tables_and_hstore_read_back_from_their_source() {
     for script in [
         "create table t ()",
         "create table t (tags hstore)",
         "create view v as select hstore('a', 'b') -> 'a' as a",
         "create table t (n int); alter table t drop n",
     ] {
-        apply(&mut StoredCatalog::default(), script);
-        let error = try_plan(&older, script).unwrap_err().error;
-        assert!(error.message.contains("feature level 11"), "{script}: {error}");
+        let empty = StoredCatalog::default();
+        check_round_trip(&crate::apply_plan(&empty, &try_plan(&empty, script).unwrap()));
     }
 }

@@ -1,10 +1,10 @@
 //! `ENABLE ALWAYS` and `ENABLE REPLICA` in the stored records.
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_sql::TriggerState::{self, Always, Origin, Replica};
+use aerodb_sql::TriggerState::{self, Always, Replica};
 
+use super::apply;
 use super::exports::diff_change;
-use super::{apply, try_plan};
 use crate::planning::{SqlFile, StoredCatalog, plan_files};
 use crate::rendering::{render_definitions_file, render_table_file};
 
@@ -50,14 +50,4 @@ fn states_survive_renames_project_files_and_diffs() {
         plan.collections.iter().flat_map(|it| &it.table).all(|it| it.trigger_states.len() == 1)
     );
     assert!(plan.definitions.is_none_or(|it| it.service_trigger_states.len() == 1));
-}
-
-#[test]
-fn no_state_is_stored_below_level_10() {
-    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
-    apply(&mut stored, TRIGGERS);
-    let plan = apply(&mut stored, ALWAYS);
-    assert!(plan.notices.iter().any(|notice| notice.message.contains("ALWAYS")));
-    assert_eq!(list_states(&stored), [Origin, Origin]);
-    assert!(try_plan(&stored, REPLICA).is_err());
 }

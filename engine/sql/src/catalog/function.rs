@@ -221,7 +221,7 @@ impl SqlFunction {
 
     /// Whether the inputs of `other` differ from its own only in types that have the same
     /// representation, such as `text` and `varchar`.
-    pub fn is_variant_of(&self, other: &Self) -> bool {
+    pub(super) fn is_variant_of(&self, other: &Self) -> bool {
         let types: Vec<_> = other.inputs().map(|(_, input, _)| input.clone()).collect();
         self.input_variants != other.input_variants && self.has_input_types(&types)
     }

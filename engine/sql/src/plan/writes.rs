@@ -50,7 +50,7 @@ pub(crate) enum RuleUse {
     Applied,
     /// The write is `COPY ... FROM`.
     Ignored,
-    /// The write is a plain `INSERT`, which can stand for `COPY` below feature level 11.
+    /// The write is a plain `INSERT`, which can stand for `COPY` in an unfinished migration.
     IgnoredIfCopy,
 }
 

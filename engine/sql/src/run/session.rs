@@ -150,7 +150,7 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Says whether the next statement is an `INSERT` for `COPY ... FROM`, which ignores rules.
-    /// Only statements that were planned below feature level 11 are.
+    /// Only an unfinished migration that was planned below feature level 11 has such statements.
     pub fn set_is_copy(&mut self, is_copy: bool) {
         self.is_copy = is_copy;
     }

@@ -13,15 +13,6 @@ use super::tokens::locate;
 use crate::base::SqlResult;
 use crate::base::limits::{CHAIN_TOKENS_MAX, check_syntax_depth, too_complex};
 
-/// How the depth of a list that is joined by `AND`, `OR` or set operators is estimated.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ListWeight {
-    /// The number of its items, plus the tokens of the longest one.
-    Items,
-    /// The number of all its tokens, as on nodes below feature level 11.
-    Tokens,
-}
-
 /// Token counts since the last comma or set operator.
 #[derive(Default)]
 struct ExpressionChain {
@@ -84,7 +75,7 @@ fn ends_operand(previous: &Token, token: &Token) -> bool {
 }
 
 /// Fails if `tokens` could form a tree that is too deep.
-pub(super) fn check_chain_length(tokens: &[TokenWithSpan], weight: ListWeight) -> SqlResult<()> {
+pub(super) fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
     let mut levels = vec![BracketLevel::default()];
     let mut previous = &Token::EOF;
     let mut follows_operand = false;
@@ -93,7 +84,6 @@ pub(super) fn check_chain_length(tokens: &[TokenWithSpan], weight: ListWeight) -
         let closed = levels.pop_if(|_| is_closing);
         let Some(level) = levels.last_mut() else { break };
         let chain = &mut level.chain;
-        let can_end_item = follows_operand && weight == ListWeight::Items;
         match find_keyword(token) {
             _ if *token == Token::Comma => *chain = ExpressionChain::default(),
             Keyword::CASE => {
@@ -116,7 +106,7 @@ pub(super) fn check_chain_length(tokens: &[TokenWithSpan], weight: ListWeight) -
                 }
             }
             Keyword::BETWEEN => chain.open_betweens += 1,
-            Keyword::AND | Keyword::OR if can_end_item && chain.open_cases == 0 => {
+            Keyword::AND | Keyword::OR if follows_operand && chain.open_cases == 0 => {
                 if chain.open_betweens > 0 {
                     chain.open_betweens -= 1;
                 } else {
@@ -129,7 +119,7 @@ pub(super) fn check_chain_length(tokens: &[TokenWithSpan], weight: ListWeight) -
             }
             Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT | Keyword::MINUS => {
                 level.set_operations += 1;
-                if can_end_item {
+                if follows_operand {
                     *chain = ExpressionChain::default();
                 }
             }
@@ -158,7 +148,7 @@ pub(super) fn check_chain_length(tokens: &[TokenWithSpan], weight: ListWeight) -
 
 #[cfg(test)]
 mod tests {
-    use super::{ListWeight, check_chain_length};
+    use super::check_chain_length;
     use crate::syntax::tokens::tokenize;
 
     #[test]
@@ -173,8 +163,7 @@ mod tests {
             (" + case when true or true then 1 end", false),
         ] {
             let tokens = tokenize(&format!("select 1{}", item.repeat(1_500))).unwrap();
-            assert_eq!(check_chain_length(&tokens, ListWeight::Items).is_ok(), is_list, "{item}");
-            assert!(check_chain_length(&tokens, ListWeight::Tokens).is_err(), "{item}");
+            assert_eq!(check_chain_length(&tokens).is_ok(), is_list, "{item}");
         }
     }
 }

@@ -53,34 +53,6 @@ pub(super) fn parse_at_local(parser: &mut Parser, operand: Expr) -> Expr {
     })
 }
 
-/// Whether `expr` has syntax of times or numbers that nodes below feature level 10 cannot read.
-pub(super) fn needs_level_10(expr: &Expr) -> bool {
-    use ast::UnaryOperator::{PGAbs, PGCubeRoot, PGSquareRoot};
-    match expr {
-        Expr::UnaryOp { op, .. } => matches!(op, PGAbs | PGSquareRoot | PGCubeRoot),
-        Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => {
-            // A spelling such as `1_000`.
-            digits.parse::<f64>().is_err()
-        }
-        Expr::Interval(it) => it.last_field.is_some() || it.leading_precision.is_some(),
-        Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
-            matches!(
-                data_type,
-                DataType::Time(Some(0..6), _)
-                    | DataType::Interval { fields: Some(_), .. }
-                    | DataType::Interval { precision: Some(_), .. }
-            )
-        }
-        // `AT LOCAL`.
-        Expr::Function(ast::Function {
-            name, args: ast::FunctionArguments::List(list), ..
-        }) => {
-            list.args.len() == 1 && name.0.len() == 2 && name.to_string() == "pg_catalog.timezone"
-        }
-        _ => false,
-    }
-}
-
 /// Accepts a single unit, `YEAR TO MONTH`, or a descending range within `DAY TO SECOND`.
 fn read_qualifier(largest: &str, smallest: &str) -> SqlResult<IntervalQualifier> {
     use TimeUnit::{Day, Month, Second, Year};

@@ -6,10 +6,9 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::MARKER_PREFIX;
-use super::chains::{ListWeight, check_chain_length};
+use super::chains::check_chain_length;
 use super::commands::copy_from::{parse_copy, starts_copy};
 use super::dialect::MeteredDialect;
-use super::facts::CodeFeature;
 use super::lower::expr::TreeLowering;
 use super::memory::{SMALL_QUERY_TOKENS_MAX, SMALL_SOURCE_BYTES_MAX, check_tree_size};
 use super::rewrite::literal_lists::parse_with_long_lists;
@@ -291,11 +290,6 @@ pub(crate) fn parse_query(
         summary.has_locks = true;
         tokens = super::locking::rewrite_lock(cursor)?;
     }
-    if let Some(facts) = &mut summary.facts
-        && check_chain_length(&tokens, ListWeight::Tokens).is_err()
-    {
-        facts.features.insert(CodeFeature::Level11Syntax);
-    }
     // Facts are collected from the whole tree.
     if tokens.len() > SMALL_QUERY_TOKENS_MAX
         && summary.facts.is_none()
@@ -317,7 +311,7 @@ pub(crate) fn parse_tree<T>(
     consume: impl FnOnce(&sqlparser::ast::Statement) -> SqlResult<T>,
 ) -> SqlResult<T> {
     let start = TokenCursor::new(&tokens).position();
-    check_chain_length(&tokens, ListWeight::Items)?;
+    check_chain_length(&tokens)?;
     check_tree_size(&tokens)?;
     tokens = super::rewrite::normalize::normalize_clauses(&tokens)?;
     tokens = super::rewrite::from::rewrite_from_items(&tokens);

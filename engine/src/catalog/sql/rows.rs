@@ -282,15 +282,19 @@ impl MappedTable {
     /// # Errors
     /// When the value cannot be stored.
     pub fn write_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
-        self.write_planned_column(at, value, self.keeps_json_verbatim)
+        self.encode_column(at, value, self.keeps_json_verbatim)
     }
 
-    /// Like [`Self::write_column`], for a table whose record does not show the feature level yet.
-    /// `keeps_json_verbatim` needs level 10.
+    /// Like [`Self::write_column`], for the planner. Its tables keep JSON verbatim, although they
+    /// get the declaration that shows this only when they are stored.
     ///
     /// # Errors
     /// When the value cannot be stored.
-    pub fn write_planned_column(
+    pub fn write_planned_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
+        self.encode_column(at, value, true)
+    }
+
+    fn encode_column(
         &self,
         at: usize,
         value: &SqlValue,

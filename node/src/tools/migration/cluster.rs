@@ -10,7 +10,6 @@ use serde_json::Value;
 use super::ledger::EarlierMoves;
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::units;
-use crate::tools::admin_requests::read_json;
 
 const COLLECTIONS: &str = "/admin/collections";
 /// Immutable collection settings, with their defaults.
@@ -176,11 +175,6 @@ fn schema_difference(here: Option<&Value>, there: Option<&Value>) -> String {
         (false, 0) => texts.join(", "),
         (false, more) => format!("{}, and {more} more", texts.join(", ")),
     }
-}
-
-/// The cluster's feature level, if it reports one.
-pub(super) async fn read_feature_level(client: &ClusterClient) -> Option<u64> {
-    read_json(client, "/cluster").await.ok()?["feature_level"].as_u64()
 }
 
 #[cfg(test)]

@@ -97,18 +97,12 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     }
     output.hint("reading the project …");
     let lacks_files = source.lacks_file_content() && storage.is_none();
-    let level = if is_postgres && found.is_ok() {
-        cluster::read_feature_level(&command.connect.client()?).await
-    } else {
-        None
-    };
     let access = AccessOptions {
         exposed_schemas: command.expose_schema.clone(),
         configured_schemas: config.as_ref().and_then(|it| it.schemas.clone()),
         has_no_default_grants: config
             .as_ref()
             .is_some_and(|it| it.exposes_new_tables == Some(false)),
-        is_below_level_10: level.is_some_and(|it| it < u64::from(aerodb_proto::FEATURE_LEVEL_10)),
     };
     if let Some(schemas) = config.as_mut().and_then(|it| it.schemas.as_mut()) {
         schemas.extend_from_slice(&command.expose_schema);

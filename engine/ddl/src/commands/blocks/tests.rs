@@ -66,16 +66,11 @@ impl TestCluster {
 }
 
 #[test]
-fn locks_precede_adjacent_definitions_from_feature_level_10() {
+fn locks_precede_adjacent_definitions() {
     let script = "create table fresh (id int); lock fresh, only teams in share mode nowait";
     let creation = "create table fresh (id int)";
     let lock = "lock table public.teams in share mode nowait";
     assert_eq!(TestCluster::create().list_statements(script), [lock, creation]);
-
-    let mut older = TestCluster::default();
-    older.0.is_below_level_10 = true;
-    older.migrate("create table teams (id int primary key)").unwrap();
-    assert_eq!(older.list_statements(script), [creation]);
 }
 
 #[test]
@@ -218,16 +213,15 @@ fn buckets_accept_every_form_of_write() {
 #[test]
 fn long_inserts_are_divided_and_updates_fill_no_table() {
     let mut cluster = TestCluster::create();
-    // Below feature level 9, only an empty table can be renamed.
-    cluster.0.is_below_level_9 = true;
-    cluster.migrate("update tasks set cost = 1; alter table tasks rename to chores").unwrap();
+    cluster.migrate("update tasks set cost = 1").unwrap();
+    assert!(cluster.1.populated.is_empty());
     let rows: Vec<_> = (1..=1_000).map(|id| format!("({id}, 'a), (b')")).collect();
     let script =
         format!("insert into teams (id, title) values {} on conflict do nothing", rows.join(",\n"));
     let statements = cluster.list_statements(&script);
     assert_eq!(statements.len(), 10);
     assert!(statements[9].ends_with("(1000, 'a), (b') on conflict do nothing"));
-    assert_eq!(cluster.migrate("alter table teams rename to crews").unwrap_err().code, "55000");
+    assert!(cluster.1.populated.contains("teams"));
 }
 
 #[test]
@@ -236,9 +230,6 @@ fn truncation_includes_referencing_tables() {
     assert_eq!(cluster.migrate("truncate teams").unwrap_err().code, "0A000");
     let statements = cluster.list_statements("truncate table teams restart identity cascade");
     assert_eq!(statements, ["truncate public.teams, public.tasks"]);
-    cluster.0.is_below_level_11 = true;
-    let statements = cluster.list_statements("truncate teams cascade");
-    assert_eq!(statements, ["delete from public.tasks", "delete from public.teams"]);
 }
 
 #[test]
@@ -255,14 +246,6 @@ fn truncation_restarts_sequences_and_id_counters() {
         cluster.list_statements("do $$ begin alter table slips alter turn restart; end $$"),
         [restart]
     );
-    cluster.0.is_below_level_9 = true;
-    let mut warnings = Vec::new();
-    let mut review = |before: &StoredCatalog, plan: &DefinitionPlan| {
-        warnings.extend(plan.notices.iter().map(|notice| notice.message.clone()));
-        SqlResult::Ok(before.clone())
-    };
-    plan_migration(&mut cluster.0, &mut cluster.1, truncation, &mut review).unwrap();
-    assert!(warnings.iter().any(|it| it.contains("does not reset the IDs")), "{warnings:?}");
 }
 
 #[test]

@@ -167,14 +167,9 @@ impl DefinitionReader {
         initial: BTreeSet<String>,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
-        if self.is_below_level_10 {
-            let message =
-                "privileges on types and on the database have no effect below feature level 10";
-            self.notify("warning", message.to_owned());
-            return Ok(());
-        }
         let mut entries = self.find_annotated(object, class.kind).unwrap_or(initial);
-        for role in change.roles.iter().chain(&change.omitted_roles) {
+        let postgres = change.names_postgres.then_some("postgres");
+        for role in change.roles.iter().map(String::as_str).chain(postgres) {
             let privileges = class.all.iter().filter(|privilege| change.includes(privilege));
             change.apply(&mut entries, privileges.map(|privilege| format!("{privilege} {role}")));
         }

@@ -73,7 +73,7 @@ impl DefinitionReader {
             objects.retain(|key| model.tables.contains_key(key) || model.views.contains_key(key));
         }
         let grants = change.list_table_grants();
-        // A script that fits the budget below feature level 11 must still fit it.
+        // Inert privileges do not count against the budget.
         let enforced = grants.iter().filter(|(_, privilege)| !is_inert(privilege)).count();
         let entries = enforced + change.columns.len() * (1 + change.roles.len());
         self.spend(objects.len() * (1 + entries) / 8)?;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{BACKEND_ROLE, SqlError, SqlResult};
 
@@ -12,7 +11,7 @@ use crate::model::ModelTable;
 use crate::model::grants::{
     COLUMN_PRIVILEGES, GrantObject, Privilege, SEQUENCE_PRIVILEGES, TABLE_PRIVILEGES,
 };
-use crate::model::roles::{DEFAULT_GRANTEES, is_internal_role};
+use crate::model::roles::DEFAULT_GRANTEES;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::cursor::{StatementCursor, exceed};
 
@@ -43,10 +42,10 @@ pub(super) struct PrivilegeChange {
     /// The privileges on single columns, each with its column.
     pub(super) columns: Vec<(&'static str, String)>,
     pub(super) roles: Vec<String>,
-    /// The internal roles that the statement names, whose privileges are not stored.
-    pub(super) omitted_roles: Vec<String>,
+    /// Whether the statement names `postgres`, which `roles` omits because it has every privilege.
+    pub(super) names_postgres: bool,
     pub(super) is_granted: bool,
-    /// The privileges on tables that the feature level can store.
+    /// The privileges on tables that are stored. An import grants only the enforced ones.
     storable: &'static [Privilege],
 }
 
@@ -77,7 +76,7 @@ impl PrivilegeChange {
             privileges,
             columns,
             roles: Vec::new(),
-            omitted_roles: Vec::new(),
+            names_postgres: false,
             is_granted,
             storable: &TABLE_PRIVILEGES,
         })
@@ -96,10 +95,10 @@ impl PrivilegeChange {
         for role in read_roles(cursor, &reader.author)? {
             if role == DEFAULT_GRANTEES && !self.is_granted {
                 self.roles.extend(reader.list_default_grantees());
-            } else if reader.stores_grants_of(&role) {
-                self.roles.push(role);
+            } else if role == "postgres" {
+                self.names_postgres = true;
             } else {
-                self.omitted_roles.push(role);
+                self.roles.push(role);
             }
         }
         cursor.eat_any(&["with grant option", "cascade", "restrict"]);
@@ -207,22 +206,6 @@ impl PrivilegeChange {
             } else {
                 granted.remove(&entry);
             }
-        }
-    }
-}
-
-impl DefinitionReader {
-    /// Whether all internal roles can have grants, and all roles can have default privileges.
-    /// Older nodes would discard both.
-    pub(in crate::commands) fn stores_all_grantees(&self) -> bool {
-        !self.is_below_level_10
-    }
-
-    fn stores_grants_of(&self, role: &str) -> bool {
-        match role {
-            "postgres" => false,
-            AUTH_SERVICE_ROLE => true,
-            _ => !is_internal_role(role) || self.stores_all_grantees(),
         }
     }
 }

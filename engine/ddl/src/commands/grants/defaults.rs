@@ -85,7 +85,7 @@ impl DefinitionReader {
         }
         // Custom roles were handled above, and the code below changes the defaults of `postgres`.
         // If the statement is not for `postgres`, empty `schemas`, so that the loops below do
-        // nothing. The warnings between those loops can still apply.
+        // nothing.
         if creators.iter().all(|role| role != "postgres") {
             schemas.clear();
         }
@@ -93,21 +93,13 @@ impl DefinitionReader {
         for schema in schemas.extract_if(.., |schema| !is_app_schema(schema)) {
             self.warn_of_ignored_schema_defaults(&schema, objects, &change);
         }
-        if objects != FutureKind::Types {
-            if !schemas.is_empty() {
-                self.warn_of_omitted_roles(&change);
-            }
-            if creators.iter().any(|role| is_internal_role(role)) {
-                self.remove_unstored_grantees(&mut change);
-            }
-        }
         // Every project starts with *built-in* default grants, such as those to `anon` in `public`,
         // which apply only if a setting turns them on. Granting one of them explicitly makes it
         // *declared* (`GrantState::Declared`), and it then applies without that. A dump lists the
         // built-in grants as well, but adds the SQL comment `BUILT_IN_MARK`, so that restoring the
         // dump does not declare them.
         let is_built_in = is_granted && cursor.text.contains(BUILT_IN_MARK);
-        let is_declared = is_granted && !is_built_in && !self.is_below_level_11;
+        let is_declared = is_granted && !is_built_in;
         if objects != FutureKind::Types && !is_built_in {
             change.resolve_public(self);
         }
@@ -210,26 +202,6 @@ impl DefinitionReader {
             let message =
                 format!("default privileges in {schema} have no effect; grant each object");
             self.notify("warning", message);
-        }
-    }
-
-    /// Removes the roles whose default privileges cannot be stored.
-    fn remove_unstored_grantees(&mut self, change: &mut PrivilegeChange) {
-        if self.stores_all_grantees() {
-            return;
-        }
-        let is_unstored = |role: &mut String| {
-            !API_ROLES.contains(&role.as_str()) && !self.model.roles.get(role).is_for_logins()
-        };
-        let unstored: Vec<_> = change.roles.extract_if(.., is_unstored).collect();
-        for role in unstored {
-            if change.is_granted {
-                let message = format!(
-                    "default privileges for {role} have no effect below feature level 10; grant \
-                     each object"
-                );
-                self.notify("warning", message);
-            }
         }
     }
 }

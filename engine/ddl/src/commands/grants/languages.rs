@@ -17,7 +17,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let are_trusted = languages.iter().all(|it| TRUSTED_LANGUAGES.contains(&it.name.as_str()));
         if !are_trusted || !self.stores_owners() {
-            let alternative = "Only sql and plpgsql have privileges, from feature level 11 on.";
+            let alternative = "Only sql and plpgsql have privileges.";
             return Err(refuse("a privilege on this language", alternative));
         }
         if !change.includes("usage") {

@@ -27,7 +27,6 @@ use self::change::PrivilegeChange;
 pub(super) use self::change::read_roles;
 use self::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
-use crate::model::names::is_app_schema;
 use crate::model::report_missing_relation;
 use crate::syntax::cursor::StatementCursor;
 
@@ -96,10 +95,6 @@ impl DefinitionReader {
             objects
                 .iter()
                 .try_for_each(|FullName { name: schema, .. }| self.require_known_schema(schema))?;
-        }
-        // Dumps grant Supabase's own objects to its internal roles, which needs no warning.
-        if objects.iter().any(|key| is_app_schema(target.find_schema(key))) {
-            self.warn_of_omitted_roles(change);
         }
         self.warn_of_partitions(&objects, target, change);
         match target {

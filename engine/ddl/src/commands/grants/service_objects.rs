@@ -64,7 +64,7 @@ impl DefinitionReader {
             let storage = GrantObject::schema("storage");
             if matches!(role.as_str(), "anon" | "authenticated") {
                 self.model.grants.change_implied(storage, role, &["usage"], change.is_granted);
-            } else if !self.is_below_level_10 {
+            } else {
                 self.model.grants.change(storage, [(role, "usage")], change.is_granted);
             }
         }

@@ -1,6 +1,5 @@
 //! Warns about or refuses the changes of privileges that are not enforced.
 
-use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::{FullName, SqlResult};
 
 use super::change::{PrivilegeChange, read_roles};
@@ -9,9 +8,6 @@ use crate::commands::reader::DefinitionReader;
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::roles::is_internal_role;
 use crate::syntax::cursor::{StatementCursor, refuse};
-
-/// The internal roles that have every privilege wherever their grants are not stored.
-const PRIVILEGED_ROLES: [&str; 3] = ["postgres", "supabase_admin", AUTH_SERVICE_ROLE];
 
 impl DefinitionReader {
     /// Reports the parts of a `REVOKE` that are not enforced. `cursor` is at its objects.
@@ -85,15 +81,6 @@ impl DefinitionReader {
             let message = "grants on partitions have no effect, and dumps omit them; roles must \
                            use the partitioned table";
             self.notify("warning", message.to_owned());
-        }
-    }
-
-    pub(super) fn warn_of_omitted_roles(&mut self, change: &PrivilegeChange) {
-        for role in &change.omitted_roles {
-            if change.is_granted && !PRIVILEGED_ROLES.contains(&role.as_str()) {
-                let message = format!("grants to the internal role {role} have no effect");
-                self.notify("warning", message);
-            }
         }
     }
 

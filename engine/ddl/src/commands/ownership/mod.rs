@@ -136,13 +136,10 @@ fn is_open_to_logins(text: &str) -> bool {
 }
 
 impl DefinitionReader {
-    /// Whether logins, and the owners of schemas, relations and types, are stored. That needs
-    /// feature level 11, and is never so in an import. The owners of functions do not depend on
-    /// this.
+    /// Whether logins, and the owners of schemas, relations and types, are stored. An import stores
+    /// only the owners of functions.
     pub(super) fn stores_owners(&self) -> bool {
-        !self.is_below_level_10
-            && !self.is_below_level_11
-            && !matches!(self.author, DefinitionAuthor::Import)
+        !matches!(self.author, DefinitionAuthor::Import)
     }
 
     /// Applies a statement other than a `DO` block. If its author is a login role, this fails and

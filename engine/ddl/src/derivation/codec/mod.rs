@@ -1,4 +1,4 @@
-//! Converts between the model and the typed records that the catalog stores from feature level 10.
+//! Converts between the model and the typed records that the catalog stores.
 //!
 //! Both directions name every field, so that a new one cannot be forgotten. Fields that matter only
 //! while a script is applied, such as statement positions, are not stored.

@@ -221,7 +221,7 @@ impl LenientReader {
     /// Removes the policies, unique indexes and foreign keys that have no native form.
     fn remove_untranslated(&mut self, old: &StoredState<'_>, compiled: &CopyOnWrite<SqlSchema>) {
         let mut model = self.copy_settled().model;
-        choose_forms(old, &mut model, true);
+        choose_forms(&old.model, &mut model, true);
         let plan = old.derive_variant(model, compiled);
         let mut policies = self.list_policies();
         for (source, note, error) in list_refusals(old, &plan) {

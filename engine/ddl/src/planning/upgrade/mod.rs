@@ -113,8 +113,7 @@ pub fn plan_upgrade(stored: &StoredCatalog) -> SqlResult<CatalogUpgrade> {
 
 fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
     let model = &old.model;
-    let form = old.stored.access_form();
-    let encoder = RecordEncoder::new(model, old.compiled.catalog(), model.tables.keys(), form);
+    let encoder = RecordEncoder::new(model, old.compiled.catalog(), model.tables.keys());
     let mut definitions = SqlDefinitions::clone(&old.stored.definitions);
     let mut tables = Vec::new();
     let mut rebound = list_rebound(old);

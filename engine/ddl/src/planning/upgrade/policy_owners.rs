@@ -67,9 +67,9 @@ pub fn infer_policy_owners(
             // On `_objects`, such a name can also come from `aerodb move`, without any SQL.
             if table.is_some() { &mut owners.former } else { &mut owners.ambiguous }
         } else if !policy.restrictive && live.iter().any(|it| it.name == HIDDEN_KEY_POLICY) {
-            // For a table with `HIDDEN_KEY_POLICY`, release 0.2.0 generates fewer policies than
-            // this release. During a rolling upgrade, `DROP POLICY` on an old node can therefore
-            // leave behind policies that an upgraded node has generated.
+            // For a table with `HIDDEN_KEY_POLICY`, release 0.2.0 generated fewer policies than its
+            // successor. During that upgrade, `DROP POLICY` on an old node could therefore leave
+            // behind policies that an upgraded node had generated.
             &mut owners.ambiguous
         } else {
             continue;

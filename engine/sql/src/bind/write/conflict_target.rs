@@ -8,7 +8,7 @@
 //! - `indexes` has the constraints that an index enforces.
 //! - `key_searches` has the other constraints, which a query enforces.
 //! - `expression_keys` has the SQL of every constraint in `key_searches`, and of the indexes with
-//!   an expression or a condition. Below feature level 10, that SQL is not recorded.
+//!   an expression or a condition. A record that awaits its upgrade lacks that SQL.
 
 use super::implication::{ProofOutcome, prove_implication};
 use crate::base::quoting::quote_always;

@@ -44,7 +44,7 @@ pub struct BoundNames {
     /// The built-in and unknown functions that it calls, as they are written.
     pub(crate) other_calls: BTreeSet<FullName>,
     /// Whether it uses more of the system catalog than `regclass` and `to_regclass`.
-    pub needs_system_catalog: bool,
+    pub(crate) needs_system_catalog: bool,
     /// The tables whose ungrouped columns it can read because it groups by their primary keys.
     pub grouped_by_key: BTreeSet<FullName>,
     /// The string literals whose type is or contains `timestamptz`, `timetz` or `tstzrange`.

@@ -1,8 +1,8 @@
 //! The temporary tables of a connection between its statements. Like its settings, they stay on the
 //! client's node and travel with each statement, so they survive a failover.
 //!
-//! Large tables have [segments](super::segments). Below feature level 11, only their definition and
-//! number of rows are kept. Such *lost* rows can be deleted, but reading their values fails.
+//! Large tables have [segments](super::segments). A caller that cannot run transactions keeps only
+//! their definition and number of rows. Such *lost* rows can be deleted, but reading them fails.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -229,7 +229,7 @@ impl TableRows {
             refuse!(
                 format!(
                     "keeping the rows of \"{}\" after a change of their types, or beyond \
-                     {INLINE_BYTES_MAX} bytes below feature level 11,",
+                     {INLINE_BYTES_MAX} bytes with this key,",
                     self.table.definition.name
                 ),
                 "Fill and read the temporary table in one statement, or use a permanent table."

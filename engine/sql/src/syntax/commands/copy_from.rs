@@ -71,7 +71,6 @@ pub(in crate::syntax) fn parse_copy(
     if let Some(facts) = &mut summary.facts {
         facts.writes.insert(table.clone());
         facts.identifiers.extend(columns.iter().cloned());
-        facts.features.insert(CodeFeature::Level11Syntax);
         if filter.is_some() {
             facts.features.insert(CodeFeature::InsertedQuery);
         }

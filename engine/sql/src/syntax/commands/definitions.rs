@@ -19,7 +19,7 @@ use crate::value::{SessionZone, SqlType};
 /// Parameters that a top-level statement can refer to.
 const STATEMENT_PARAMETERS_MAX: usize = 65_535;
 
-/// The name prefixes of the settings that functions can set without effect at any feature level.
+/// The name prefixes of settings that have no effect, in addition to the declared ones.
 const TUNING_SETTINGS: [&str; 29] = [
     "application_name",
     "client_min_messages",
@@ -60,14 +60,8 @@ pub(crate) fn list_tuning_declarations() -> impl Iterator<Item = (&'static str, 
 
 /// Whether a setting only tunes PostgreSQL, and so cannot change a result.
 pub fn is_tuning_setting(name: &str) -> bool {
-    TUNING_SETTINGS.iter().any(|start| name.starts_with(start)) || is_level_11_setting(name)
-}
-
-/// Whether this is a tuning setting that nodes below feature level 11 refuse in a function.
-pub fn is_level_11_setting(name: &str) -> bool {
-    !name.contains('.')
-        && !TUNING_SETTINGS.iter().any(|start| name.starts_with(start))
-        && list_tuning_declarations().any(|(known, _)| known == name)
+    TUNING_SETTINGS.iter().any(|start| name.starts_with(start))
+        || list_tuning_declarations().any(|(known, _)| known == name)
 }
 
 /// A parsed statement. Its names are not resolved yet.
@@ -236,12 +230,6 @@ impl ProgramSyntax {
 }
 
 impl SqlStatement {
-    /// Whether it defines a function that runs in a time zone other than UTC.
-    pub fn sets_time_zone(&self) -> bool {
-        matches!(&self.0, TopLevelSyntax::CreateFunction { function, .. }
-            if function.options.zone.as_ref().is_some_and(|zone| !zone.is_utc()))
-    }
-
     /// Parses one statement. Unsupported syntax is refused with its position and an alternative.
     pub fn parse(source: &str) -> SqlResult<Self> {
         crate::base::contain_panics(|| {

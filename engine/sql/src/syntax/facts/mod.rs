@@ -32,16 +32,8 @@ pub enum CodeFeature {
     InsertedQuery,
     /// `RAISE EXCEPTION`, `ASSERT` or `INTO STRICT`.
     DeliberateError,
-    /// `GET DIAGNOSTICS` of `PG_CONTEXT`.
-    CallStack,
-    /// A parameter, result or variable of type `regclass`.
-    RelationVariable,
     /// A cast of a literal such as `'now'`, whose value can depend on the time.
     RelativeTime,
-    /// Syntax that nodes below feature level 10 cannot parse, such as `MERGE`.
-    Level10Syntax,
-    /// Syntax that nodes below feature level 11 cannot parse, such as a long list of `OR`.
-    Level11Syntax,
     /// A statement that does not parse, so the facts are incomplete.
     InvalidSyntax,
 }

@@ -13,7 +13,6 @@ use crate::syntax::commands::definitions::{FunctionSyntax, SqlStatement, TopLeve
 use crate::syntax::plpgsql::outline::StatementOutline;
 use crate::syntax::tokens::{TokenCursor, parse_query, split_script, starts_query, tokenize};
 use crate::syntax::tree::{SyntaxSummary, TypeSyntax};
-use crate::value::{ObjectClass, SqlType, StructuredType};
 
 /// The first words of definitions.
 const DEFINITION_VERBS: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment on"];
@@ -192,9 +191,7 @@ impl FunctionSyntax {
         let variables = self.program.variables.iter().filter_map(|it| it.declared.as_ref());
         let parameters = self.parameters.iter().map(|parameter| &parameter.declared);
         for declared in variables.chain(parameters).chain(&self.returns) {
-            if is_regclass(declared) {
-                self.facts.features.insert(CodeFeature::RelationVariable);
-            } else if let TypeSyntax::TypeOf(path, _) = declared {
+            if let TypeSyntax::TypeOf(path, _) = declared {
                 self.facts.identifiers.extend(path.iter().cloned());
             }
         }
@@ -212,16 +209,6 @@ fn read_role_setting(mut cursor: TokenCursor<'_>) -> Option<(String, bool)> {
     let is_set = cursor.eat_any(&["set", "reset"])? == "set";
     let name = cursor.read_list(".", TokenCursor::read_name).ok()?;
     Some((name.join(".").to_ascii_lowercase(), is_set))
-}
-
-fn is_regclass(declared: &TypeSyntax) -> bool {
-    match declared {
-        TypeSyntax::Array(element) => is_regclass(element),
-        TypeSyntax::BuiltIn(SqlType::Structured(StructuredType::ObjectName(class))) => {
-            *class == ObjectClass::Relation
-        }
-        _ => false,
-    }
 }
 
 /// The tokens before the first lexical error, such as a string that a later fragment closes.

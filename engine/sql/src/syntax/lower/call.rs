@@ -24,10 +24,6 @@ impl TreeLowering<'_> {
         if !(self.summary.is_resolved_late && crate::builtins::is_pgsodium_object(&name)) {
             crate::builtins::reject_unsupported_function(&name)?;
         }
-        // Earlier releases refuse this name while they parse a definition.
-        if name.name == "ts_headline" {
-            self.require_level_10();
-        }
         if arguments.len() > COLUMNS_MAX {
             return Err(too_complex("columns_max", COLUMNS_MAX));
         }

@@ -135,13 +135,6 @@ impl<'a> TreeLowering<'a> {
         }
     }
 
-    /// Records syntax that a definition can have only from feature level 10 on.
-    pub(in crate::syntax) fn require_level_10(&mut self) {
-        if let Some(facts) = &mut self.summary.facts {
-            facts.features.insert(crate::syntax::facts::CodeFeature::Level10Syntax);
-        }
-    }
-
     /// Calls `lower` one level deeper, and enforces the limits on the tree's depth and size.
     pub(in crate::syntax) fn descend<T>(
         &mut self,
@@ -214,9 +207,6 @@ impl<'a> TreeLowering<'a> {
     }
 
     pub(in crate::syntax) fn lower_expr(&mut self, expr: &Expr) -> SqlResult<SyntaxExpr> {
-        if crate::syntax::time_syntax::needs_level_10(expr) {
-            self.require_level_10();
-        }
         self.descend(|this| this.lower_node(expr))
     }
 
@@ -488,7 +478,6 @@ impl<'a> TreeLowering<'a> {
                     Expr::Prefixed { prefix, value }
                         if prefix.value.eq_ignore_ascii_case("symmetric") =>
                     {
-                        self.require_level_10();
                         ("between symmetric", value)
                     }
                     Expr::Prefixed { prefix: _, value } => ("between", value),
@@ -560,13 +549,11 @@ impl<'a> TreeLowering<'a> {
                 self.lower_quantified(left, self.lower_symbol(compare_op)?, true, right)?
             }
             Expr::IsNormalized { expr, form, negated } => {
-                self.require_level_10();
                 let form = form.as_ref().map_or("NFC".to_owned(), ToString::to_string);
                 let operands = vec![self.lower_expr(expr)?, make_literal(&form)];
                 self.negate_if(*negated, self.make_operator("is normalized", operands))
             }
             Expr::UnaryOp { op: Unary::PGPrefixFactorial, expr } => {
-                self.require_level_10();
                 self.lower_operator("!!", [&**expr])?
             }
             Expr::UnaryOp { op: Unary::Not, expr } => self.lower_operator("not", [&**expr])?,

@@ -61,8 +61,6 @@ impl TreeLowering<'_> {
 
     /// Adds a list of sets to the statement's total, and fails if that exceeds a limit.
     fn charge_sets(&mut self, set_count: usize, key_count: usize) -> SqlResult<()> {
-        // Nodes below feature level 10 cannot run grouping sets.
-        self.require_level_10();
         self.grouping_set_keys += set_count + key_count;
         if set_count > GROUPING_SETS_MAX {
             return Err(too_complex("grouping_sets_max", GROUPING_SETS_MAX));

@@ -29,7 +29,6 @@ impl TreeLowering<'_> {
         if !into || !optimizer_hints.is_empty() || clauses.is_empty() {
             bail!(sqlstate::SYNTAX_ERROR, "syntax error: MERGE needs INTO and a WHEN clause");
         }
-        self.require_level_10();
         let merge = MergeSyntax {
             source: self.lower_relation(source)?,
             on: self.lower_expr(on)?,

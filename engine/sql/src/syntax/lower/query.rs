@@ -9,9 +9,8 @@ use sqlparser::ast;
 
 use super::expr::{OTHER_DIALECT_HINT, TreeLowering, lower_type, refuse_clauses};
 use super::grouping::match_call;
-use crate::base::limits::{RELATIONS_MAX, SYNTAX_DEPTH_MAX, too_complex};
+use crate::base::limits::{RELATIONS_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
-use crate::syntax::facts::CodeFeature;
 use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::rewrite::normalize::{OMITTED_ALIAS, QUERY_MARKER, ROWS_FROM, WITH_TIES};
 use crate::syntax::tokens::locate;
@@ -161,10 +160,7 @@ impl TreeLowering<'_> {
             Some(ast::LimitClause::LimitOffset { limit, offset, limit_by }) => {
                 refuse_foreign!(limit_by);
                 let tied = limit.as_ref().and_then(|count| match_call(count, WITH_TIES)?.pop());
-                if tied.is_some() {
-                    self.require_level_10();
-                    lowered.has_ties = true;
-                }
+                lowered.has_ties |= tied.is_some();
                 lowered.limit = self.lower_optional(tied.or(limit.as_ref()))?;
                 lowered.offset = self
                     .lower_optional(offset.as_ref().map(|ast::Offset { value, rows: _ }| value))?;
@@ -204,11 +200,6 @@ impl TreeLowering<'_> {
         written.push(rest);
         if written.len() <= NESTED_UNIONS_MAX {
             return self.lower_body(side);
-        }
-        if self.depth + written.len() >= SYNTAX_DEPTH_MAX
-            && let Some(facts) = &mut self.summary.facts
-        {
-            facts.features.insert(CodeFeature::Level11Syntax);
         }
         let mut operands = Vec::new();
         for operand in written.into_iter().rev() {
@@ -451,7 +442,6 @@ impl TreeLowering<'_> {
             left = FromSyntax::Join { sides: Box::new([left, right]), kind, on, using };
             if let JoinConstraint::UsingAlias(columns, alias) = constraint {
                 let alias = self.lower_ident(alias)?;
-                self.require_level_10();
                 left = FromSyntax::AliasedUsing {
                     join: Box::new(left),
                     alias,
@@ -532,10 +522,7 @@ impl TreeLowering<'_> {
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 let join = self.descend(|this| this.lower_joins(table_with_joins))?;
                 return Ok(match lower_alias(self, alias)? {
-                    Some(alias) => {
-                        self.require_level_10();
-                        FromSyntax::AliasedJoin(Box::new(join), alias)
-                    }
+                    Some(alias) => FromSyntax::AliasedJoin(Box::new(join), alias),
                     None => join,
                 });
             }
@@ -554,7 +541,6 @@ impl TreeLowering<'_> {
     /// Replaces `ROWS FROM (calls)` by its calls, and `unnest(a, b)` by one call for each array.
     fn expand_rows_from(&mut self, mut calls: Vec<CallSyntax>) -> SqlResult<Vec<CallSyntax>> {
         if let Some(list) = calls.pop_if(|call| call.name.name == ROWS_FROM) {
-            self.require_level_10();
             self.summary.calls.remove(&list.name);
             for argument in list.arguments {
                 let SyntaxExpr::Call(call) = argument else {

@@ -6,9 +6,8 @@ use super::expr::TreeLowering;
 use crate::base::SqlResult;
 use crate::base::sqlstate::{SYNTAX_ERROR, UNDEFINED_OBJECT, WINDOWING_ERROR, WRONG_OBJECT_TYPE};
 use crate::syntax::rewrite::calls::{CURRENT_ROW, EXCLUSIONS, UNBOUNDED_OFFSET};
-use crate::syntax::tree::{CallSyntax, SyntaxExpr, WindowSyntax};
-use crate::syntax::window_frame::{FrameBound, FrameExclusion, FrameUnit, WindowFrame};
-use crate::value::{SqlType, SqlValue};
+use crate::syntax::tree::{CallSyntax, WindowSyntax};
+use crate::syntax::window_frame::{FrameBound, FrameUnit, WindowFrame};
 
 /// Whether `expr` is the reserved `name` that `rewrite::calls` has substituted for a clause.
 fn is_marker(expr: &Expr, name: &str) -> bool {
@@ -33,7 +32,7 @@ impl TreeLowering<'_> {
         match keys {
             // The sorted value becomes the first argument of an ordinary aggregate.
             [key] if call.is_ordered_set() => call.arguments.insert(0, self.lower_expr(&key.expr)?),
-            _ if call.is_hypothetical_set() => self.require_level_10(),
+            _ if call.is_hypothetical_set() => {}
             _ => bail!(WRONG_OBJECT_TYPE, "{} cannot have this WITHIN GROUP clause", call.name),
         }
         call.order = self.lower_all(keys, Self::lower_order)?;
@@ -52,7 +51,7 @@ impl TreeLowering<'_> {
     }
 
     /// Lowers a window such as `(w ORDER BY a ROWS 2 PRECEDING)`, which extends a copy of the named
-    /// window `w`. Below feature level 10, an offset must be a literal number of rows.
+    /// window `w`.
     pub(in crate::syntax) fn lower_window(
         &mut self,
         written: &ast::WindowSpec,
@@ -88,15 +87,6 @@ impl TreeLowering<'_> {
             }
             window.frame = Some(frame);
             window.offsets = self.lower_all(offsets, Self::lower_expr)?;
-            let is_row_count = |offset: &SyntaxExpr| {
-                unit == FrameUnit::Rows
-                    && matches!(offset, SyntaxExpr::Constant(SqlValue::Int(0..), SqlType::Int4, _))
-            };
-            if frame.exclusion != FrameExclusion::NoOthers
-                || !window.offsets.iter().all(is_row_count)
-            {
-                self.require_level_10();
-            }
         }
         Ok(window)
     }

@@ -222,10 +222,6 @@ impl ProgramParser<'_> {
 
     /// Completes the current statement. The cursor is at its semicolon.
     pub(super) fn record_end(&mut self, kind: &StatementKind) {
-        let reads_diagnostic = |name: &str| match kind {
-            StatementKind::Diagnostics(items) => items.iter().any(|item| item.1 == name),
-            _ => false,
-        };
         match kind {
             StatementKind::Definition(source) => self.record_command(source),
             // The interpreter refuses commands such as `CREATE` and `GRANT`. They count as
@@ -241,7 +237,6 @@ impl ProgramParser<'_> {
             | StatementKind::Query { is_strict: true, .. } => {
                 self.record_feature(CodeFeature::DeliberateError);
             }
-            _ if reads_diagnostic("pg_context") => self.record_feature(CodeFeature::CallStack),
             _ => {}
         }
         let Some(recorder) = &mut self.outline else { return };
@@ -253,7 +248,9 @@ impl ProgramParser<'_> {
         if statement.facts.has(CodeFeature::DynamicSql) {
             statement.facts.add_executed_strings();
         }
-        if reads_diagnostic("row_count") {
+        if let StatementKind::Diagnostics(items) = kind
+            && items.iter().any(|item| item.1 == "row_count")
+        {
             statement.facts.identifiers.insert("found".to_owned());
         }
         if let Some(list) = recorder.current.lists.last_mut() {

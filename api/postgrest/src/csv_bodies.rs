@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use aerodb_engine::credential::AccessOperation;
-use aerodb_engine::sql::interpreter::{SqlResult, SqlType, SqlValue};
+use aerodb_engine::sql::interpreter::{SessionZone, SqlResult, SqlType, SqlValue};
 use aerodb_engine::sql::{RowCodec, parse_cell, render_json_value, to_failure};
 use aerodb_file_formats::{
     NullSyntax, RecordSource, SqlCsvSource, SqlFileColumn, TableOptions, Utf8Reader,
@@ -16,6 +16,7 @@ use http::{HeaderMap, header};
 
 use crate::error::{RestError, RestFailure};
 use crate::profiles::split_name;
+use crate::request::find_time_zone;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
@@ -24,6 +25,7 @@ use aerodb_api_http::panics;
 struct CsvBody {
     columns: BTreeMap<String, SqlType>,
     now_ms: u64,
+    zone: SessionZone,
     /// JSON repeats the header in every row, so it has a limit of its own.
     json_bytes_max: usize,
 }
@@ -41,7 +43,10 @@ pub(crate) async fn convert_body(
     if action == AccessOperation::Delete || !media_type.trim().eq_ignore_ascii_case("text/csv") {
         return Ok(body);
     }
+    let preferred_zone = find_time_zone(headers).and_then(|name| SessionZone::find(name).ok());
     let csv = CsvBody {
+        zone: preferred_zone
+            .unwrap_or_else(|| state.catalog().sql().catalog().default_zone().clone()),
         columns: list_columns(state, name),
         now_ms: state.now_ms(),
         json_bytes_max: state.limits().command_bytes_max,
@@ -132,7 +137,7 @@ impl CsvBody {
         for (name, cell) in cells {
             let column_type = self.columns.get(name).unwrap_or(&SqlType::Text);
             let value = match cell {
-                Some(text) => parse_cell(text, column_type, self.now_ms)?,
+                Some(text) => parse_cell(text, column_type, &self.zone, self.now_ms)?,
                 None => SqlValue::Null,
             };
             let name = render_json_value(&SqlValue::text(name.as_str()))?;

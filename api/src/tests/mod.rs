@@ -77,6 +77,7 @@ mod stored_queries;
 mod table_renames;
 mod third_party;
 mod time;
+mod time_zones;
 mod unread;
 mod upserts;
 mod user_import;

@@ -128,9 +128,10 @@ impl RowImporter {
         wait_for_definitions(state).await?;
         let user_fields = state.catalog().get(collection).map(|it| user_fields(caller, it));
         let user_fields = user_fields.ok_or_else(|| Problem::collection_not_found(collection))?;
+        let zone = state.catalog().sql().catalog().default_zone().clone();
         Ok(Self {
             codec: find_codec(state, collection)?,
-            input: RowInput { form, now_ms: state.now_ms(), user_fields },
+            input: RowInput { form, now_ms: state.now_ms(), zone, user_fields },
             limits: state.limits().with_any_nested_names(),
         })
     }

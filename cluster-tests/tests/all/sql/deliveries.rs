@@ -156,3 +156,25 @@ async fn rows_and_redirected_requests_reach_the_receiver() -> Result<()> {
     assert_eq!(*test.received.lock().unwrap(), [42, 43]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cli_attaches_functions_to_the_rows_of_a_table() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql("create table orders (id int primary key)").await?;
+    let client = cluster.client(1);
+    client.post("/admin/collections", &json!({ "name": "notes" })).await?.ok()?;
+    let guest = concat!(env!("CARGO_MANIFEST_DIR"), "/../api/support/wasm/tests/guest.wasm");
+    let deploy = ["function", "deploy", guest, "--on-change=orders", "--on-change=notes"];
+    let deploy_and_list_forms = async || {
+        crate::backups::check(&cluster, &deploy, 0, &[]).await;
+        let triggers = &client.get("/admin/functions/guest").await?.ok()?.body["triggers"];
+        anyhow::Ok(json!([triggers[0]["form"], triggers[1]["form"]]))
+    };
+    assert_eq!(deploy_and_list_forms().await?, json!(["row", null]));
+
+    // A function that was written for documents keeps receiving them.
+    let earlier = json!({ "triggers": [{ "kind": "database", "collection": "orders" }] });
+    client.patch("/admin/functions/guest", &earlier).await?.ok()?;
+    assert_eq!(deploy_and_list_forms().await?, json!([null, null]));
+    Ok(())
+}

@@ -28,7 +28,8 @@ fn resolve_times(value: &mut Value, column_type: &SqlType, now_micros: i64) {
     }
 }
 
-fn resolve_in_zone(
+/// Reads the times without an offset in `value` as local times of `zone`.
+pub(crate) fn resolve_in_zone(
     value: &mut Value,
     column_type: &SqlType,
     zone: &SessionZone,

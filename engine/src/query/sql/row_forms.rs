@@ -6,17 +6,18 @@ use std::sync::Arc;
 use aerodb_proto::NewDocument;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    ColumnDefinition, ColumnSource, JsonValue, SqlError, SqlResult, SqlType, SqlValue, TableField,
-    contain_panics, limit_conversion,
+    ColumnDefinition, ColumnSource, JsonValue, SessionZone, SqlError, SqlResult, SqlType, SqlValue,
+    TableField, contain_panics, limit_conversion,
 };
 
 use super::render::ResultWriter;
 use crate::base::limits::Limits;
 use crate::catalog::Catalog;
 use crate::catalog::sql::MappedTable;
+use crate::catalog::sql::input::resolve_in_zone;
 use crate::catalog::sql::tables::ID_FIELD;
 use crate::document::input::{self, SYSTEM_FIELDS};
-use crate::document::json::{Value, write_string};
+use crate::document::json::{self, Value, write_string};
 use crate::document::sql_values::read_plain_value;
 
 /// How the JSON object of a row represents its values.
@@ -43,6 +44,8 @@ pub struct RowInput {
     pub form: RowForm,
     /// The time that words such as `now` refer to.
     pub now_ms: u64,
+    /// The zone of times without an offset.
+    pub zone: SessionZone,
     /// The document fields in which an email address can stand for a user's ID. It is kept, for the
     /// caller to resolve.
     pub user_fields: Vec<String>,
@@ -55,15 +58,45 @@ pub struct ParsedRow {
     fields: Value,
 }
 
+/// Rewrites the local times in a cell to UTC.
+fn resolve_cell(
+    text: &str,
+    column_type: &SqlType,
+    zone: &SessionZone,
+    now_micros: i64,
+) -> SqlResult<String> {
+    let is_structured = matches!(column_type, SqlType::Array(_) | SqlType::Row(_));
+    let mut cell = Value::from(text);
+    if is_structured && let Ok(parsed) = json::parse_row(text.as_bytes()) {
+        cell = parsed;
+    }
+    let given = cell.clone();
+    resolve_in_zone(&mut cell, column_type, zone, now_micros)?;
+    Ok(match cell {
+        _ if cell == given => text.to_owned(),
+        Value::String(resolved) => resolved,
+        structured => structured.to_string(),
+    })
+}
+
 /// Parses a cell of a file. Besides the text format of its type, it can have the JSON of an array,
 /// a composite value or an integer. An empty string is `NULL` if the type has no such value.
 ///
 /// # Errors
 /// When it is not a value of the type.
-pub fn parse_cell(text: &str, column_type: &SqlType, now_ms: u64) -> SqlResult<SqlValue> {
+pub fn parse_cell(
+    text: &str,
+    column_type: &SqlType,
+    zone: &SessionZone,
+    now_ms: u64,
+) -> SqlResult<SqlValue> {
     use SqlType::{Array, Int2, Int4, Int8, Row};
     let now_micros = now_ms.cast_signed().saturating_mul(1_000);
-    let resolved = column_type.resolve_relative_times(text, now_micros);
+    let resolved = if zone.is_utc() || text.trim().is_empty() {
+        column_type.resolve_relative_times(text, now_micros)
+    } else {
+        Some(resolve_cell(text, column_type, zone, now_micros)?)
+    };
     let text = resolved.as_deref().unwrap_or(text);
     match contain_panics(|| SqlValue::parse(text, column_type)) {
         Err(_) if text.trim().is_empty() => Ok(SqlValue::Null),
@@ -251,7 +284,16 @@ impl RowCodec {
         let column = self.column(at);
         let column_type = &column.column_type;
         let is_json = matches!(column_type, SqlType::Json | SqlType::Jsonb);
-        let read = || read_plain_value(given, column_type, &mut limit_conversion());
+        let RowInput { zone, now_ms, .. } = input;
+        let read = || {
+            if zone.is_utc() {
+                return read_plain_value(given, column_type, &mut limit_conversion());
+            }
+            let mut resolved = given.clone();
+            let now_micros = now_ms.cast_signed().saturating_mul(1_000);
+            resolve_in_zone(&mut resolved, column_type, zone, now_micros)?;
+            read_plain_value(&resolved, column_type, &mut limit_conversion())
+        };
         match (given, input.form) {
             (Value::String(text), _)
                 if input.user_fields.contains(&self.table.columns[at].field)
@@ -259,9 +301,9 @@ impl RowCodec {
             {
                 Ok(SqlValue::text(text.as_str()))
             }
-            (Value::String(text), RowForm::Text) => parse_cell(text, column_type, input.now_ms),
+            (Value::String(text), RowForm::Text) => parse_cell(text, column_type, zone, *now_ms),
             (Value::String(text), RowForm::Json) => {
-                read().or_else(|_| parse_cell(text, column_type, input.now_ms))
+                read().or_else(|_| parse_cell(text, column_type, zone, *now_ms))
             }
             // `null` can mean SQL `NULL` or JSON `null`. A `NOT NULL` column allows only the
             // latter.

@@ -373,7 +373,11 @@ impl SqlSession<'_> {
         truncation::truncate_names(table, row, write.old.as_ref());
         if write.cause != WriteCause::Cascade && !table.is_temporary {
             let old = write.old.as_ref();
-            self.host.authorize_write(table, old, row, write.is_returned, &mut self.meter)?;
+            let is_returned = write.is_returned;
+            let row = &*row;
+            self.authorize_with_authors(|session| {
+                session.host.authorize_write(table, old, row, is_returned, &mut session.meter)
+            })?;
         }
         self.check_row(table, row).map(|()| true)
     }
@@ -565,8 +569,7 @@ impl SqlSession<'_> {
                             &mut session.meter,
                         )
                     };
-                    authorize(self)?;
-                    self.run_as_each_author(authorize)?;
+                    self.authorize_with_authors(authorize)?;
                 }
                 frame.restore(base.., existing.values.iter().cloned().chain([SqlValue::Int(1)]));
                 // Expose the proposed row as `excluded`. A non-null value in the slot after a row's

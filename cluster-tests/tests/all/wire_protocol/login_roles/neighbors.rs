@@ -45,6 +45,35 @@ async fn code_of_a_login_role_reads_under_its_own_policies() -> Result<()> {
 }
 
 #[tokio::test]
+async fn code_of_a_login_role_writes_under_its_own_policies() -> Result<()> {
+    let SharedCluster { cluster: _cluster, wiki, shop, .. } = start_applications(1).await?;
+    shop.batch_execute(SHARED_ORDERS).await?;
+    wiki.batch_execute(
+        "create function place_order() returns trigger language plpgsql as $$
+           begin insert into shop.orders (card) values (new.card); return new; end $$;
+         create table inbox (card text);
+         create trigger place_order after insert on inbox
+           for each row execute function place_order();
+         create function relabel(label text) returns void language sql
+           as $$ update shop.orders set card = label where id = 1 $$;
+         grant usage on schema wiki to shop;
+         grant insert on inbox to shop",
+    )
+    .await?;
+
+    shop.batch_execute("insert into wiki.inbox values ('new'); select wiki.relabel('new')").await?;
+    let count = "select count(*)::text from orders where card = 'new'";
+    assert_eq!(read_text(&shop, count).await?, "2");
+    assert_denied(
+        &shop,
+        "insert into wiki.inbox values ('secret')
+         select wiki.relabel('secret')",
+    )
+    .await;
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_views_of_a_reader_follow_the_changes_of_an_owner() -> Result<()> {
     let SharedCluster { cluster: _cluster, wiki, shop, .. } = start_applications(1).await?;
     let grants = "grant usage on schema shop to wiki; grant select on orders to wiki";

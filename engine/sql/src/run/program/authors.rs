@@ -6,8 +6,8 @@
 //! *author*.
 //!
 //! If the database owner runs the code, it runs with the author's rights instead. Any other caller
-//! keeps its own role, but can use only the privileges that the author has too, and read only the
-//! rows that the policies of both admit.
+//! keeps its own role, but can use only the privileges that the author has too, and read or write
+//! only the rows that the policies of both admit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -134,6 +134,19 @@ impl SqlSession<'_> {
     #[cold]
     pub(in crate::run) fn authorize_authors(&mut self, uses: &[FieldUse]) -> SqlResult<()> {
         self.run_as_each_author(|session| session.host.authorize_fields(uses))
+    }
+
+    /// Calls `authorize` for each author, and then for the current role. That comes last, because
+    /// the host keeps the row that it has checked for the write that follows.
+    #[inline]
+    pub(in crate::run) fn authorize_with_authors(
+        &mut self,
+        mut authorize: impl FnMut(&mut Self) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        if !self.list_authors().is_empty() {
+            self.run_as_each_author(&mut authorize)?;
+        }
+        authorize(self)
     }
 
     /// Calls `run` once with the privileges and policies of each author.

@@ -106,7 +106,10 @@ impl<'a> SqlSession<'a> {
         {
             // As for the existing row of an upsert, a target row that policies forbid changing is
             // an error. Views and temporary tables have no policies.
-            self.host.authorize_conflict(&write.table, write.operation, old, &mut self.meter)?;
+            self.authorize_with_authors(|session| {
+                let SqlSession { host, meter, .. } = session;
+                host.authorize_conflict(&write.table, write.operation, old, meter)
+            })?;
         }
         // The clause's own input plan yields exactly one row. It must run, because it computes the
         // fields that a `*` expands to, as in `INSERT VALUES (source.*)`.

@@ -304,6 +304,7 @@ async fn a_restriction_that_cannot_be_applied_stops_the_command_before_any_chang
     let project = ProjectFixture::start(&[(FIRST, POSTS)]).await?;
     for (key, value) in [
         ("auth.captcha.enabled", "true"),
+        ("auth.enable_sign_up", "false"),
         ("db.network_restrictions", "{ enabled = true, allowed_cidrs = ['10.0.0.0/8'] }"),
         ("auth.rate_limit.token_verifications", "3"),
         ("auth.hook.before_user_created", "{ enabled = true, uri = 'http://localhost:3000/a' }"),
@@ -321,8 +322,7 @@ async fn a_restriction_that_cannot_be_applied_stops_the_command_before_any_chang
     let types = "storage.buckets.covers.allowed_mime_types";
     project.write(CONFIG, &format!("{types} = ['video/mp4']"))?;
     assert_contains(&project.run(DEPLOY, 2).await?, types);
-    project
-        .write(CONFIG, &format!("{types} = ['video/mp4', 'image/png']\nauth.enabled = false"))?;
+    project.write(CONFIG, &format!("{types} = ['video/mp4', 'image/png']\nauth.enabled = false"))?;
     project.run(DEPLOY, 0).await?;
     let bucket = project.service.get("/storage/v1/bucket/covers").await?.ok()?.body;
     assert_eq!(bucket["allowed_mime_types"], json!(["image/png"]));

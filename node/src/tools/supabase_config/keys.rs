@@ -1,5 +1,6 @@
 //! Classifies every key that the Supabase CLI reads. A key that is not listed is reported.
 
+use super::unenforced::list_unenforced_keys;
 use super::values::ConfigValues;
 use KeyClass::{Applied, Deployment, Irrelevant, Reported};
 
@@ -159,6 +160,26 @@ pub(super) fn is_settled_locally(key: &str) -> bool {
 
 pub(super) fn is_template(key: &str) -> bool {
     is_listed(TEMPLATE_KEYS, key)
+}
+
+/// Whether `key` is unknown, and almost equals a key that can restrict access.
+pub(super) fn may_be_misspelled_restriction(key: &str) -> bool {
+    const TYPOS_MAX: usize = 2;
+    let resembles = |pattern: &str| {
+        let mut own = key.split('.');
+        let parts = pattern.split('.').map(|part| match own.next() {
+            Some(name) if part == "*" => name,
+            _ => part,
+        });
+        let known = parts.collect::<Vec<_>>().join(".");
+        strsim::damerau_levenshtein(key, &known) <= TYPOS_MAX
+    };
+    let mut known = KEYS.iter().flat_map(|(table, _, names)| {
+        names.split(' ').map(move |name| format!("{table}.{name}"))
+    });
+    classify(key).is_none()
+        && (list_unenforced_keys().any(&resembles)
+            || known.any(|pattern| can_restrict(&pattern) && resembles(&pattern)))
 }
 
 /// Whether a value of `key` can limit the access to a cluster.

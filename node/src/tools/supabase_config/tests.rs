@@ -100,6 +100,14 @@ fn only_restrictive_values_of_unapplied_keys_are_refused() {
         ("auth.rate_limit.sign_in_sign_ups = 500", false),
         ("auth.email.otp_length = 8", true),
         ("realtime.enabled = false", false),
+        ("storage.image_transformation.enabled = false", false),
+        ("auth.enabled = false", false),
+        ("auth.newer_feature.enabled = false", false),
+        ("auth.captha.enabled = true", true),
+        ("functions.hello.verify_jtw = true", true),
+        ("auth.enable_sign_up = false", true),
+        ("remotes.live.auth.enable_sign_up = false", true),
+        ("studio.theme = 'dark'", false),
         ("remotes.live.realtime.enabled = false", true),
     ] {
         let text = format!("{text}\nremotes.live.project_id = 'a'");

@@ -2,6 +2,7 @@
 //! cluster fails on them before it changes anything. A development node only reports them.
 
 use super::SupabaseConfig;
+use super::keys::may_be_misspelled_restriction;
 use super::values::ConfigValues;
 use crate::shared::exit::UserError;
 use RestrictiveValues::{Above, Below, OffInSection, On};
@@ -41,6 +42,10 @@ const UNENFORCED_KEYS: &[(&str, RestrictiveValues, &str)] = &[
     ("storage.s3_protocol.enabled", OffInSection, "disabling the S3 protocol"),
 ];
 
+pub(super) fn list_unenforced_keys() -> impl Iterator<Item = &'static str> {
+    UNENFORCED_KEYS.iter().map(|(key, ..)| *key)
+}
+
 impl RestrictiveValues {
     fn matches(self, key: &str, values: &ConfigValues) -> Result<bool, String> {
         Ok(match self {
@@ -54,12 +59,12 @@ impl RestrictiveValues {
 
 /// Whether `key` is such a restriction in `section`, the values of one `[remotes.*]` section.
 pub(super) fn is_unenforced(key: &str, section: &ConfigValues) -> bool {
-    UNENFORCED_KEYS.iter().filter(|(known, ..)| *known == key).any(|(_, restrictive, _)| {
-        match restrictive {
+    let mut known = UNENFORCED_KEYS.iter().filter(|(known, ..)| *known == key);
+    may_be_misspelled_restriction(key)
+        || known.any(|(_, restrictive, _)| match restrictive {
             OffInSection => section.read_bool(key) != Ok(Some(true)),
             _ => restrictive.matches(key, section) != Ok(false),
-        }
-    })
+        })
 }
 
 impl SupabaseConfig {
@@ -72,6 +77,8 @@ impl SupabaseConfig {
                 reasons.push(format!("{key}: AeroDB does not support {feature}"));
             }
         }
+        let unknown = self.values.list_keys().filter(|key| may_be_misspelled_restriction(key));
+        reasons.extend(unknown.map(|key| format!("{key}: the key is unknown, but resembles a restriction; check its spelling")));
         if reasons.is_empty() {
             return Ok(());
         }

@@ -101,3 +101,35 @@ async fn lost_mfa_factors_and_new_policies_fail_the_run() -> Result<()> {
     project.cluster.define_sql("drop policy nobody on staff").await?;
     project.run(MOVE, 0).await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_or_bucket_that_the_source_has_dropped_fails_the_run() -> Result<()> {
+    let remaining = build_dump(&[(1, "red")], &[(1, 1)]);
+    let rehearsed = format!(
+        "{remaining}CREATE TABLE public.drafts (id integer PRIMARY KEY);
+         INSERT INTO storage.buckets (id, name, public) VALUES ('covers', 'covers', true);"
+    );
+    let project = ProjectFixture::start(&[(DUMP, &rehearsed)]).await?;
+    project.run(MOVE, 0).await?;
+    project.service.query_rows("create table own (id int primary key)").await?;
+    project.run(MOVE, 0).await?;
+
+    project.write(DUMP, &remaining)?;
+    let output = project.run(REMOVE, 1).await?;
+    assert!(output.contains("collection drafts") && output.contains("bucket covers"), "{output}");
+    assert!(!output.contains("collection own"), "{output}");
+    project.run("move dump.sql --yes --deleted keep", 0).await?;
+    project.service.query_rows("drop table drafts").await?;
+    project.service.delete("/storage/v1/bucket/covers").await?.ok()?;
+    project.run(MOVE, 0).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_buckets_of_another_project_do_not_count_as_dropped() -> Result<()> {
+    let first = "CREATE TABLE public.drafts (id integer PRIMARY KEY);
+        INSERT INTO storage.buckets (id, name, public) VALUES ('covers', 'covers', true);";
+    let project = ProjectFixture::start(&[(DUMP, first)]).await?;
+    project.run(MOVE, 0).await?;
+    project.write(DUMP, "CREATE TABLE public.songs (id integer PRIMARY KEY);")?;
+    project.run(MOVE, 0).await.map(drop)
+}

@@ -11,7 +11,7 @@ use super::ledger::EarlierMoves;
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::units;
 
-const COLLECTIONS: &str = "/admin/collections";
+pub(super) const COLLECTIONS: &str = "/admin/collections";
 /// Immutable collection settings, with their defaults.
 const FIXED_SETTINGS: [(&str, &str); 2] = [("ids", "text"), ("id_name", "id")];
 

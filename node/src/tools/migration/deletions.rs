@@ -1,15 +1,17 @@
-//! Handles the rows, users and files that an earlier run has migrated and the source has since
-//! deleted. Left in the cluster, they would restore access that the app has revoked.
+//! Handles the rows, users, files, tables and buckets that an earlier run has migrated and the
+//! source has since deleted. Left in the cluster, they would restore access that the app has
+//! revoked.
 //!
 //! The ledger does not identify sources, so a partial dump or another project looks the same as a
 //! deletion. The run therefore fails unless the user chooses to remove or keep these records.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use serde_json::{Value, json};
 
-use super::files::{BucketTimes, FILES, format_file_key};
-use super::ledger::{MoveLedger, digest};
+use super::cluster::COLLECTIONS;
+use super::files::{BUCKETS, BucketTimes, FILES, format_file_key};
+use super::ledger::{EarlierMoves, MoveLedger, digest};
 use super::options::DeletedRecords;
 use super::result::USER_COUNTS;
 use super::taken_ids::scan_ids;
@@ -20,6 +22,8 @@ use crate::shared::client::{ApiRequest, ClusterClient, Error, segment};
 use crate::shared::keys::random_key;
 use crate::shared::units::plural;
 
+/// The name under which the ledger records buckets.
+const MOVED_BUCKETS: &str = "_buckets";
 /// The page size for listing users and files.
 const PAGE_RECORDS_MAX: usize = 1_000;
 /// The documents that one transaction deletes, and the records of one ledger entry.
@@ -253,6 +257,58 @@ impl ProjectTransfer {
             self.result.refuse(label, format!("the cluster still has {records}: {remedy}"));
         }
         self.remove_stale(removed).await
+    }
+
+    /// Records the source's `buckets`, and reports the collections and buckets that only earlier
+    /// runs have found. It must precede the copy, which adds the `collections` to the ledger.
+    pub(super) async fn report_dropped_objects(
+        &mut self,
+        collections: &BTreeSet<String>,
+        buckets: &BucketTimes,
+        choice: Option<DeletedRecords>,
+    ) -> anyhow::Result<()> {
+        let client = self.client();
+        // Each object that was migrated, and whether the source still has it.
+        let mut migrated = Vec::new();
+        let listed: Value = client.send(&ApiRequest::get(COLLECTIONS)).await?.json()?;
+        for collection in listed["items"].as_array().into_iter().flatten() {
+            let name = collection["name"].as_str().unwrap_or_default();
+            let created_revision = collection["created_revision"].as_u64().unwrap_or_default();
+            if EarlierMoves::are_known(client, name, created_revision).await? {
+                migrated.push((format!("collection {name}"), collections.contains(name)));
+            }
+        }
+        let earlier = EarlierMoves::read(client, MOVED_BUCKETS, 0).await?;
+        let mut ledger = MoveLedger::new(MOVED_BUCKETS, 0);
+        let listed: Value = client.send(&ApiRequest::get(BUCKETS)).await?.json()?;
+        for bucket in listed.as_array().into_iter().flatten() {
+            let id = bucket["id"].as_str().unwrap_or_default();
+            let key = format_file_key(bucket["created_at"].as_str().unwrap_or_default(), id, "");
+            if earlier.have_moved(&key) {
+                migrated.push((format!("bucket {id}"), buckets.contains_key(id)));
+            } else if buckets.contains_key(id) {
+                ledger.note_document(&key);
+            }
+        }
+        ledger.save(client).await?;
+        // A source that shares nothing with the earlier runs is another project.
+        if migrated.iter().any(|(_, is_in_source)| *is_in_source) {
+            for (object, _) in migrated.iter().filter(|(_, is_in_source)| !is_in_source) {
+                self.report_dropped(object, choice);
+            }
+        }
+        Ok(())
+    }
+
+    /// A table or bucket is never removed, because it can hold data and have dependents that were
+    /// created in the cluster.
+    fn report_dropped(&mut self, object: &str, choice: Option<DeletedRecords>) {
+        if matches!(choice, Some(DeletedRecords::Keep)) {
+            self.result.remark(format!("kept {object}, which the source no longer has"));
+        } else {
+            let why = "the source no longer has it: drop it in the cluster too, or pass --deleted keep";
+            self.result.refuse(object, why);
+        }
     }
 
     /// Deletes in passes until one makes no progress, because references dictate the order.

@@ -26,7 +26,7 @@ use super::transfer::{MoveInterrupted, ProjectTransfer, progress};
 use super::users::reason_of;
 use crate::shared::client::{ApiRequest, ClusterClient, Error, Problem, segment};
 
-const BUCKETS: &str = "/storage/v1/bucket";
+pub(super) const BUCKETS: &str = "/storage/v1/bucket";
 /// The name under which the ledger records files.
 pub(super) const FILES: &str = "_files";
 /// Maximum concurrent uploads. Concurrent writes share Raft log entries.

@@ -36,6 +36,8 @@ mod transfer;
 mod users;
 mod verdict;
 
+use std::collections::BTreeSet;
+
 use aerodb_migration::postgres::AccessOptions;
 use aerodb_migration::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 use serde_json::json;
@@ -111,6 +113,8 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     let reader = ProjectReader::open(source, options).await?;
     // The plan without SQL, which is the fallback if the cluster refuses the SQL definitions.
     let mut native = reader.run(|project| project.plan()).await?.map_err(unreadable)?;
+    let mut source_collections: BTreeSet<_> =
+        native.collections.iter().map(|it| it.name.clone()).collect();
     complete_plan(&command, &mut native, lacks_files)?;
     auth_hooks::revise_notes(&hooks, &mut native.notes);
     let (absent, mut sql, mut with_sql) = (command.without.clone(), None, None);
@@ -118,6 +122,7 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         match reader.run(move |project| project.plan_sql(&absent)).await? {
             Some(Ok(mut adoption)) => {
                 let mut plan = std::mem::take(&mut adoption.plan);
+                source_collections.extend(plan.collections.iter().map(|it| it.name.clone()));
                 complete_plan(&command, &mut plan, lacks_files)?;
                 auth_hooks::revise_notes(&hooks, &mut plan.notes);
                 (sql, with_sql) = (Some(SqlMigration::new(adoption)), Some(plan));
@@ -209,6 +214,7 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         is_postgres,
         plan,
         native: &native,
+        source_collections,
         sql,
         known,
         transfer,
@@ -395,6 +401,8 @@ struct ProjectMove<'a> {
     plan: &'a ProjectPlan,
     /// The plan that replaces `plan` if the cluster refuses the SQL definitions.
     native: &'a ProjectPlan,
+    /// All collections of the source, including those that `--without` leaves out.
+    source_collections: BTreeSet<String>,
     sql: Option<SqlMigration>,
     known: KnownCollections,
     transfer: ProjectTransfer,

@@ -60,12 +60,16 @@ impl ProjectMove<'_> {
                 self.transfer.absent.push(absent);
             }
         }
+        let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+        let times = files::create_buckets(&clients[0], &plan.buckets, result).await?;
+        if self.command.is_whole() {
+            let choice = self.command.deleted;
+            self.transfer.report_dropped_objects(&self.source_collections, &times, choice).await?;
+        }
         let settled = self.move_documents(&collections).await?;
         let is_new = |one: &&&CollectionPlan| !settled[&one.name].all;
         let new: Vec<&CollectionPlan> = collections.iter().filter(is_new).copied().collect();
         let unrelated = self.relate(&new).await?;
-        let ProjectTransfer { clients, result, .. } = &mut self.transfer;
-        let times = files::create_buckets(&clients[0], &plan.buckets, result).await?;
         if !plan.buckets.is_empty() {
             self.transfer.move_files(&plan.buckets, &times, storage).await?;
         }

@@ -329,3 +329,28 @@ async fn a_restriction_that_cannot_be_applied_stops_the_command_before_any_chang
     assert_eq!(project.service.get(AUTH_SETTINGS).await?.body["signup"], false);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_roles_file_runs_on_a_new_cluster_and_on_request() -> Result<()> {
+    const ROLES: &str = "supabase/roles.sql";
+    let roles = "SET default_transaction_read_only = off;
+        CREATE ROLE editor; ALTER ROLE editor WITH INHERIT NOCREATEROLE NOCREATEDB NOLOGIN;
+        CREATE ROLE author; ALTER ROLE author NOLOGIN;
+        GRANT SET ON PARAMETER log_min_messages TO supabase_realtime_admin;";
+    let migration = format!("{POSTS} grant select on posts to editor; create role author");
+    let project = ProjectFixture::start(&[(FIRST, &migration), (ROLES, roles)]).await?;
+    project.run(DEPLOY, 0).await?;
+    assert_contains(&project.run("migration up", 0).await?, "no pending migrations");
+
+    project.write(ROLES, "create role editor noinherit; create role reviewer")?;
+    assert_contains(&project.run("migration up", 0).await?, "no pending migrations");
+    let later = "supabase/migrations/20990101000000_review.sql";
+    project.write(later, "grant select on posts to reviewer")?;
+    assert_contains(&project.run("migration up", 1).await?, "--include-roles");
+    project.run("migration up --include-roles", 0).await?;
+    let query = "select rolname, rolinherit from pg_roles
+        where rolname in ('editor', 'reviewer') order by 1";
+    let expected = json!([["editor", false], ["reviewer", true]]);
+    assert_eq!(project.service.query_rows(query).await?, expected);
+    Ok(())
+}

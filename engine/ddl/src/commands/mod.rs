@@ -34,6 +34,7 @@ mod queues;
 pub(crate) mod reader;
 mod records;
 mod renames;
+pub(crate) mod role_scripts;
 mod roles;
 pub(crate) mod routines;
 mod rules;

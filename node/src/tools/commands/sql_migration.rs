@@ -71,6 +71,9 @@ pub(crate) enum MigrationCommand {
         /// may have applied
         #[arg(long)]
         include_all: bool,
+        /// Also run roles.sql on a cluster that has applied migrations
+        #[arg(long)]
+        include_roles: bool,
         /// Check the pending files and report which are atomic, without changing anything
         #[arg(long)]
         dry_run: bool,
@@ -162,9 +165,10 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
     match command {
         // It needs no cluster, and has returned above.
         MigrationCommand::New { .. } => Ok(()),
-        MigrationCommand::Up { include_seed, include_all, dry_run, rehearse, remote, source } => {
+        MigrationCommand::Up { include_seed, include_all, include_roles, dry_run, rehearse, remote, source } => {
             let mut project = MigrationProject::read(&session, &source.dir).await?;
             project.select_remote(&session, &remote, &source.dir).await?;
+            project.select_roles(&session, include_roles).await?;
             if include_seed {
                 project.include_seeds(&session).await?;
             }

@@ -306,7 +306,8 @@ impl ProjectTransfer {
         if matches!(choice, Some(DeletedRecords::Keep)) {
             self.result.remark(format!("kept {object}, which the source no longer has"));
         } else {
-            let why = "the source no longer has it: drop it in the cluster too, or pass --deleted keep";
+            let why =
+                "the source no longer has it: drop it in the cluster too, or pass --deleted keep";
             self.result.refuse(object, why);
         }
     }

@@ -32,7 +32,7 @@ impl LocalConfigurator {
     }
 
     /// Prints a line unless it was printed before.
-    pub(crate) fn report(&mut self, line: String) {
+    fn report(&mut self, line: String) {
         if self.reported.insert(line.clone()) {
             self.output.note(line);
         }

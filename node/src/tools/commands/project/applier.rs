@@ -19,8 +19,6 @@ use crate::tools::supabase_config::{
 };
 
 const FEATURE_LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The script that the Supabase CLI runs before the migrations.
-const ROLES_FILE: &str = "roles.sql";
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ApplierOptions {
@@ -145,9 +143,6 @@ impl ProjectApplier {
         let (client, configurator) = (migrator.client, &mut self.configurator);
         let config = SupabaseConfig::read_or_default(&self.directory, self.output)?;
         configurator.report_unapplied(&config);
-        if self.directory.join(ROLES_FILE).exists() {
-            configurator.report(format!("warning: {ROLES_FILE} is not run; use a migration"));
-        }
         configurator.set_auth(&config, client).await?;
         migrator.apply_migrations(self.layout).await?;
         self.functions.sync(Some(&config), client, self.output).await?;

@@ -48,6 +48,9 @@ pub(crate) struct DeployCommand {
     /// `aerodb move` may have applied
     #[arg(long)]
     include_all: bool,
+    /// Also run roles.sql on a cluster that has applied migrations
+    #[arg(long)]
+    include_roles: bool,
     #[command(flatten)]
     remote: RemoteArgs,
     /// Exclude functions/NAME, all functions, or any path of a native project (repeatable)
@@ -183,6 +186,7 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
     output.note(format!("Deploying {} to {}:", directory.display(), client.urls().join(", ")));
     let mut sql = SqlDeployment::read(&client, &directory, &command.remote, output).await?;
     sql.include_all = command.include_all;
+    sql.select_roles(command.include_roles).await?;
     let files = FileDeployment::read(&client, &directory, command.except, &sql, output).await?;
 
     let guard =

@@ -5,7 +5,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::directory::{MigrationDirectory, SkippedFile};
-use super::files::{MigrationFile, parse_version, read_seeds};
+use super::files::{MigrationFile, parse_version, read_roles, read_seeds};
 use super::replay::ReplayedProject;
 use super::session::MigrationSession;
 use crate::shared::dev_project::ProjectLayout;
@@ -46,6 +46,9 @@ pub(crate) async fn check_project(
     };
     for SkippedFile { file, reason } in &skipped {
         output.note(format!("skipping {file}: {reason}"));
+    }
+    if let Some(script) = read_roles(&root)? {
+        files.insert(0, MigrationFile::of_roles(&script, &files));
     }
     if !command.no_seed {
         files.extend(read_seeds(&root, &config.find_seed_files()?.paths)?);

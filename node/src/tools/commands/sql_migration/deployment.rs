@@ -32,6 +32,11 @@ impl<'a> SqlDeployment<'a> {
         Ok(Self { session, project, include_all: false })
     }
 
+    /// Adds `roles.sql` if the cluster is new, or if it `is_requested`.
+    pub(crate) async fn select_roles(&mut self, is_requested: bool) -> anyhow::Result<()> {
+        self.project.select_roles(&self.session, is_requested).await
+    }
+
     pub(crate) fn read_config(&self) -> anyhow::Result<Option<SupabaseConfig>> {
         self.project.read_config(self.session.output)
     }

@@ -46,6 +46,7 @@ impl DevMigrator<'_> {
         project.is_development = true;
         // A file that was just created would be recorded as applied before it has been written.
         project.files.retain(MigrationFile::has_statements);
+        project.select_roles(&session, false).await?;
         let files = &project.files;
         let status = session.read().await?;
         for file in files {
@@ -73,7 +74,8 @@ impl DevMigrator<'_> {
         if !pending.is_empty() {
             let check = json!({ "action": "check", "files": pending });
             let checked = session.send(&check, &pending).await;
-            if checked.is_err() {
+            if let Err(error) = &checked {
+                project.explain_missing_role(error, self.output);
                 print_all_refusals(&session, files, &pending).await;
             }
             let dangers = checked?.dangers;

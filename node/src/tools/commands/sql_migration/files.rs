@@ -9,10 +9,14 @@ use sha2::{Digest, Sha256};
 
 use super::content::{ScriptContent, StreamedScript};
 use crate::shared::exit::UserError;
-use crate::tools::commands::sql::{has_statements, normalize_line_endings};
+use crate::tools::commands::sql::{has_statements, normalize_line_endings, read_script};
 
 /// The start of a seed's version.
 const SEED_PREFIX: &str = "seed-";
+/// The script that the Supabase CLI runs before the migrations.
+const ROLES_FILE: &str = "roles.sql";
+/// The start of its version.
+const ROLES_PREFIX: &str = "roles-";
 /// The version which records that the source of `aerodb move` had no migration history.
 pub(super) const UNKNOWN_HISTORY: &str = "source-history-unknown";
 /// The version of [`MigrationFile::of_configuration`].
@@ -217,6 +221,23 @@ impl MigrationFile {
         self.version.starts_with(SEED_PREFIX)
     }
 
+    fn defines_roles(&self) -> bool {
+        self.version.starts_with(ROLES_PREFIX)
+    }
+
+    /// One run of `roles.sql`. It leaves to the `pending` files the roles that they create.
+    pub(super) fn of_roles(script: &str, pending: &[Self]) -> Self {
+        let omitted: Vec<_> =
+            pending.iter().flat_map(|file| aerodb_ddl::list_created_roles(&file.sql)).collect();
+        Self {
+            version: format!("{ROLES_PREFIX}{:08x}", rand::random::<u32>()),
+            name: "roles".to_owned(),
+            sql: aerodb_ddl::adapt_role_script(script, &omitted),
+            file_name: ROLES_FILE.to_owned(),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn of_script(script: &str) -> Self {
         let version = format!("script-{:08x}", rand::random::<u32>());
         Self {
@@ -252,6 +273,15 @@ impl MigrationStatus {
         self.applied.iter().any(|applied| applied.version == version)
     }
 
+    /// Whether a migration or `roles.sql` has run, here or in the source of `aerodb move`.
+    pub(super) fn has_history(&self) -> bool {
+        self.list_records().into_iter().any(|[version, ..]| {
+            parse_version(version).is_some()
+                || version == UNKNOWN_HISTORY
+                || version.starts_with(ROLES_PREFIX)
+        })
+    }
+
     /// The version, name and checksum of each migration that is applied or unfinished.
     pub(super) fn list_records(&self) -> Vec<[&str; 3]> {
         let applied = self.applied.iter().map(|it| [&it.version, &it.name, &it.checksum]);
@@ -267,7 +297,11 @@ impl MigrationStatus {
         let precedes = |time: &str| {
             time.parse::<jiff::Timestamp>().ok().is_none_or(|moved| written <= Some(moved))
         };
-        self.applied.iter().any(|it| it.version == UNKNOWN_HISTORY && precedes(&it.applied_at))
+        !file.defines_roles()
+            && self
+                .applied
+                .iter()
+                .any(|it| it.version == UNKNOWN_HISTORY && precedes(&it.applied_at))
             && self.applied.iter().all(|it| parse_version(&it.version).is_none())
     }
 
@@ -345,6 +379,15 @@ pub(super) fn read_seeds(root: &Path, paths: &[PathBuf]) -> Result<Vec<Migration
         }
     }
     Ok(seeds)
+}
+
+/// Reads the `roles.sql` of the Supabase project in `root`, if it has one.
+pub(super) fn read_roles(root: &Path) -> Result<Option<String>, UserError> {
+    let path = root.join(ROLES_FILE);
+    if !path.is_file() {
+        return Ok(None);
+    }
+    Ok(Some(read_script(&path)?).filter(|script| has_statements(script)))
 }
 
 /// The state of each file, and of each applied version that has no file.

@@ -10,7 +10,7 @@ use super::default_grants::{
     EXPOSURE_KEY, ExposureGuard, are_revoked_elsewhere, enable_default_grants,
 };
 use super::directory::{MigrationDirectory, SkippedFile};
-use super::files::{MigrationFile, read_seeds};
+use super::files::{MigrationFile, read_roles, read_seeds};
 use super::session::MigrationSession;
 use super::{RunOptions, apply_pending, list_pending};
 use crate::shared::dev_project::{PROJECT_MARKER, find_config_file};
@@ -41,6 +41,8 @@ pub(super) struct MigrationProject {
     root: PathBuf,
     pub(super) files: Vec<MigrationFile>,
     pub(super) skipped: Vec<SkippedFile>,
+    /// The content of `roles.sql`, unless it is among the files.
+    role_script: Option<String>,
     pub(super) is_development: bool,
     /// The name of the `[remotes.*]` section that applies.
     remote: Option<String>,
@@ -56,7 +58,7 @@ impl MigrationProject {
     ) -> anyhow::Result<Self> {
         let root = directory.join("..");
         let found = read_directory(session, directory, find_config_file(&root).is_some()).await?;
-        Ok(Self::new(root, found, ConfigScope::Restrictions))
+        Self::new(root, found, ConfigScope::Restrictions).with_roles()
     }
 
     /// Reads a project directory, in which both the migrations and the configuration are optional.
@@ -75,7 +77,45 @@ impl MigrationProject {
         };
         let mut project = Self::new(root.to_owned(), found, scope);
         project.has_defaults = is_supabase;
-        Ok(project)
+        project.with_roles()
+    }
+
+    fn with_roles(mut self) -> anyhow::Result<Self> {
+        if self.follows_supabase() && !self.is_native() {
+            self.role_script = read_roles(&self.root)?;
+        }
+        Ok(self)
+    }
+
+    /// Puts `roles.sql` before the migrations of a new cluster. Later, it could undo what they have
+    /// restricted, so it runs only if it `is_requested`.
+    pub(super) async fn select_roles(
+        &mut self,
+        session: &MigrationSession<'_>,
+        is_requested: bool,
+    ) -> anyhow::Result<()> {
+        let status = session.read().await?;
+        if (is_requested || !status.has_history())
+            && let Some(script) = self.role_script.take()
+        {
+            let pending: Vec<_> =
+                self.files.iter().filter(|it| !status.is_applied(&it.version)).cloned().collect();
+            self.files.insert(0, MigrationFile::of_roles(&script, &pending));
+        }
+        Ok(())
+    }
+
+    /// Names `--include-roles` if `error` is about a missing role that `roles.sql` would create.
+    pub(super) fn explain_missing_role(&self, error: &anyhow::Error, output: CommandOutput) {
+        let message = format!("{error:#}");
+        for role in self.role_script.iter().flat_map(|it| aerodb_ddl::list_created_roles(it)) {
+            if message.contains(&format!("role \"{role}\" does not exist")) {
+                output.note(format!(
+                    "roles.sql creates the role {role}: pass --include-roles to `aerodb migration \
+                     up` or `aerodb deploy`"
+                ));
+            }
+        }
     }
 
     fn new(root: PathBuf, directory: MigrationDirectory, scope: ConfigScope) -> Self {
@@ -83,6 +123,7 @@ impl MigrationProject {
             root,
             files: directory.files,
             skipped: directory.skipped,
+            role_script: None,
             is_development: false,
             remote: None,
             scope,
@@ -179,7 +220,7 @@ impl MigrationProject {
             if self.follows_supabase() && session.read().await?.current.is_none() {
                 enable_default_grants(session, &mut options).await?;
             }
-            return apply_pending(session, &self.files, &options).await;
+            return self.apply_files(session, &options).await;
         };
         if self.scope == ConfigScope::Deployment {
             config.mark_templates_applied();
@@ -227,12 +268,21 @@ impl MigrationProject {
         if self.follows_supabase() {
             enable_default_grants(session, &mut options).await?;
         }
-        versions.extend(apply_pending(session, &self.files, &options).await?);
+        versions.extend(self.apply_files(session, &options).await?);
         let mut after = ConfigChanges::new(&config, client, stage);
         self.plan_after_files(&mut after).await?;
         after.open_api(&opening).await?;
         after.apply(is_dry_run, output).await?;
         Ok(versions)
+    }
+
+    async fn apply_files(
+        &self,
+        session: &MigrationSession<'_>,
+        options: &RunOptions,
+    ) -> anyhow::Result<Vec<String>> {
+        let applied = apply_pending(session, &self.files, options).await;
+        applied.inspect_err(|error| self.explain_missing_role(error, session.output))
     }
 
     async fn plan_before_files(&self, changes: &mut ConfigChanges<'_>) -> anyhow::Result<()> {
@@ -303,6 +353,9 @@ impl MigrationProject {
             files.push(MigrationFile { version, sql, file_name, ..Default::default() });
         }
         if !files.is_empty() {
+            if let Some(script) = &self.role_script {
+                files.insert(0, MigrationFile::of_roles(script, &files));
+            }
             files.insert(0, MigrationFile::of_script(&render_default_grants(Some(&config))));
         }
         Ok(files)
@@ -314,6 +367,10 @@ impl MigrationProject {
         output: CommandOutput,
     ) -> anyhow::Result<Vec<MigrationFile>> {
         let config = self.read_config(output)?;
+        if let Some(script) = &self.role_script {
+            let roles = MigrationFile::of_roles(script, &self.files);
+            self.files.insert(0, roles);
+        }
         if self.follows_supabase()
             && let Some(file) = self.files.first_mut()
         {

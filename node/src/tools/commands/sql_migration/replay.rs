@@ -6,7 +6,7 @@ use aerodb_engine::sql::interpreter::base::sqlstate;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::files::{MigrationFile, parse_version};
+use super::files::MigrationFile;
 use super::session::{BUCKETS, MigrationSession, is_temporary};
 use super::upload::UploadOutcome;
 use crate::shared::client::Error;
@@ -66,8 +66,7 @@ async fn replay_files(
     // Policies are translated, and so checked, only for the roles that have a privilege.
     run_sql(session.client, SUPABASE_DEFAULT_GRANTS_ON).await?;
     // A real run plans all migrations before it applies one, and can be refused already then.
-    let migrations: Vec<_> =
-        files.iter().filter(|it| parse_version(&it.version).is_some()).collect();
+    let migrations: Vec<_> = files.iter().filter(|it| !it.is_seed()).collect();
     let planned = session.post(&json!({ "action": "check", "files": migrations })).await;
     let mut report = CheckReport::default();
     for (index, file) in files.iter().enumerate() {

@@ -180,6 +180,7 @@ pub(crate) async fn list(
     let directory = state.options().migrations_dir.as_ref().filter(|_| caller.is_developer());
     let status = SqlMigrationStatus {
         script: script.unwrap_or_default(),
+        // Without this, the CLI of 0.4.0 would apply a large file in parts, not atomically.
         accepts_large_files: Some(true),
         runs: history::list_runs(&view, &caller)?,
         directory: directory.map(|it| it.display().to_string()),

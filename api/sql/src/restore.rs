@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_ddl::{
     DefinitionPlan, RestoreCheck, SqlFile, StoredCatalog, list_restore_checks, list_spelled_names,
-    plan_files, select_definitions,
+    plan_restored_files, select_definitions,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::RowLayout;
@@ -130,10 +130,11 @@ impl SqlBackupScripts {
         scripts.extend(missing.tables);
         let files: Vec<_> =
             scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
-        let plan = plan_files(catalog, &files).map_err(|failure| {
-            let file = failure.file.map(|file| format!("{file}: ")).unwrap_or_default();
-            convert_error(&failure.error).prefixed(&file)
-        })?;
+        let plan =
+            plan_restored_files(catalog, &files, &catalog.definitions).map_err(|failure| {
+                let file = failure.file.map(|file| format!("{file}: ")).unwrap_or_default();
+                convert_error(&failure.error).prefixed(&file)
+            })?;
         // An existing type can differ from the backup's type of the same name.
         check_layouts(&self.layouts, &stored::apply_plan(catalog, &plan))?;
         Ok(plan)

@@ -15,7 +15,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto as proto;
 
 use super::errors::convert_error;
-use super::upgrade::access_rules::list_user_roles;
+pub use super::upgrade::access_rules::list_user_roles;
 use aerodb_api_http::error::Problem;
 
 /// The name of the file for everything that belongs to no table. No collection can have it.
@@ -41,6 +41,10 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         now_micros: view.time_ms().cast_signed() * 1_000,
         zone: read_zone(view),
         cache: PLANNER_CACHE.clone(),
+        has_native_policies: view
+            .collections()
+            .iter()
+            .any(|it| !it.is_sql_table() && !it.policies.is_empty()),
         ..StoredCatalog::default()
     };
     if catalog.awaits_access_conversion() {

@@ -247,6 +247,28 @@ async fn pull(api: &TestApi) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_pull_of_an_older_release_is_converted_on_a_new_cluster() {
+    let table = "create table public.notes (id text primary key);
+                 revoke all on table public.notes from public, anon, authenticated;";
+    let older = json!({
+        "defined_in_sql": true, "history": {}, "full_scans": true, "references": [], "indexes": [],
+    });
+    let mut current = older.clone();
+    current["format"] = 2.into();
+    for (collection, is_converted) in [(older, true), (current, false)] {
+        let api = TestApi::start().await;
+        let project = json!({ "files": { "sql/notes": table, "collections/notes": collection } });
+        assert_eq!(push(&api, "", project.clone()).await.status, 200);
+        let files = pull(&api).await;
+        let script = files["sql/notes"].as_str().unwrap();
+        assert_eq!(script.contains("alter publication"), is_converted, "{script}");
+        assert_eq!(files["collections/notes"]["format"], 2);
+        assert_eq!(push(&api, "dry_run=true", project).await.json()["changes"], json!([]));
+        api.end().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn project_files_carry_definitions_to_another_cluster() {
     let (source, target) = (TestApi::start().await, TestApi::start().await);
     let table = "create table notes (id text primary key, n int check (n > 0));

@@ -86,7 +86,8 @@ pub use planning::upgrade::{
 };
 pub use planning::{
     CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection,
-    apply_plan, plan_earlier_files, plan_files, plan_restored_files, plan_statements,
+    apply_plan, plan_earlier_files, plan_files, plan_older_files, plan_restored_files,
+    plan_statements,
 };
 pub use rendering::settings::SUPABASE_DEFAULT_GRANTS_ON;
 pub use rendering::{render_definitions_file, render_table_file};

@@ -31,7 +31,7 @@ struct UserRole {
 }
 
 /// The roles that users have, and those that the issuers of third-party tokens may assign.
-pub(crate) fn list_user_roles(view: &StateView) -> Result<BTreeSet<String>, Problem> {
+pub fn list_user_roles(view: &StateView) -> Result<BTreeSet<String>, Problem> {
     let mut roles = BTreeSet::new();
     if let Some(users) = view.system_collection(USERS.name) {
         let select = Some(Projection::parse("role").map_err(Problem::internal)?);

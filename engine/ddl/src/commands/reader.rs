@@ -3,7 +3,7 @@
 //! methods for each kind of object.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
@@ -93,6 +93,12 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_public_dropped: bool,
     /// The statements come from project files, which list every constraint inside its table.
     pub(crate) is_reading_files: bool,
+    /// The sequences that start with Supabase's default grants, because generated SQL omits those.
+    pub(crate) open_sequences: BTreeSet<FullName>,
+    /// The files were converted from the former access rules, for a cluster that never had them.
+    pub(crate) has_converted_files: bool,
+    /// See `StoredCatalog::has_native_policies`.
+    pub(crate) has_native_policies: bool,
     /// The statement is being expanded with `session_replication_role = replica`.
     pub(crate) is_replica: bool,
     pub(crate) initial_grants: InitialGrants,
@@ -136,6 +142,9 @@ impl DefinitionReader {
             native_histories: BTreeMap::new(),
             is_public_dropped: false,
             is_reading_files: false,
+            open_sequences: BTreeSet::new(),
+            has_converted_files: false,
+            has_native_policies: false,
             is_replica: false,
             initial_grants: InitialGrants::All,
             author: DefinitionAuthor::Script,

@@ -261,7 +261,7 @@ impl DefinitionReader {
         if self.model.sequences.len() >= SEQUENCES_MAX {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
         }
-        sequence.grants = self.list_initial_sequence_grants(&key.schema);
+        sequence.grants = self.list_initial_sequence_grants(&key);
         if let Some((table, _)) = &sequence.owner
             && let Some(owner) = self.model.find_relation_owner(table)
         {

@@ -330,7 +330,7 @@ fn describe_wanted(
     )?;
     let mut wanted = WantedState { derivation, records, changed, definitions };
     check_sources(old, &wanted)?;
-    if old.stored.has_had_former_rules() {
+    if old.stored.has_had_former_rules() || reader.has_converted_files {
         wanted.definitions.source.push_str(CONVERTED_MARK);
     }
     Ok(wanted)

@@ -69,7 +69,9 @@ pub struct StoredCatalog {
     pub zone: SessionZone,
     /// What earlier plans have derived.
     pub cache: PlannerCache,
-    /// The roles that users have. Needed only if [`Self::awaits_access_conversion`].
+    /// Whether a collection that SQL did not create has policies, and so can be open to clients.
+    pub has_native_policies: bool,
+    /// The roles that users have. Needed only to convert the former access rules.
     pub user_roles: BTreeSet<String>,
 }
 
@@ -188,17 +190,39 @@ pub fn plan_files(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],
 ) -> Result<DefinitionPlan, DefinitionError> {
-    plan_replacement(stored, files, None, &stored.definitions)
+    plan_replacement(stored, files, FileOrigin::Project, None, &stored.definitions)
 }
 
-/// Like [`plan_files`], for a catalog whose shared definitions a restore has reduced to their
-/// `source`. That has no passwords, so logins come from `in_force`, the cluster's shared record.
+/// Like [`plan_files`], for files that a release up to 0.4.0 has pulled. They imply access that
+/// later files state: they omit the grants of open sequences, and can have been written with
+/// `aerodb.postgres_rules` off.
+pub fn plan_older_files(
+    stored: &StoredCatalog,
+    files: &[SqlFile<'_>],
+) -> Result<DefinitionPlan, DefinitionError> {
+    plan_replacement(stored, files, FileOrigin::OlderPull, None, &stored.definitions)
+}
+
+/// What has produced the files of a replacement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileOrigin {
+    /// A user or a current release.
+    Project,
+    /// A pull by a release up to 0.4.0.
+    OlderPull,
+    /// The records of a catalog or backup, of any release.
+    Records,
+}
+
+/// Like [`plan_files`], for files that a restore has rendered from records. It can have reduced the
+/// shared definitions to their `source`, which has no passwords, so logins come from `in_force`, the
+/// cluster's shared record.
 pub fn plan_restored_files(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],
     in_force: &SqlDefinitions,
 ) -> Result<DefinitionPlan, DefinitionError> {
-    plan_replacement(stored, files, None, in_force)
+    plan_replacement(stored, files, FileOrigin::Records, None, in_force)
 }
 
 /// Like [`plan_files`], for reverting to earlier definitions. `origins` maps tables to the stored
@@ -209,13 +233,14 @@ pub fn plan_earlier_files(
     files: &[SqlFile<'_>],
     origins: &CollectionOrigins,
 ) -> Result<DefinitionPlan, DefinitionError> {
-    plan_replacement(stored, files, Some(origins), &stored.definitions)
+    plan_replacement(stored, files, FileOrigin::Records, Some(origins), &stored.definitions)
 }
 
 /// Implements [`plan_earlier_files`] if there are `revert_origins`, and otherwise [`plan_files`].
 fn plan_replacement(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],
+    origin: FileOrigin,
     revert_origins: Option<&CollectionOrigins>,
     in_force: &SqlDefinitions,
 ) -> Result<DefinitionPlan, DefinitionError> {
@@ -235,6 +260,9 @@ fn plan_replacement(
         settings.private_logins.clone_from(&old.model.api_settings.private_logins);
         reader.earlier = Some(old.derivation.clone());
         reader.initial_grants = stored.initial_grants;
+        if origin != FileOrigin::Project {
+            reader.open_sequences = unstated_grants::list_generated_sequences(&statements);
+        }
         // A revert must restore each key exactly as it was.
         if revert_origins.is_none() {
             for (key, table) in &old.model.tables {
@@ -244,12 +272,10 @@ fn plan_replacement(
         }
         unstated_grants::apply_keeping_grants(&mut reader, &statements, &old.model)
             .and_then(|()| {
-                if stored.has_had_former_rules()
+                if (stored.has_had_former_rules() || origin == FileOrigin::OlderPull)
                     && !statements.iter().any(|(_, it)| states_postgres_rules(it))
                 {
-                    reader.collect_routines();
-                    access_conversion::convert_files(&mut reader.model, &old.model);
-                    reader.is_stale = true;
+                    access_conversion::convert_files(&mut reader, &old)?;
                 }
                 reader.model.inherit_key_order(Some(&old.model));
                 reader.model.lenient_helpers.clone_from(&old.model.lenient_helpers);

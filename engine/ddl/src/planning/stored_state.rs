@@ -276,6 +276,7 @@ impl<'s> StoredState<'s> {
         reader.initial_grants = self.stored.initial_grants;
         reader.author = self.stored.author.clone();
         reader.unapplied = self.stored.unapplied;
+        reader.has_native_policies = self.stored.has_native_policies;
         reader
     }
 }

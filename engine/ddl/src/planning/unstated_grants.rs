@@ -6,9 +6,10 @@
 //! A file can also grant exactly those privileges. They are then stored as *declared*, so that
 //! removing or narrowing that `GRANT` takes effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::view::InitialGrants;
+use aerodb_sql::FullName;
 
 use super::DefinitionError;
 use super::load::{FileStatement, apply_files};
@@ -19,6 +20,7 @@ use crate::model::roles::CLIENT_ROLES;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::rendering::quote_key;
 use crate::syntax::signatures::find_signature;
+use crate::syntax::tokens::{TokenCursor, tokenize};
 
 /// Applies the `statements` of project files that replace the definitions of `stored`.
 pub(super) fn apply_keeping_grants(
@@ -68,6 +70,25 @@ pub(super) fn apply_keeping_grants(
     Ok(())
 }
 
+/// The sequences that `statements` create by their qualified names, as generated SQL does. That
+/// omits their grants if they are the default ones. A `serial` column is not among them.
+pub(super) fn list_generated_sequences(statements: &[FileStatement<'_>]) -> BTreeSet<FullName> {
+    let mut sequences = BTreeSet::new();
+    for (_, statement) in statements.iter().filter(|(_, it)| it.text.contains("sequence ")) {
+        let tokens = tokenize(statement.text);
+        for start in 0..tokens.len() {
+            let mut cursor = TokenCursor(&tokens[start..]);
+            if cursor.eat_any(&["create sequence", "sequence name"])
+                && let Some(written) = cursor.qualified_name()
+                && let Some(schema) = written.schema
+            {
+                sequences.insert(FullName::new(schema, written.name));
+            }
+        }
+    }
+    sequences
+}
+
 /// Marks the tables that gain all of Supabase's default grants, or that were marked before.
 fn declare_stated_grants(model: &mut DefinitionModel, stored: &DefinitionModel) {
     let is_open = |grants: &GrantSet| {
@@ -92,13 +113,18 @@ fn is_declared(grants: &GrantSet) -> bool {
     grants.entries().any(|(_, state)| state == GrantState::Declared)
 }
 
-/// The grants on each table, view and function, by its name in a `GRANT`.
+/// The grants on each table, view, sequence and function, by its name in a `GRANT`.
 fn list_objects(model: &DefinitionModel) -> BTreeMap<String, &GrantSet> {
     let tables = model.tables.iter().map(|(key, table)| (key, &table.grants));
     let views = model.views.iter().map(|(key, view)| (key, &view.grants));
     let relations = tables.chain(views).map(|(key, it)| (format!("table {}", quote_key(key)), it));
     let functions = model.functions.iter().map(|it| (name_function(&it.source), &it.grants));
-    relations.chain(functions).collect()
+    let sequences = model.sequences.iter().map(|(key, it)| (name_sequence(key), &it.grants));
+    relations.chain(sequences).chain(functions).collect()
+}
+
+fn name_sequence(key: &FullName) -> String {
+    format!("sequence {}", quote_key(key))
 }
 
 fn name_function(source: &str) -> String {
@@ -114,6 +140,11 @@ fn replace_grants(model: &mut DefinitionModel, mut grants: BTreeMap<String, Gran
             view.grants = kept;
         } else if let Some(table) = model.tables.get_mut(&key) {
             table.grants = kept;
+        }
+    }
+    for (key, sequence) in model.sequences.iter_mut() {
+        if let Some(kept) = grants.remove(&name_sequence(key)) {
+            sequence.grants = kept;
         }
     }
     for function in model.functions.iter_mut() {

@@ -67,17 +67,38 @@ fn render_triggers(triggers: &[StoredTrigger]) -> String {
     join_statements(&statements)
 }
 
+/// Appends the grants that a stored `source` omits: those of the `sequences` that have Supabase's
+/// defaults. In a project file, a sequence starts closed.
+fn state_open_sequences<'s>(
+    source: &str,
+    sequences: impl Iterator<Item = &'s aerodb_proto::SqlSequenceDeclaration>,
+) -> String {
+    let mut file = source.to_owned();
+    for name in sequences.filter_map(|sequence| sequence.name.as_ref()) {
+        let name = quote_key(&FullName::new(name.schema.clone(), name.name.clone()));
+        if !source.contains(&format!("revoke all on sequence {name} from ")) {
+            file += &format!("grant all on sequence {name} to anon, authenticated;\n");
+        }
+    }
+    file
+}
+
 /// The project file of a table, or of a native collection's triggers.
 pub fn render_table_file(table: &SqlTableSchema) -> String {
     let mut triggers = StoredTrigger::decode_table(table);
     triggers.retain(|trigger| !is_generated(&trigger.source));
     let comments = render_stored_comments(&table.identities);
-    table.source.clone() + &render_triggers(&triggers) + &join_statements(&comments)
+    let sequences = table.declaration.iter().flat_map(|it| &it.sequences);
+    state_open_sequences(&table.source, sequences)
+        + &render_triggers(&triggers)
+        + &join_statements(&comments)
 }
 
 /// The project file of the definitions that belong to no collection.
 pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
-    let mut sections = vec![definitions.source.replace(CONVERTED_MARK, "")];
+    let source = definitions.source.replace(CONVERTED_MARK, "");
+    let sequences = definitions.declaration.iter().flat_map(|it| &it.sequences);
+    let mut sections = vec![state_open_sequences(&source, sequences)];
     for function in definitions.functions.iter().filter(|it| !is_generated(&it.source)) {
         let signature = find_signature(&function.source);
         let mut statements = vec![

@@ -177,3 +177,80 @@ fn existing_objects_keep_the_grants_that_their_file_omits() {
     let closed = format!("{content} revoke all on notes from anon");
     assert!(push_notes(&mut stored, &closed).is_empty());
 }
+
+/// A table as release 0.4.0 pulled it with `aerodb.postgres_rules` off.
+const OLDER_TABLE: &str = "create sequence public.notes_id_seq;
+create table public.notes (
+  id integer not null default nextval('public.notes_id_seq'),
+  constraint notes_pkey primary key (id)
+);
+alter sequence public.notes_id_seq owned by public.notes.id;
+revoke all on table public.notes from public, anon, authenticated;
+grant select, insert on table public.notes to authenticated;
+alter table public.notes enable row level security;
+create policy edit on public.notes for all to editor
+  using (true);
+";
+
+fn create_project_catalog() -> StoredCatalog {
+    StoredCatalog { initial_grants: InitialGrants::OfProject, ..StoredCatalog::default() }
+}
+
+fn push_sequences(stored: &mut StoredCatalog, content: &str) -> Vec<String> {
+    let plan = plan_files(stored, &[SqlFile { name: "notes", content }]).unwrap();
+    list_open_sequences(stored, plan)
+}
+
+fn push_older(stored: &mut StoredCatalog, content: &str) -> Vec<String> {
+    let plan = crate::plan_older_files(stored, &[SqlFile { name: "notes", content }]).unwrap();
+    list_open_sequences(stored, plan)
+}
+
+/// Applies `plan`, and returns the sequences on which `anon` then has a privilege.
+fn list_open_sequences(stored: &mut StoredCatalog, plan: crate::DefinitionPlan) -> Vec<String> {
+    *stored = apply_plan(stored, &plan);
+    let model = run_guarded(|| load_stored(stored)).unwrap();
+    let sequences = model.sequences.iter();
+    let open = sequences.filter(|(_, it)| it.grants.list_roles().any(|role| role == "anon"));
+    open.map(|(key, _)| key.name.clone()).collect()
+}
+
+#[test]
+fn a_sequence_in_a_file_starts_closed_unless_an_older_release_has_pulled_it() {
+    let written = "create table tags (id serial primary key); create sequence public.tickets;";
+    assert!(push_sequences(&mut create_project_catalog(), written).is_empty());
+
+    let rules = "alter database postgres set aerodb.postgres_rules = on;";
+    let older = format!("{OLDER_TABLE}{rules} create table tags (id serial primary key);");
+    let mut stored = create_project_catalog();
+    assert_eq!(push_older(&mut stored, &older), ["notes_id_seq"]);
+
+    let pulled = stored_records::render_files(&stored);
+    let edited = format!("{pulled} create sequence public.tickets;");
+    assert_eq!(push_sequences(&mut create_project_catalog(), &edited), ["notes_id_seq"]);
+}
+
+#[test]
+fn older_files_convert_on_a_new_cluster() {
+    let channels = "create policy dormant on realtime.messages for select using (true);";
+    let content = &format!("{OLDER_TABLE}{channels}");
+    let mut stored = create_project_catalog();
+    assert_eq!(push_older(&mut stored, content), ["notes_id_seq"]);
+    let converted = stored_records::render_files(&stored);
+    for statement in [
+        "alter publication supabase_realtime add table public.notes",
+        "grant editor to authenticator",
+        "create policy dormant on realtime.dormant_messages",
+    ] {
+        assert!(converted.contains(statement), "{statement} in {converted}");
+    }
+    push_older(&mut stored, content);
+    assert_eq!(stored_records::render_files(&stored), converted);
+
+    let mut current = create_project_catalog();
+    push_sequences(&mut current, content);
+    assert!(!stored_records::render_files(&current).contains("alter publication"));
+    let refused =
+        crate::plan_older_files(&current, &[SqlFile { name: "notes", content }]).unwrap_err();
+    assert_eq!(refused.error.code, "0A000");
+}

@@ -37,10 +37,12 @@ fn ignored_changes_of_access_get_a_warning() {
 
 #[test]
 fn an_ignored_revocation_fails_except_in_a_dump() {
-    let stored = create_catalog_with_role();
+    let stored = StoredCatalog { has_native_policies: true, ..create_catalog_with_role() };
     let dump = StoredCatalog { unapplied: crate::UnappliedStatements::Warn, ..stored.clone() };
     for script in [
         "revoke usage on schema auth from anon",
+        "revoke all on database postgres from public",
+        "revoke all on all tables in schema public from anon",
         "revoke all on all tables in schema storage from anon",
         "revoke select on pg_catalog.pg_proc from public",
         "revoke all on all functions in schema auth from public",

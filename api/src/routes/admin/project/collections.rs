@@ -13,19 +13,25 @@ use aerodb_api_core::catalog_change::collections::CollectionDefinition;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// The member `format` of a file that was pulled with `client_history`. Without it, removing that
-/// setting would leave a file that looks older than the setting.
-const FORMAT: u64 = 2;
+/// The member `format` of a pulled file. It tells the file from those of releases up to 0.4.0,
+/// which leave open what they omit.
+pub(super) const FORMAT: u64 = 2;
+
+/// Whether such a release has pulled `file`. It always wrote these members.
+pub(super) fn is_older_pull(file: &Value) -> bool {
+    ["history", "full_scans", "references", "indexes"]
+        .iter()
+        .all(|member| file.get(member).is_some())
+        && file.get("format").is_none()
+}
 
 /// The value of `client_history` if `file` omits it. `current` is that of the existing collection.
 pub(super) fn imply_client_history(file: &Value, current: Option<ClientHistory>) -> ClientHistory {
-    if is_older_pull(file) {
-        current.unwrap_or(ClientHistory::Inherited)
-    } else if current == Some(ClientHistory::Inherited) && file.get("format").is_none() {
-        ClientHistory::Inherited
-    } else {
-        ClientHistory::Off
-    }
+    let is_inherited = match current {
+        Some(current) => current == ClientHistory::Inherited && file.get("format").is_none(),
+        None => is_older_pull(file),
+    };
+    if is_inherited { ClientHistory::Inherited } else { ClientHistory::Off }
 }
 
 /// Reads a file: the body of `POST /admin/collections` without the name, and `indexes`, each as

@@ -18,7 +18,7 @@ struct CollectionFileFields {
     indexes: Vec<NewIndex>,
     /// Whether SQL defines the table. The file then holds only what the native API has added.
     defined_in_sql: bool,
-    /// Tells the file from one that is older than `client_history`. Keep it as it was pulled.
+    /// Tells the file from one of a release up to 0.4.0. Keep it as it was pulled.
     format: u64,
 }
 

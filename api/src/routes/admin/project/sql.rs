@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{
-    CatalogExposure, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, plan_files,
+    CatalogExposure, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection,
+    plan_files, plan_older_files,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SourcePosition, SqlFunction};
@@ -15,6 +16,7 @@ use aerodb_proto::NativeTable;
 use aerodb_proto::catalog_change::Change;
 use serde_json::{Value, json};
 
+use super::collections::{FORMAT, is_older_pull};
 use super::differences::MemberChange;
 use super::plan::{COLLECTIONS, FileAction, FileChange, POLICIES, ProjectWarning, WantedProject};
 use super::sql_parts;
@@ -34,6 +36,7 @@ const MARKER: &str = "defined_in_sql";
 
 /// What SQL defines, by collection.
 type SqlTables = BTreeMap<String, NativeTable>;
+type ScriptPlanner = fn(&StoredCatalog, &[SqlFile<'_>]) -> Result<DefinitionPlan, DefinitionError>;
 /// An invalid file, with its path.
 pub(super) type InvalidFile = (String, Problem);
 
@@ -47,6 +50,10 @@ pub(super) fn separate_definitions(
         if let Some(file) = files.get_mut(&format!("{COLLECTIONS}/{name}")) {
             *file = sql_parts::remove_table(file.take(), &table);
             file[MARKER] = true.into();
+            // Older nodes would refuse the member.
+            if view.feature_level() >= aerodb_proto::FEATURE_LEVEL_12 {
+                file["format"] = FORMAT.into();
+            }
         }
         if let Some(file) = files.get_mut(&format!("{POLICIES}/{name}")) {
             *file = sql_parts::remove_policies(file.take(), &table.policies);
@@ -116,9 +123,15 @@ impl SqlPlanner<'_> {
             let files = current.keys().map(|name| format!("{SQL}/{name}"));
             push.kept = files.filter(|file| !self.project.is_left_alone(file)).collect();
         } else {
-            let catalog = self.add_native_collections(catalog, wanted, &before);
+            let mut catalog = self.add_native_collections(catalog, wanted, &before);
+            // A pull writes a collection file for each table, which shows the release.
+            let is_older = wanted.values().any(|file| file[MARKER] == true && is_older_pull(file));
+            if is_older && self.view.collections().iter().all(|it| !it.is_sql_table()) {
+                catalog.user_roles = stored::list_user_roles(self.view).map_err(in_directory)?;
+            }
+            let planner: ScriptPlanner = if is_older { plan_older_files } else { plan_files };
             let can_drop_functions = self.project.deletes || scripts.contains_key(DEFINITIONS_FILE);
-            let plan = self.plan_scripts(&catalog, scripts, &current, &mut push.kept)?;
+            let plan = self.plan_scripts(planner, &catalog, scripts, &current, &mut push.kept)?;
             let planned = stored::apply_plan(&catalog, &plan);
             let stays = |file: &&String| !self.project.deletes || self.project.is_left_alone(file);
             let staying = self.found.keys().filter(stays);
@@ -175,6 +188,7 @@ impl SqlPlanner<'_> {
     /// Plans `scripts` together with the cluster's files that are excluded or kept.
     fn plan_scripts(
         &self,
+        planner: ScriptPlanner,
         catalog: &StoredCatalog,
         mut scripts: SqlScripts,
         current: &SqlScripts,
@@ -183,7 +197,7 @@ impl SqlPlanner<'_> {
         let mut excluded = current.clone();
         excluded.retain(|name, _| self.project.is_left_alone(&format!("{SQL}/{name}")));
         scripts.extend(excluded);
-        let mut plan = plan_all(catalog, &scripts)?;
+        let mut plan = plan_all(planner, catalog, &scripts)?;
         if !self.project.deletes {
             for change in plan.collections.iter().filter(|change| change.table.is_none()) {
                 if let Some(script) = current.get(&change.name)
@@ -194,7 +208,7 @@ impl SqlPlanner<'_> {
                 }
             }
             if !kept.is_empty() {
-                plan = plan_all(catalog, &scripts)?;
+                plan = plan_all(planner, catalog, &scripts)?;
             }
         }
         for change in &plan.collections {
@@ -380,9 +394,13 @@ fn take_scripts(
     Ok(scripts)
 }
 
-fn plan_all(catalog: &StoredCatalog, scripts: &SqlScripts) -> Result<DefinitionPlan, InvalidFile> {
+fn plan_all(
+    planner: ScriptPlanner,
+    catalog: &StoredCatalog,
+    scripts: &SqlScripts,
+) -> Result<DefinitionPlan, InvalidFile> {
     let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
-    plan_files(catalog, &files).map_err(|failure| {
+    planner(catalog, &files).map_err(|failure| {
         let file = failure.file.map_or_else(|| SQL.to_owned(), |name| format!("{SQL}/{name}"));
         let error = &failure.error;
         let locate = |SourcePosition { line, column }| format!("line {line}, column {column}: ");

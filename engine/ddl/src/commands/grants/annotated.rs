@@ -57,8 +57,12 @@ impl DefinitionReader {
             }
             return Ok(());
         }
-        if !change.is_granted && change.privileges.contains(&"temporary") {
-            let alternative = "Remove it. Every role can create temporary tables.";
+        // `REVOKE ALL` takes `TEMPORARY` away only from `PUBLIC`, through which other roles have it.
+        let revokes_temporary = change.privileges.contains(&"temporary")
+            || (change.includes("temporary") && change.names("public"));
+        if !change.is_granted && revokes_temporary {
+            let alternative =
+                "Revoke only CONNECT and CREATE. Every role can create temporary tables.";
             self.reject_restriction("revoking TEMPORARY on the database", alternative)?;
         }
         self.warn_of_annotated(&DATABASE_PRIVILEGES, change);

@@ -5,7 +5,7 @@
 //! a grantee that stands for `PUBLIC` without those clients.
 
 use aerodb_engine::view::InitialGrants;
-use aerodb_sql::BACKEND_ROLE;
+use aerodb_sql::{BACKEND_ROLE, FullName};
 
 use crate::commands::reader::DefinitionReader;
 use crate::model::API_ROLES;
@@ -31,9 +31,7 @@ impl DefinitionReader {
         match self.initial_grants {
             InitialGrants::All => true,
             InitialGrants::OfProject => {
-                // Generated files omit the grants of a sequence that has the built-in ones.
-                let is_omitted = self.is_reading_files && default.kind == FutureKind::Sequences;
-                !default.is_built_in() || is_omitted || self.model.has_supabase_default_grants()
+                !default.is_built_in() || self.model.has_supabase_default_grants()
             }
             InitialGrants::Declared => !default.is_built_in(),
             InitialGrants::Private => !["public", "anon", "authenticated"].contains(&default.role),
@@ -50,12 +48,18 @@ impl DefinitionReader {
         grants
     }
 
-    /// The grants that a sequence in `schema` starts with.
-    pub(in crate::commands) fn list_initial_sequence_grants(&self, schema: &str) -> GrantSet {
+    /// The grants that the sequence `key` starts with.
+    pub(in crate::commands) fn list_initial_sequence_grants(&self, key: &FullName) -> GrantSet {
         if self.is_loading() {
             return GrantSet::of_open_sequence();
         }
-        let mut grants = self.list_initial_grants(FutureKind::Sequences, schema);
+        let mut grants = self.list_initial_grants(FutureKind::Sequences, &key.schema);
+        if self.initial_grants == InitialGrants::OfProject && self.open_sequences.contains(key) {
+            let built_in = self.model.grants.list_defaults().filter(|it| {
+                it.kind == FutureKind::Sequences && it.applies_in(&key.schema) && it.is_built_in()
+            });
+            grants.grant(GrantObject::Itself, built_in.map(|it| (it.role, it.privilege)));
+        }
         grants.remove_if(|grant| grant.role == SERVICE_ROLE);
         grants
     }

@@ -100,6 +100,7 @@ impl DefinitionReader {
         match target {
             GrantTarget::Schema => self.change_schema_usage(&objects, change),
             GrantTarget::AllTables => {
+                self.review_native_collections(&objects, change)?;
                 let relations = [self.list_tables(&objects), self.list_views(&objects)].concat();
                 self.change_table_privileges(relations, change)
             }

@@ -7,6 +7,7 @@ use super::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::roles::is_internal_role;
+use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::cursor::{StatementCursor, refuse};
 
 impl DefinitionReader {
@@ -82,6 +83,26 @@ impl DefinitionReader {
                            use the partitioned table";
             self.notify("warning", message.to_owned());
         }
+    }
+
+    /// Refuses a `REVOKE` on all tables of `schemas` that would leave clients their access to
+    /// schemaless collections.
+    pub(super) fn review_native_collections(
+        &mut self,
+        schemas: &[FullName],
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        if change.is_granted
+            || !self.has_native_policies
+            || schemas.iter().all(|schema| schema.name != "public")
+            || !ROW_OPERATIONS.iter().any(|operation| change.includes(operation))
+            || !self.model.list_client_roles().iter().any(|role| change.names(role))
+        {
+            return Ok(());
+        }
+        let what =
+            "REVOKE on all tables in public, which has schemaless collections with policies,";
+        self.reject_restriction(what, "Name the SQL tables, and change those policies separately.")
     }
 
     pub(in crate::commands) fn warn_of_native_collections(&mut self) {

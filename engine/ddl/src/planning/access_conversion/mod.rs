@@ -13,15 +13,19 @@ mod client_roles;
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{BACKEND_ROLE, FullName};
+use aerodb_sql::{BACKEND_ROLE, FullName, SqlResult};
 
 pub(crate) use client_roles::DORMANT_ROLE_PREFIX;
 
 use super::StoredCatalog;
+use super::stored_state::StoredState;
+use crate::commands::reader::DefinitionReader;
 use crate::model::DefinitionModel;
 use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
 use crate::model::roles::SERVICE_ROLE;
 use crate::rendering::settings::CONVERTED_MARK;
+use crate::syntax::cursor::refuse;
+use crate::translation::policies::list_user_roles;
 
 /// A service table whose policies were dormant.
 pub(crate) struct DormantPolicies {
@@ -55,11 +59,31 @@ pub(super) fn convert_stored(model: &mut DefinitionModel, user_roles: &BTreeSet<
     AccessConversion { model, cluster: None }.run(user_roles);
 }
 
-/// Converts project files for the converted `cluster`. It repeats only what is in force there, so
-/// it opens nothing, and leaves alone the objects that were created since.
-pub(super) fn convert_files(model: &mut DefinitionModel, cluster: &DefinitionModel) {
-    let user_roles = cluster.roles.list_assumable().map(str::to_owned).collect();
-    AccessConversion { model, cluster: Some(cluster) }.run(&user_roles);
+/// Converts the project files that `reader` has read. For a converted cluster, it repeats only what
+/// is in force there, so it opens nothing, and leaves alone the objects that were created since.
+pub(super) fn convert_files(reader: &mut DefinitionReader, old: &StoredState<'_>) -> SqlResult<()> {
+    reader.collect_routines();
+    reader.is_stale = true;
+    let model = &mut reader.model;
+    if old.stored.has_had_former_rules() {
+        let user_roles = old.model.roles.list_assumable().map(str::to_owned).collect();
+        AccessConversion { model, cluster: Some(&old.model) }.run(&user_roles);
+        return Ok(());
+    }
+    // The conversion would also open the tables that were made for the current rules.
+    if !old.model.tables.is_empty() {
+        let what = "pushing files that were pulled with aerodb.postgres_rules off to a cluster \
+                    that has other tables";
+        let alternative = "Push them to a cluster without tables, and pull them from there.";
+        return Err(refuse(what, alternative));
+    }
+    // The users can be imported later, so assume that they have the roles that policies name.
+    let policies = model.tables.values().flat_map(|table| &table.policies);
+    let mut user_roles = list_user_roles(policies.chain(&model.file_policies));
+    user_roles.extend(old.stored.user_roles.iter().cloned());
+    convert_stored(model, &user_roles);
+    reader.has_converted_files = true;
+    Ok(())
 }
 
 struct AccessConversion<'m> {

@@ -1,12 +1,12 @@
-//! Converts between the two stored forms of roles and grants. The *current form* is one
+//! Reads the two stored forms of roles and grants. The *current form* is one
 //! [`SqlAccess`] field. The *released form* is the older one of feature level 10, which spreads
-//! them over many fields of the declarations. No other code reads or writes those fields.
+//! them over many fields of the declarations. No other code reads those fields.
 //!
 //! A declaration and its sequences always use the same form. Readers accept both forms, so
 //! permissions never depend on how far the conversion of a catalog has progressed.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::SqlGrantObject::{
     Channels, Column, Files, FutureFunctions, FutureSequences, FutureTables, Relation, Schema,
@@ -27,29 +27,13 @@ const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
 pub enum AccessForm {
     /// In the fields of feature level 10, which cannot express logins or `CREATE` on schemas.
     Released,
-    /// In the field `access`, which needs feature level 11.
+    /// In the field `access`.
     Current,
 }
 
 impl AccessForm {
     fn of(access: Option<&SqlAccess>) -> Self {
         if access.is_some() { Self::Current } else { Self::Released }
-    }
-
-    /// Stores `access` in `field` for the current form, or clears `field` for the released form.
-    /// Returns what the caller must write to the released fields, which is empty for the current
-    /// form.
-    fn store(self, access: SqlAccess, field: &mut Option<SqlAccess>) -> SqlAccess {
-        match self {
-            Self::Released => {
-                *field = None;
-                access
-            }
-            Self::Current => {
-                *field = Some(access);
-                SqlAccess::default()
-            }
-        }
     }
 }
 
@@ -100,32 +84,6 @@ impl GrantCollector {
     }
 }
 
-fn group_by_role<'a>(grants: impl Iterator<Item = &'a SqlGrantEntry>) -> Vec<SqlGrant> {
-    let mut groups = BTreeMap::<String, BTreeSet<String>>::new();
-    for grant in grants {
-        groups.entry(grant.role.clone()).or_default().insert(grant.privilege.clone());
-    }
-    groups
-        .into_iter()
-        .map(|(role, held)| SqlGrant { role, privileges: held.into_iter().collect() })
-        .collect()
-}
-
-fn list_service_revocations(access: &SqlAccess, object: SqlGrantObject) -> Vec<String> {
-    access.list_revoked(object).map(|grant| grant.privilege.clone()).collect()
-}
-
-/// Converts grants on future objects to sorted default privileges of the released form.
-fn list_defaults<'a>(grants: impl Iterator<Item = &'a SqlGrantEntry>) -> Vec<SqlDefaultPrivilege> {
-    let sorted: BTreeSet<_> = grants.map(|it| (&it.name, &it.role, &it.privilege)).collect();
-    let defaults = sorted.into_iter().map(|(schema, role, privilege)| SqlDefaultPrivilege {
-        schema: schema.clone(),
-        role: role.clone(),
-        privilege: privilege.clone(),
-    });
-    defaults.collect()
-}
-
 /// The default grants, which apply in the released form if a sequence's `has_own_grants` is false.
 fn list_open_sequence_grants() -> [SqlGrant; 2] {
     CLIENT_ROLES.map(|role| SqlGrant {
@@ -149,13 +107,11 @@ impl SqlSequenceDeclaration {
         Cow::Owned(SqlAccess::new(grants.0, Vec::new()))
     }
 
-    fn convert_access(&mut self, form: AccessForm) {
-        let access = self.read_access().into_owned();
-        let released = form.store(access, &mut self.access);
-        let grants = group_by_role(released.list_granted(Relation));
-        self.has_own_grants = form == AccessForm::Released && grants != list_open_sequence_grants();
-        self.grants = if self.has_own_grants { grants } else { Vec::new() };
-        self.service_revocations = list_service_revocations(&released, Relation);
+    fn convert_access(&mut self) {
+        self.access = Some(self.read_access().into_owned());
+        self.has_own_grants = false;
+        self.grants.clear();
+        self.service_revocations.clear();
     }
 }
 
@@ -181,24 +137,13 @@ impl SqlTableDeclaration {
         Cow::Owned(SqlAccess::new(grants.0, Vec::new()))
     }
 
-    /// Stores its grants and those of its sequences in `form`.
-    pub fn convert_access(&mut self, form: AccessForm) {
-        if self.access_form() == form {
-            return;
-        }
-        self.sequences.iter_mut().for_each(|sequence| sequence.convert_access(form));
-        let access = self.read_access().into_owned();
-        let released = form.store(access, &mut self.access);
-        self.grants = group_by_role(released.list_granted(Relation));
-        self.service_revocations = list_service_revocations(&released, Relation);
-        let mut groups = BTreeMap::<(String, String), Vec<String>>::new();
-        for grant in released.list_granted(Column).cloned() {
-            groups.entry((grant.role, grant.privilege)).or_default().push(grant.name);
-        }
-        self.column_grants = groups
-            .into_iter()
-            .map(|((role, privilege), columns)| SqlColumnGrant { role, privilege, columns })
-            .collect();
+    /// Stores its grants and those of its sequences in the current form.
+    pub fn convert_access(&mut self) {
+        self.sequences.iter_mut().for_each(SqlSequenceDeclaration::convert_access);
+        self.access = Some(self.read_access().into_owned());
+        self.grants.clear();
+        self.service_revocations.clear();
+        self.column_grants.clear();
     }
 }
 
@@ -218,16 +163,25 @@ impl SqlSharedDeclaration {
         }
     }
 
-    /// Stores its roles, its grants and those of its sequences in `form`.
-    pub fn convert_access(&mut self, form: AccessForm) {
-        if self.access_form() == form {
-            return;
-        }
-        self.sequences.iter_mut().for_each(|sequence| sequence.convert_access(form));
-        let access = self.read_access().into_owned();
-        let released = form.store(access, &mut self.access);
-        self.write_released_grants(&released);
-        self.write_released_roles(&released.roles);
+    /// Stores its roles, its grants and those of its sequences in the current form.
+    pub fn convert_access(&mut self) {
+        self.sequences.iter_mut().for_each(SqlSequenceDeclaration::convert_access);
+        self.access = Some(self.read_access().into_owned());
+        self.is_public_revoked_from_service = false;
+        self.schema_usage.clear();
+        self.channel_grants.clear();
+        self.file_grants.clear();
+        self.file_revocations.clear();
+        self.default_service_revocations.clear();
+        self.default_privileges.clear();
+        self.revoked_sequence_defaults.clear();
+        self.sequence_defaults.clear();
+        self.roles.clear();
+        self.non_inheriting_roles.clear();
+        self.bypassing_roles.clear();
+        self.memberships.clear();
+        self.assumable_roles.clear();
+        self.revoked_roles.clear();
     }
 
     /// Collects the grants and revocations from the fields of the released form.
@@ -267,25 +221,6 @@ impl SqlSharedDeclaration {
         grants.0
     }
 
-    /// The inverse of `read_released_grants`. An empty `access` clears those fields.
-    fn write_released_grants(&mut self, access: &SqlAccess) {
-        let usage = access.list_granted(Schema).filter(|grant| grant.privilege == "usage");
-        self.schema_usage = usage
-            .map(|it| SqlRoleGrant { object: it.name.clone(), grantee: it.role.clone() })
-            .collect();
-        self.is_public_revoked_from_service =
-            access.list_revoked(Schema).any(|it| it.name == "public" && it.role == SERVICE_ROLE);
-        self.channel_grants = group_by_role(access.list_granted(Channels));
-        self.file_grants = group_by_role(access.list_granted(Files));
-        let storage = access.list_revoked(Schema).filter(|grant| grant.name == "storage");
-        self.file_revocations = group_by_role(access.list_revoked(Files).chain(storage));
-        self.default_service_revocations = list_service_revocations(access, FutureTables);
-        let functions = access.list_granted(FutureFunctions);
-        self.default_privileges = list_defaults(access.list_granted(FutureTables).chain(functions));
-        self.revoked_sequence_defaults = list_defaults(access.list_revoked(FutureSequences));
-        self.sequence_defaults = list_defaults(access.list_granted(FutureSequences));
-    }
-
     /// Collects the roles and their memberships from the fields of the released form.
     fn read_released_roles(&self) -> Vec<SqlRoleDeclaration> {
         let mut roles = BTreeMap::<&str, SqlRoleDeclaration>::new();
@@ -314,30 +249,5 @@ impl SqlSharedDeclaration {
             SqlRoleDeclaration { name: name.to_owned(), ..role }
         });
         named.collect()
-    }
-
-    /// The inverse of `read_released_roles`. An empty `roles` clears those fields.
-    fn write_released_roles(&mut self, roles: &[SqlRoleDeclaration]) {
-        let others: Vec<_> = roles.iter().filter(|role| role.name != AUTHENTICATOR).collect();
-        let select = |test: fn(&SqlRoleDeclaration) -> bool| -> Vec<String> {
-            others.iter().filter(|role| test(role)).map(|role| role.name.clone()).collect()
-        };
-        self.roles = select(|role| role.is_created);
-        self.non_inheriting_roles = select(|role| role.is_non_inheriting);
-        self.bypassing_roles = select(|role| role.bypasses_policies);
-        let mut memberships = BTreeSet::<(String, String)>::new();
-        for role in others {
-            memberships.extend(role.groups.iter().map(|group| (group.clone(), role.name.clone())));
-        }
-        self.memberships = memberships
-            .into_iter()
-            .map(|(object, grantee)| SqlRoleGrant { object, grantee })
-            .collect();
-
-        let clients = Vec::from(CLIENT_ROLES.map(str::to_owned));
-        let authenticator = roles.iter().find(|role| role.name == AUTHENTICATOR);
-        let groups = authenticator.map_or(&clients, |role| &role.groups);
-        self.assumable_roles = groups.iter().filter(|it| !clients.contains(it)).cloned().collect();
-        self.revoked_roles = clients.iter().filter(|it| !groups.contains(it)).cloned().collect();
     }
 }

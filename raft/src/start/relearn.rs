@@ -90,10 +90,7 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
         } else {
             match election_floor(&status, &survey) {
                 Ok(floor) => {
-                    set_step(
-                        &"waiting for the node with the most up-to-date log to be elected"
-                            .to_owned(),
-                    );
+                    set_step("waiting for the node with the most up-to-date log to be elected");
                     node.consensus.gate.set_election_floor(floor);
                     let is_eligible = log_end(&status) >= floor && !node.upkeep.plans.is_leaving();
                     node.consensus.raft.runtime_config().elect(is_eligible);

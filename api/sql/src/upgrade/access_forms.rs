@@ -40,7 +40,7 @@ pub(super) fn plan_steps(view: &StateView) -> Vec<UpgradeStep> {
     for collection in view.collections().iter().filter(|it| is_table_released(it)) {
         let mut table = collection.sql_table.as_deref().cloned();
         if let Some(declaration) = table.as_mut().and_then(|it| it.declaration.as_mut()) {
-            declaration.convert_access(AccessForm::Current);
+            declaration.convert_access();
         }
         let change =
             ChangeSqlTable { collection: collection.name.clone(), table, requires_empty: false };
@@ -50,7 +50,7 @@ pub(super) fn plan_steps(view: &StateView) -> Vec<UpgradeStep> {
     if are_definitions_released(&definitions)
         && let Some(declaration) = &mut definitions.declaration
     {
-        declaration.convert_access(AccessForm::Current);
+        declaration.convert_access();
         steps
             .push(build_step(ChangeSql { definitions: Some(definitions), ..ChangeSql::default() }));
     }

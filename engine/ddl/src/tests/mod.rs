@@ -15,6 +15,7 @@ mod function_owners;
 mod indexes;
 mod policies;
 mod populated;
+mod released_access;
 mod sequences;
 mod service_triggers;
 mod settings;

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_proto::{AccessForm, SqlPassword};
+use aerodb_proto::SqlPassword;
 use aerodb_sql::FullName;
 
+use super::released_access::to_released_form;
 use super::*;
 use crate::commands::ownership::DefinitionAuthor;
 use crate::export::{diff_catalogs, plan_dump};
@@ -94,13 +95,13 @@ fn typed_records_are_loaded_without_their_source() {
     assert_eq!(load_stored(&stored).unwrap(), expected);
 }
 
-fn convert_access(stored: &StoredCatalog, form: AccessForm) -> StoredCatalog {
+fn convert_access(stored: &StoredCatalog) -> StoredCatalog {
     let mut converted = stored.clone();
     if let Some(shared) = &mut converted.definitions.declaration {
-        shared.convert_access(form);
+        shared.convert_access();
     }
     for table in converted.collections.iter_mut().flat_map(|it| &mut it.table) {
-        table.declaration.as_mut().unwrap().convert_access(form);
+        table.declaration.as_mut().unwrap().convert_access();
     }
     converted
 }
@@ -127,11 +128,11 @@ fn the_released_form_of_roles_and_grants_loads_and_can_be_changed() {
     ] {
         let change =
             |stored: &StoredCatalog| crate::apply_plan(stored, &try_plan(stored, script).unwrap());
-        let changed_from_released = change(&convert_access(&current, AccessForm::Released));
+        let changed_from_released = change(&to_released_form(&current));
         current = change(&current);
-        for older in [changed_from_released, convert_access(&current, AccessForm::Released)] {
+        for older in [changed_from_released, to_released_form(&current)] {
             assert_eq!(load_stored(&older).unwrap(), load_stored(&current).unwrap(), "{script}");
-            let converted = convert_access(&older, AccessForm::Current);
+            let converted = convert_access(&older);
             assert_eq!(converted.collections, current.collections, "{script}");
             assert_eq!(
                 converted.definitions.declaration, current.definitions.declaration,

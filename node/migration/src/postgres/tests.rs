@@ -387,6 +387,22 @@ fn files_of_windows_are_read() {
 }
 
 #[test]
+fn dumps_that_would_lose_rows_are_refused_with_the_cause() {
+    let table = "CREATE TABLE t (id text PRIMARY KEY);\n";
+    let (copy, insert) = ("COPY t (id) FROM stdin;\na\n\\.\n", "INSERT INTO t VALUES ('a');\n");
+    let message = "pg_dump: dumping contents of table t\n";
+    for (script, cause) in [
+        (format!("{table}{message}{copy}RESET ALL;"), "line 2 is not a SQL statement"),
+        (format!("{table}{message}{insert}"), "line 2 is not a SQL statement"),
+        (format!("{table}{copy}").replace('\n', "\r"), "end in CR"),
+    ] {
+        let (_folder, path) = file("dump.sql", script.as_bytes());
+        let error = open_dump(&[path]).err().unwrap().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn rows_come_without_columns_that_no_definition_has() {
     let script = "CREATE TABLE t (id text PRIMARY KEY);\n\
                   INSERT INTO t (later, id) VALUES (1, 'a');\n";

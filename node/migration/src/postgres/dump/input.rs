@@ -164,6 +164,10 @@ fn kind_of(start: &[u8]) -> Result<FileKind, SourceError> {
             error
         });
     }
+    if start.contains(&b'\r') && !start.contains(&b'\n') && !start.contains(&0) {
+        return Err(SourceError::new("the lines of the file end in CR")
+            .advise("save it with LF or CRLF line endings"));
+    }
     // A backup of a running server's files is no dump, and neither is anything else in binary.
     if start.contains(&0) {
         Err(no_dump("a binary file, or UTF-16 without a byte order mark"))

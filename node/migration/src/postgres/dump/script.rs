@@ -16,6 +16,12 @@ use aerodb_ddl::{FullName, InsertStart, RowTarget, StatementScanner, copy_target
 
 /// The longest statement other than rows: functions with whole programs in them have megabytes.
 const STATEMENT_BYTES_MAX: usize = 64 << 20;
+/// The first words of PostgreSQL's statements.
+const COMMANDS: &str = "abort alter analyse analyze begin call checkpoint close cluster comment \
+    commit copy create deallocate declare delete discard do drop end execute explain fetch grant \
+    import insert listen load lock merge move notify prepare reassign refresh reindex release \
+    reset revoke rollback savepoint security select set show start table truncate unlisten update \
+    vacuum values with";
 
 /// Reads a script once from its beginning to its end.
 pub(crate) struct ScriptReader {
@@ -181,6 +187,13 @@ impl ScriptReader {
         if text.is_empty() {
             return Ok(None);
         }
+        // Stray text would hide the `COPY` or `INSERT` after it, and so lose rows.
+        if !starts_with_command(text) {
+            let problem = format!("the text on line {} is not a SQL statement", statement.line);
+            return Err(SourceError::new(problem).advise(
+                "remove it, or dump with `--file`, which keeps messages out of the dump",
+            ));
+        }
         self.settings.read_statement(text)?;
         self.scanner.lexer.escapes_all_strings = !self.settings.standard_strings;
         let place = format!("{}:{}", self.file.name, statement.line);
@@ -337,6 +350,12 @@ impl ScriptReader {
             error
         }
     }
+}
+
+fn starts_with_command(statement: &str) -> bool {
+    let statement = statement.trim_start_matches(|it: char| it == '(' || it.is_whitespace());
+    let word = statement.split(|it: char| !it.is_alphanumeric() && it != '_').next();
+    COMMANDS.split(' ').any(|command| word.is_some_and(|it| it.eq_ignore_ascii_case(command)))
 }
 
 /// The statements of a text that has no rows.

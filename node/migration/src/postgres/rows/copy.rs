@@ -84,7 +84,7 @@ pub(crate) fn skip_copy_rows(input: &mut impl BufRead) -> Result<(u64, u64), Sou
 }
 
 fn missing_end() -> SourceError {
-    SourceError::new("the rows end without `\\.`: the dump is incomplete")
+    SourceError::new("the rows end without `\\.`: the dump is incomplete, or that line was changed")
         .advise("dump the database again, and check the output and exit code of pg_dump")
 }
 

@@ -183,6 +183,9 @@ fn parse_operation(
     check_collection_name(&collection)
         .map_err(|error| Error { path: "/collection".into(), ..error })?;
     let op = members.op.ok_or_else(|| malformed("/op", "`op` is required"))?;
+    if !matches!(&*op, "insert" | "put" | "patch" | "delete" | "get") {
+        return Err(malformed("/op", "`op` must be insert, put, patch, delete or get"));
+    }
     for (name, given, is_required) in [
         ("document", members.document.is_some(), matches!(&*op, "insert" | "put")),
         ("patch", members.patch.is_some(), op == "patch"),
@@ -226,7 +229,7 @@ fn parse_operation(
         }
         ("delete", ..) => Action::Delete(true),
         ("get", ..) => Action::Get(true),
-        _ => return Err(malformed("/op", "`op` must be insert, put, patch, delete or get")),
+        _ => unreachable!("the operation and its fields were checked above"),
     };
     let preconditions =
         members.conditions.into_iter().map(|kind| Precondition { kind: Some(kind) }).collect();
@@ -320,6 +323,7 @@ mod tests {
             ("3", "bad_request", ""),
             (r#"{"collection":"c","id":"a"}"#, "bad_request", "/op"),
             (r#"{"op":"get","id":"a"}"#, "bad_request", "/collection"),
+            (r#"{"op":"INSERT","collection":"c","document":{}}"#, "bad_request", "/op"),
             (
                 r#"{"op":"get","collection":"_x","id":"a"}"#,
                 "invalid_collection_name",

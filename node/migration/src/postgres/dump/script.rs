@@ -190,9 +190,8 @@ impl ScriptReader {
         // Stray text would hide the `COPY` or `INSERT` after it, and so lose rows.
         if !starts_with_command(text) {
             let problem = format!("the text on line {} is not a SQL statement", statement.line);
-            return Err(SourceError::new(problem).advise(
-                "remove it, or dump with `--file`, which keeps messages out of the dump",
-            ));
+            return Err(SourceError::new(problem)
+                .advise("remove it, or dump with `--file`, which keeps messages out of the dump"));
         }
         self.settings.read_statement(text)?;
         self.scanner.lexer.escapes_all_strings = !self.settings.standard_strings;

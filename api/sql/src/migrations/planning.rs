@@ -356,7 +356,7 @@ impl<'a> SimulatedCluster<'a> {
         planned.script = script;
         planned.file_policies = file_policies.unwrap_or_default();
         let rows_max = state.limits().large_documents_max;
-        planned.online_request = OnlineRequest::find(view, catalog, &planned, sql, rows_max)?;
+        planned.online_request = OnlineRequest::find(view, catalog, &planned, &file.sql, rows_max)?;
         if let Err(reason) = check_contents(&planned) {
             check_allows_steps(&planned, &reason)
                 .map_err(|problem| problem.with("version", file.version.as_str()))?;

@@ -185,7 +185,6 @@ impl EditedTable<'_> {
         // A foreign key can change how the column's values are stored.
         let mut keys = self.table.foreign_keys.iter();
         if is_truncated
-            || value.has_nan()
             || column.sql_type != *sql_type
             || keys.any(|key| key.columns.iter().any(|it| it == name))
         {

@@ -304,6 +304,7 @@ fn only_changes_to_existing_rows_require_an_empty_table() {
         ("add column seen timestamptz not null default now()", false),
         ("add column code uuid default gen_random_uuid()", true),
         ("add column number serial", true),
+        ("add column weight float8 default 'NaN'", false),
         ("rename column size to weight", false),
         ("alter column body set default ''", false),
         ("alter column body set not null", true),

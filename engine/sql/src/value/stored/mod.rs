@@ -26,14 +26,6 @@ impl SqlValue {
         }
     }
 
-    /// Whether it is `NaN`, or an array or row that contains one.
-    pub fn has_nan(&self) -> bool {
-        match self {
-            Self::Array(items) | Self::Row(_, items) => items.iter().any(Self::has_nan),
-            scalar => scalar.is_nan(),
-        }
-    }
-
     /// The value as `to_jsonb` and PostgREST present it.
     pub fn to_json(&self) -> SqlResult<JsonValue> {
         let string = |text: String| JsonValue::String(text.into());

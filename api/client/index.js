@@ -27,9 +27,10 @@ const CHECK_MS_MAX = 5_000
 
 // Errors of Node.js that mean that the request has not reached a server.
 const NOT_SENT = new Set(["ECONNREFUSED", "ENOTFOUND", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"])
-// Error codes with which a node refuses a request before it runs a function.
+// Error codes with which a node refuses a request before it runs a function. `overloaded` is not
+// among them, because it can also stop a running one.
 const NOT_RUN = new Set([
-  "fenced", "no_leader", "node_paused", "overloaded", "quorum_lost", "shutting_down", "starting",
+  "fenced", "no_leader", "node_paused", "quorum_lost", "shutting_down", "starting",
   "too_stale", "upgrade_unfinished",
 ])
 // Storage routes that use POST but only read.

@@ -423,9 +423,11 @@ async fn anonymous_callers_cannot_replace_the_values_of_each_other() {
     let open = json!({ "operation": "all", "roles": ["anon"], "using": {} });
     api.done("PUT", "/admin/collections/lists/policies/open", Some(KEY), &open).await;
     let [first, second] = [0, 1].map(|n| format!("0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a0{n}"));
-    for (client, id, document) in [("x", &first, json!({})), ("y", &second, json!({ "of": first }))] {
+    for (client, id, document) in [("x", &first, json!({})), ("y", &second, json!({ "of": first }))]
+    {
         let operations = json!([{ "op": "insert", "id": id, "document": document }]);
-        let push = json!({ "client": client, "changes": [{ "key": client, "operations": operations }] });
+        let push =
+            json!({ "client": client, "changes": [{ "key": client, "operations": operations }] });
         api.done("POST", "/offline/v1/lists/push", None, &push).await;
     }
     assert_eq!(api.get("/api/lists/0000000000000002").await.json()["of"], first);

@@ -322,7 +322,8 @@ async fn a_restriction_that_cannot_be_applied_stops_the_command_before_any_chang
     let types = "storage.buckets.covers.allowed_mime_types";
     project.write(CONFIG, &format!("{types} = ['video/mp4']"))?;
     assert_contains(&project.run(DEPLOY, 2).await?, types);
-    project.write(CONFIG, &format!("{types} = ['video/mp4', 'image/png']\nauth.enabled = false"))?;
+    project
+        .write(CONFIG, &format!("{types} = ['video/mp4', 'image/png']\nauth.enabled = false"))?;
     project.run(DEPLOY, 0).await?;
     let bucket = project.service.get("/storage/v1/bucket/covers").await?.ok()?.body;
     assert_eq!(bucket["allowed_mime_types"], json!(["image/png"]));

@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn an_existing_role_gets_the_options_but_not_the_password() {
-        let adapted = adapt_role_script("-- roles\ncreate role a login password 'p' noinherit;\n", &[]);
+        let adapted =
+            adapt_role_script("-- roles\ncreate role a login password 'p' noinherit;\n", &[]);
         let expected = "-- roles\ndo $roles$ begin create role a login password 'p' noinherit; \
             exception when duplicate_object then alter role a login noinherit; end $roles$;\n";
         assert_eq!(adapted, expected);

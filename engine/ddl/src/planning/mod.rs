@@ -215,8 +215,8 @@ enum FileOrigin {
 }
 
 /// Like [`plan_files`], for files that a restore has rendered from records. It can have reduced the
-/// shared definitions to their `source`, which has no passwords, so logins come from `in_force`, the
-/// cluster's shared record.
+/// shared definitions to their `source`, which has no passwords, so logins come from `in_force`,
+/// the cluster's shared record.
 pub fn plan_restored_files(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],

@@ -53,7 +53,9 @@ use crate::document::query_error::QueryError;
 use crate::storage::error::Error;
 use crate::storage::state::body::BodyView;
 pub(crate) use array_checks::has_implied_check;
-pub use array_checks::{inherit_array_check, list_unchecked_arrays, spell_out_check, store_derived_check};
+pub use array_checks::{
+    inherit_array_check, list_unchecked_arrays, spell_out_check, store_derived_check,
+};
 pub(crate) use checks::check_document;
 pub(crate) use dependencies::PredicateInputs;
 pub use function_owners::FunctionOwner;

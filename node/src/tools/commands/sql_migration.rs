@@ -165,7 +165,15 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
     match command {
         // It needs no cluster, and has returned above.
         MigrationCommand::New { .. } => Ok(()),
-        MigrationCommand::Up { include_seed, include_all, include_roles, dry_run, rehearse, remote, source } => {
+        MigrationCommand::Up {
+            include_seed,
+            include_all,
+            include_roles,
+            dry_run,
+            rehearse,
+            remote,
+            source,
+        } => {
             let mut project = MigrationProject::read(&session, &source.dir).await?;
             project.select_remote(&session, &remote, &source.dir).await?;
             project.select_roles(&session, include_roles).await?;

@@ -164,16 +164,22 @@ pub(super) fn is_template(key: &str) -> bool {
 
 /// Whether `key` is unknown, and almost equals a key that can restrict access.
 pub(super) fn may_be_misspelled_restriction(key: &str) -> bool {
-    let harmless = [
-        "analytics",
-        "db.pooler",
-        "db.settings",
-        "experimental",
-        "inbucket",
-        "local_smtp",
-        "studio",
-    ];
-    classify(key).is_none() && !harmless.iter().any(|table| matches_key(key, table, "**"))
+    const TYPOS_MAX: usize = 2;
+    let resembles = |pattern: &str| {
+        let mut own = key.split('.');
+        let parts = pattern.split('.').map(|part| match own.next() {
+            Some(name) if part == "*" => name,
+            _ => part,
+        });
+        let known = parts.collect::<Vec<_>>().join(".");
+        strsim::damerau_levenshtein(key, &known) <= TYPOS_MAX
+    };
+    let mut known = KEYS
+        .iter()
+        .flat_map(|(table, _, names)| names.split(' ').map(move |name| format!("{table}.{name}")));
+    classify(key).is_none()
+        && (list_unenforced_keys().any(&resembles)
+            || known.any(|pattern| can_restrict(&pattern) && resembles(&pattern)))
 }
 
 /// Whether a value of `key` can limit the access to a cluster.

@@ -78,7 +78,9 @@ impl SupabaseConfig {
             }
         }
         let unknown = self.values.list_keys().filter(|key| may_be_misspelled_restriction(key));
-        reasons.extend(unknown.map(|key| format!("{key}: the key is unknown, but resembles a restriction; check its spelling")));
+        reasons.extend(unknown.map(|key| {
+            format!("{key}: the key is unknown, but resembles a restriction; check its spelling")
+        }));
         if reasons.is_empty() {
             return Ok(());
         }

@@ -57,7 +57,8 @@ impl DefinitionReader {
             }
             return Ok(());
         }
-        // `REVOKE ALL` takes `TEMPORARY` away only from `PUBLIC`, through which other roles have it.
+        // `REVOKE ALL` takes `TEMPORARY` away only from `PUBLIC`, through which other roles have
+        // it.
         let revokes_temporary = change.privileges.contains(&"temporary")
             || (change.includes("temporary") && change.names("public"));
         if !change.is_granted && revokes_temporary {

@@ -158,8 +158,8 @@ fn read_current(session: &SqlSession<'_>, name: &str) -> SqlResult<SqlValue> {
     })
 }
 
-/// Whether the caller has `SELECT` on the sequence `name`. Without a list of grantees, as in a record
-/// that awaits its upgrade, only the owner has it.
+/// Whether the caller has `SELECT` on the sequence `name`. Without a list of grantees, as in a
+/// record that awaits its upgrade, only the owner has it.
 fn can_select(session: &SqlSession<'_>, name: &str) -> bool {
     let key = (name.to_owned(), "select".to_owned());
     if is_denied_to_service(session, &key) {

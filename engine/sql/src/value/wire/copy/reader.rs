@@ -7,7 +7,7 @@ use memchr::{memchr2, memchr3};
 use super::format::{CopyFormat, CopySyntax, HeaderLine};
 use super::{BINARY_SIGNATURE, BINARY_TRAILER, END_MARKER};
 use crate::base::{SqlError, SqlResult, sqlstate};
-use crate::value::wire::ByteReader;
+use crate::value::wire::{ByteReader, decode_utf8};
 
 /// A reusable buffer for the fields of a row.
 #[derive(Default)]
@@ -115,6 +115,9 @@ impl CopyReader {
                 return self.split_line(line, row).map(|()| true);
             } else if self.format.header == HeaderLine::Matching {
                 self.check_header(line)?;
+            } else {
+                // psql sends a whole UTF-16 file as one line, which must not be skipped silently.
+                decode_utf8(line)?;
             }
         }
         // Older clients end CSV data with the marker too. Elsewhere in CSV it may be meant as a
@@ -270,5 +273,23 @@ impl CopyReader {
         let length = self.input().len() - reader.0.len();
         self.start += length;
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value::RowType;
+    use crate::value::wire::copy::{CopyDirection, CopyOption};
+
+    #[test]
+    fn a_skipped_header_must_be_utf8() {
+        let options = [CopyOption { name: "header".to_owned(), values: Vec::new() }];
+        let row_type = RowType::new(Vec::new()).unwrap();
+        let format = CopyFormat::new(&options, &row_type, CopyDirection::FromClient).unwrap();
+        let mut reader = CopyReader::new(format, 100);
+        reader.push(b"\xff\xfei\n").unwrap();
+        let error = reader.read_row(&mut CopyRow::default()).unwrap_err();
+        assert_eq!(error.code, sqlstate::CHARACTER_NOT_IN_REPERTOIRE);
     }
 }

@@ -118,8 +118,24 @@ impl SourceFile {
             return Ok(FunctionArtifact { content_type, body, files: vec![self.path.clone()] });
         }
         let Bundle { code, files } = bundle(self).await?;
+        check_encodings(&files)?;
         Ok(FunctionArtifact { content_type, body: code.into_bytes(), files })
     }
+}
+
+/// Refuses source files that do not decode, because the bundler replaces their invalid bytes.
+fn check_encodings(files: &[PathBuf]) -> anyhow::Result<()> {
+    let is_own_source = |file: &&PathBuf| {
+        let extension = file.extension().and_then(|it| it.to_str()).unwrap_or_default();
+        matches!(extension, "ts" | "tsx" | "mts" | "js" | "jsx" | "mjs" | "json")
+            && file.iter().all(|part| part != "node_modules")
+            && file.is_file()
+    };
+    for file in files.iter().filter(is_own_source) {
+        aerodb_file_formats::read_text(file)
+            .with_context(|| format!("cannot read {}", file.display()))?;
+    }
+    Ok(())
 }
 
 pub(super) fn find_index(directory: &Path) -> Option<PathBuf> {
@@ -200,6 +216,17 @@ mod tests {
         assert!(BUNDLE.contains(BUNDLE_FOOTER));
         assert!(!needs_bundling(format!("`\nimport a`;\n{BUNDLE_FOOTER}\r\n").as_bytes()));
         assert!(!has_imports("const important = await import(\"x\");\nimportant();\n"));
+    }
+
+    #[test]
+    fn source_in_another_encoding_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = [dir.path().join("index.ts"), dir.path().join("deno.json")];
+        std::fs::write(&files[0], "\n'Grüß'").unwrap();
+        check_encodings(&files).unwrap();
+        std::fs::write(&files[0], b"\n'Gr\xfc\xdf'").unwrap();
+        let error = format!("{:#}", check_encodings(&files).unwrap_err());
+        assert!(error.contains("index.ts: line 2 is not valid UTF-8"), "{error}");
     }
 
     #[test]

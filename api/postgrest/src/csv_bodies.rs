@@ -93,7 +93,7 @@ impl CsvBody {
         // The first pass matches the header, and detects the formats of numbers and dates.
         let declared_encoding = None;
         let id_field = None;
-        let open = |offset| Utf8Reader::for_import(body, declared_encoding, offset);
+        let open = |offset| Utf8Reader::new(body, declared_encoding).start_at(offset);
         let Some(mut analysis) = examine_sql_rows(&open, &options, id_field).map_err(refuse)?
         else {
             // The target has no SQL columns, or the header has document paths like `address.city`.

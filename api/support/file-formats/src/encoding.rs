@@ -111,8 +111,16 @@ impl<R: Read> Utf8Reader<R> {
         if let Some((_, why)) = OTHER_KINDS.iter().find(|(mark, _)| start.starts_with(mark)) {
             return Err(io::Error::other(*why));
         }
-        io::copy(&mut text.by_ref().take(offset), &mut io::sink())?;
-        Ok(text)
+        text.start_at(offset)
+    }
+
+    /// Skips the first `offset` bytes of the text.
+    ///
+    /// # Errors
+    /// When they cannot be read or decoded.
+    pub fn start_at(mut self, offset: u64) -> io::Result<Self> {
+        io::copy(&mut self.by_ref().take(offset), &mut io::sink())?;
+        Ok(self)
     }
 
     fn decode_next(&mut self) -> io::Result<()> {

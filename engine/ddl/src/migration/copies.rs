@@ -142,7 +142,8 @@ fn take_rows<'s>(lines: &mut impl Iterator<Item = (u64, &'s str)>) -> SqlResult<
             row => rows.push(row),
         }
     }
-    let message = "the rows of this COPY do not end with `\\.`: the file is incomplete";
+    let message = "the rows of this COPY do not end with `\\.`: the file is incomplete, or that \
+                   line was changed";
     Err(SqlError::new(sqlstate::BAD_COPY_FILE_FORMAT, message))
 }
 

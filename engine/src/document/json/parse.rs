@@ -335,6 +335,10 @@ impl<'j> JsonParser<'j> {
     }
 
     pub(super) fn error(&self, error: JiterError) -> Error {
+        if self.bytes.starts_with("\u{feff}".as_bytes()) {
+            let message = "JSON must not start with a byte order mark";
+            return Error::new(JsonErrorKind::InvalidJson, self.bytes, 0, message);
+        }
         // Locate invalid UTF-8 separately. Outside strings, the tokenizer reports it as an
         // unexpected byte, and inside strings it reports a position that ignores escapes.
         let is_in_string =

@@ -168,6 +168,8 @@ fn json_parser_refuses_invalid_json() {
     ] {
         refused(text, "invalid_json", offset);
     }
+    let marked = parse("\u{feff}{}".as_bytes(), &Limits::default()).unwrap_err();
+    assert!(marked.to_string().contains("byte order mark"), "{marked}");
     for text in [r#""\x""#, r#""\u12""#, r#""\uZZZZ""#, r#""\"#, "\"a\0b\""] {
         assert_eq!(
             parse(text.as_bytes(), &Limits::default()).unwrap_err().code(),

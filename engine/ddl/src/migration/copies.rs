@@ -75,6 +75,12 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
             let Some((target, options)) = copy_target(&output[first..offset + end]) else {
                 continue;
             };
+            if line[at..].trim_end().contains('\r') {
+                let message = "the lines of this COPY end in CR: save the file with LF or CRLF \
+                               line endings";
+                let error = SqlError::new(sqlstate::BAD_COPY_FILE_FORMAT, message);
+                return Err(locate_line(error, number));
+            }
             if !line[at..].trim().is_empty() {
                 return Err(locate_line(refuse_copy(), number));
             }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_file_formats::require_utf8;
 use aerodb_raft::ReadConsistency;
 use aerodb_wasm::{FunctionCall, Limits, SendError};
 use axum::body::Body;
@@ -218,11 +219,8 @@ async fn read(state: &ApiState, body: Body) -> Result<Bytes, Problem> {
 
 /// Refuses source that cannot be parsed. Only the engine that will run it knows.
 async fn check_source(state: &ApiState, name: &str, source: &Bytes) -> Result<(), Problem> {
-    let source = std::str::from_utf8(source).map_err(|_| {
-        Problem::new(
-            Code::InvalidUtf8,
-            "the function's source code is not valid UTF-8: save it as UTF-8 and deploy it again",
-        )
+    let source = require_utf8(source).map_err(|cause| {
+        Problem::new(Code::InvalidUtf8, format!("cannot read the function's source code: {cause}"))
     })?;
     let node = FunctionHost::of(state);
     let engine = node.javascript(state).await?;

@@ -166,3 +166,24 @@ async fn revisions_are_found_by_time() {
     api.get("/admin/revision?at=yesterday").await.refused(400, "invalid_parameter");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ndjson_and_functions_in_utf16_are_refused_with_the_cause() {
+    let api = TestApi::start().await;
+    api.create("c").await;
+    for (mark, cause) in [("", "line 1 contains NUL bytes"), ("\u{feff}", "UTF-16LE")] {
+        let text = format!("{mark}{{}}\n{{}}\n");
+        let body: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let ndjson = [("content-type", "application/x-ndjson")];
+        let report = api.send(Method::POST, "/api/c", &ndjson, body.clone()).await;
+        let report = String::from_utf8(report.body.to_vec()).unwrap();
+        assert_eq!(report.lines().count(), 2, "{report}");
+        assert!(report.contains(cause) && report.contains("\"complete\":false"), "{report}");
+
+        let script = [("content-type", "text/javascript")];
+        let response = api.send(Method::PUT, "/admin/functions/hello", &script, body).await;
+        let problem = response.refused(400, "invalid_utf8");
+        assert!(problem["detail"].as_str().unwrap().contains(cause), "{problem}");
+    }
+    api.end().await;
+}

@@ -63,3 +63,24 @@ async fn users_are_imported_once_and_changes_here_stay() {
     assert_eq!(import(json!([ada])).await, ["deleted"]);
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_byte_order_mark_decides_the_encoding_of_imported_users() {
+    let api = TestApi::start().await;
+    let user = json!({ "id": "u1", "email": "a@x.example", "user_metadata": { "name": "Åse" } });
+    let text = json!({ "users": [user] }).to_string();
+    let marked = format!("\u{feff}{text}");
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let bearer = format!("Bearer {KEY}");
+    let headers = [("content-type", "application/json"), ("authorization", bearer.as_str())];
+
+    let refused = api.send(http::Method::POST, IMPORT, &headers, utf16(&text)).await;
+    assert_eq!(refused.status, 400, "{refused:?}");
+    assert!(refused.json().to_string().contains("line 1 contains NUL bytes"), "{refused:?}");
+    for (body, result) in [(utf16(&marked), "created"), (marked.into_bytes(), "unchanged")] {
+        let response = api.send(http::Method::POST, IMPORT, &headers, body).await;
+        assert_eq!(response.json()["results"][0]["result"], result, "{response:?}");
+    }
+    assert_eq!(api.get("/auth/v1/admin/users/u1").await.json()["user_metadata"]["name"], "Åse");
+    api.end().await;
+}

@@ -1,6 +1,7 @@
 //! `admin/users/import`: imports users in bulk.
 
 use aerodb_engine::json::has_more_items;
+use aerodb_file_formats::Utf8Reader;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::json;
@@ -31,18 +32,22 @@ pub(crate) async fn import(
     _: NoQuery,
     body: BoundedBody<IMPORT_BYTES_MAX>,
 ) -> Result<Response, AuthFailure> {
-    let text = if body.bytes.trim_ascii().is_empty() { b"{}" } else { &body.bytes[..] };
+    let decoded =
+        std::io::read_to_string(Utf8Reader::new(&body.bytes[..], None)).map_err(refuse_body)?;
+    let text = if decoded.trim_ascii().is_empty() { "{}" } else { decoded.as_str() };
     let too_many =
         || AuthError::invalid(format!("users: expected at most {USERS_MAX} per request"));
-    if has_more_items(text, Some("users"), USERS_MAX) {
+    if has_more_items(text.as_bytes(), Some("users"), USERS_MAX) {
         return Err(too_many().into());
     }
-    let wanted: UserImport = serde_json::from_slice(text).map_err(|error| {
-        AuthError::new(400, "bad_json", format!("Could not read the body: {error}"))
-    })?;
+    let wanted: UserImport = serde_json::from_str(text).map_err(refuse_body)?;
     if wanted.users.len() > USERS_MAX {
         return Err(too_many().into());
     }
     let results = service.import_users(&wanted).await?;
     Ok(serialized(StatusCode::OK, &json!({ "results": results }))?)
+}
+
+fn refuse_body(cause: impl std::fmt::Display) -> AuthError {
+    AuthError::new(400, "bad_json", format!("Could not read the body: {cause}"))
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::prepare::{self, InsertBody};
+use aerodb_file_formats::require_utf8;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
@@ -367,7 +368,7 @@ fn failure(number: u64, problem: &Problem) -> serde_json::Value {
 }
 
 /// The lines of `body`, numbered from 1, without empty ones. A line that is too long is an error
-/// and the next one goes on; a body that breaks off or stalls is an error and the end.
+/// and the next one goes on; a body that breaks off, stalls or is UTF-16 is an error and the end.
 fn lines(
     body: Body,
     line_bytes_max: usize,
@@ -385,6 +386,9 @@ fn lines(
         let (mut parts, mut splitter, reservation) = state?;
         loop {
             if let Some(line) = splitter.next() {
+                if line.1.as_ref().is_err_and(|problem| problem.code() == Code::BadRequest) {
+                    return Some((line, None));
+                }
                 return Some((line, Some((parts, splitter, reservation))));
             }
             let problem = match timeout(part_timeout, parts.next()).await {
@@ -453,6 +457,14 @@ impl NdjsonSplitter {
         if std::mem::take(&mut self.too_long) {
             let detail = format!("the line exceeds the limit of {} bytes", self.line_bytes_max);
             return Some((self.number, Err(Problem::new(Code::DocumentTooLarge, detail))));
+        }
+        // Other invalid bytes affect only their line, but UTF-16 cannot even be split into lines.
+        if self.number == 1
+            && line.contains(&0)
+            && let Err(cause) = require_utf8(&line)
+        {
+            let detail = format!("NDJSON must be UTF-8, but {cause}");
+            return Some((self.number, Err(Problem::new(Code::BadRequest, detail))));
         }
         let empty = line.iter().all(u8::is_ascii_whitespace);
         (!empty).then_some((self.number, Ok(line)))

@@ -29,6 +29,8 @@ const OTHER_KINDS: [(&[u8], &str); 6] = [
     ),
     (b"\xd0\xcf\x11\xe0", "the file is an Excel workbook: save the sheet as CSV"),
 ];
+const NUL_CAUSE: &str =
+    "contains NUL bytes, so the file is binary, UTF-32, or UTF-16 without a byte order mark";
 const CONVERT_REMEDY: &str = "save the file as UTF-8";
 const IMPORT_REMEDY: &str = "save the file as UTF-8, or name its encoding with --encoding, such \
                              as windows-1252 or utf-16le";
@@ -63,6 +65,27 @@ impl TextEncoding {
 /// When the file cannot be read or decoded.
 pub fn read_text(path: &Path) -> io::Result<String> {
     io::read_to_string(Utf8Reader::new(File::open(path)?, None))
+}
+
+/// The text of source code or JSON that is used without conversion, and so must be UTF-8.
+///
+/// # Errors
+/// When it has another encoding. The error names the cause.
+pub fn require_utf8(bytes: &[u8]) -> io::Result<&str> {
+    if let Some(marked) = TextEncoding::by_mark(bytes).filter(|marked| marked.0 != UTF_8) {
+        let name = marked.name();
+        let message = format!("the file starts with a {name} byte order mark: {CONVERT_REMEDY}");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+    }
+    let mut text = Utf8Reader::new(bytes, None);
+    // The first character is ASCII, which has a NUL byte in UTF-16. A later NUL can be data.
+    if matches!(bytes, [0, ..] | [_, 0, ..]) {
+        return Err(text.refuse(NUL_CAUSE));
+    }
+    std::str::from_utf8(bytes).map_err(|error| {
+        // The decoder finds the line.
+        io::copy(&mut text, &mut io::sink()).err().unwrap_or_else(|| io::Error::other(error))
+    })
 }
 
 /// The text of a file, as valid UTF-8. All text before an invalid byte is returned, and the next
@@ -163,12 +186,7 @@ impl<R: Read> Read for Utf8Reader<R> {
                     let name = self.decoder.encoding().name();
                     return Err(self.refuse(&format!("is not valid {name}")));
                 }
-                DecodingProgress::NulInFirstLine => {
-                    return Err(self.refuse(
-                        "contains NUL bytes, so the file is binary, UTF-32, or UTF-16 without a \
-                         byte order mark",
-                    ));
-                }
+                DecodingProgress::NulInFirstLine => return Err(self.refuse(NUL_CAUSE)),
             }
         }
         self.text.read(buffer)
@@ -235,6 +253,23 @@ mod tests {
             assert!(error.starts_with(cause) && error.contains("--encoding"), "{error}");
         }
         assert_eq!(check(b"a\n\0\n", None).unwrap(), "a\n\0\n");
+    }
+
+    #[test]
+    fn text_that_must_be_utf8_names_its_other_encoding() {
+        for text in ["", "a", "\u{feff}'Åse'", "f('\0')"] {
+            assert_eq!(require_utf8(text.as_bytes()).unwrap(), text);
+        }
+        for (bytes, cause) in [
+            (utf16("\u{feff}f()", u16::to_le_bytes), "UTF-16LE byte order mark"),
+            (utf16("\u{feff}f()", u16::to_be_bytes), "UTF-16BE byte order mark"),
+            (utf16("\nf()", u16::to_le_bytes), "line 1 contains NUL bytes"),
+            (utf16("f('Å')", u16::to_be_bytes), "line 1 contains NUL bytes"),
+            (b"a\n\xc5se".to_vec(), "line 2 is not valid UTF-8"),
+        ] {
+            let error = require_utf8(&bytes).unwrap_err().to_string();
+            assert!(error.contains(cause) && error.ends_with(CONVERT_REMEDY), "{error}");
+        }
     }
 
     #[test]

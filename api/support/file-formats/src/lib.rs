@@ -30,7 +30,7 @@ pub use columns::{CsvColumns, columns_of};
 pub use csv::{CsvSource, ValueConversion};
 pub use dates::DateOrder;
 pub use document::ImportDocument;
-pub use encoding::{TextEncoding, Utf8Reader, read_text};
+pub use encoding::{TextEncoding, Utf8Reader, read_text, require_utf8};
 pub use examine::{CsvAnalysis, TableOptions, examine};
 pub use json::{JsonArraySource, is_array};
 pub use jsonl::JsonlSource;

@@ -42,7 +42,9 @@ pub(crate) use functions::{
     needs_whole_collation, split_key_functions,
 };
 pub(crate) use implication::FilterPremises;
-pub(crate) use place::{PlaceField, list_area_ranges, parse_geo_point, read_number};
+pub(crate) use place::{
+    PlaceField, list_area_ranges, parse_geo_point, read_coordinates, read_number,
+};
 pub(crate) use scan::{EntryRange, IndexScan};
 pub(crate) use search::SearchIndex;
 pub(crate) use substring::SubstringSet;

@@ -27,11 +27,13 @@ pub(super) fn is_older_pull(file: &Value) -> bool {
 
 /// The value of `client_history` if `file` omits it. `current` is that of the existing collection.
 pub(super) fn imply_client_history(file: &Value, current: Option<ClientHistory>) -> ClientHistory {
-    let is_inherited = match current {
-        Some(current) => current == ClientHistory::Inherited && file.get("format").is_none(),
-        None => is_older_pull(file),
-    };
-    if is_inherited { ClientHistory::Inherited } else { ClientHistory::Off }
+    if is_older_pull(file) {
+        current.unwrap_or(ClientHistory::Inherited)
+    } else if current == Some(ClientHistory::Inherited) && file.get("format").is_none() {
+        ClientHistory::Inherited
+    } else {
+        ClientHistory::Off
+    }
 }
 
 /// Reads a file: the body of `POST /admin/collections` without the name, and `indexes`, each as

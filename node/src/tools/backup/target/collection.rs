@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
 use super::constraint_checks::list_violations;
-use super::document_sender::{DocumentSender, check_support};
+use super::document_sender::{DocumentSender, check_permission};
 use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::later_rows::{LaterRowPolicy, LaterRows};
 use super::reference_order::RestoredCollection;

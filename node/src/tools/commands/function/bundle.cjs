@@ -1,5 +1,6 @@
 // Bundles a function with esbuild: `node - FILE IMPORT_MAP FALLBACK_MAP` prints
 // {"code": .., "files": [..]}. The paths of the import maps can be empty.
+// If the build fails, it prints an array of the files that have errors.
 // The other scripts of this directory precede this one in the same file.
 const { createRequire } = require("node:module");
 
@@ -55,6 +56,8 @@ async function buildWithPackages(esbuild, packages) {
   for (;;) {
     const result = await esbuild.build({ ...options, plugins }).catch(async (failure) => {
       if (!failure.errors) throw failure;
+      const files = failure.errors.flatMap(({ location }) => (location ? [resolve(absWorkingDir, location.file)] : []));
+      process.stdout.write(JSON.stringify(files));
       throw new Error((await esbuild.formatMessages(failure.errors, { kind: "error" })).join("").trim());
     });
     if (!packages.isIncomplete) return result;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use aerodb_file_formats::require_utf8;
 use anyhow::Context;
 use serde::Deserialize;
 use tokio::io::AsyncWriteExt;
@@ -107,6 +108,7 @@ impl SourceFile {
     pub(crate) async fn build(&self) -> anyhow::Result<FunctionArtifact> {
         let cannot_read = || format!("cannot read {}", self.path.display());
         let body = std::fs::read(&self.path).with_context(cannot_read)?;
+        check_encodings(std::slice::from_ref(&self.path))?;
         let is_whole = match self.kind {
             SourceKind::Component => true,
             SourceKind::JavaScript => !needs_bundling(&body),
@@ -123,7 +125,7 @@ impl SourceFile {
     }
 }
 
-/// Refuses source files that do not decode, because the bundler replaces their invalid bytes.
+/// Refuses source files that are not UTF-8, because the bundler replaces their invalid bytes.
 fn check_encodings(files: &[PathBuf]) -> anyhow::Result<()> {
     let is_own_source = |file: &&PathBuf| {
         let extension = file.extension().and_then(|it| it.to_str()).unwrap_or_default();
@@ -132,8 +134,9 @@ fn check_encodings(files: &[PathBuf]) -> anyhow::Result<()> {
             && file.is_file()
     };
     for file in files.iter().filter(is_own_source) {
-        aerodb_file_formats::read_text(file)
-            .with_context(|| format!("cannot read {}", file.display()))?;
+        let cannot_read = || format!("cannot read {}", file.display());
+        let bytes = std::fs::read(file).with_context(cannot_read)?;
+        require_utf8(&bytes).with_context(cannot_read)?;
     }
     Ok(())
 }
@@ -197,6 +200,9 @@ async fn bundle(source: &SourceFile) -> anyhow::Result<Bundle> {
     }
     let output = node.wait_with_output().await?;
     if !output.status.success() {
+        // To the bundler, an imported file in UTF-16 only has a syntax error.
+        let failed_files: Vec<PathBuf> = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        check_encodings(&failed_files)?;
         let error = UserError::failed(format!("cannot bundle {}", file.display()));
         return Err(error.why(String::from_utf8_lossy(&output.stderr).trim()).into());
     }
@@ -227,6 +233,21 @@ mod tests {
         std::fs::write(&files[0], b"\n'Gr\xfc\xdf'").unwrap();
         let error = format!("{:#}", check_encodings(&files).unwrap_err());
         assert!(error.contains("index.ts: line 2 is not valid UTF-8"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn source_in_utf16_is_refused_with_the_cause() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["hello.js", "hello.ts"] {
+            for (text, cause) in [("f()", "NUL bytes"), ("\u{feff}f()", "UTF-16LE")] {
+                let path = dir.path().join(name);
+                let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+                std::fs::write(&path, bytes).unwrap();
+                let source = SourceFile::find(&path).unwrap();
+                let error = format!("{:#}", source.build().await.err().unwrap());
+                assert!(error.contains(name) && error.contains(cause), "{error}");
+            }
+        }
     }
 
     #[test]

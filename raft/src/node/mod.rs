@@ -298,6 +298,7 @@ impl RaftNode {
             disk_free_bytes: self.upkeep.process.disk_free_bytes(),
             is_disk_full: self.upkeep.process.is_disk_full(),
             is_disk_low: self.upkeep.process.is_disk_low(),
+            archive_next_index: 0,
             disk_used_bytes: self.upkeep.process.disk_used_bytes(),
             revision: meta.revision,
             zone: self.options.zone.clone(),

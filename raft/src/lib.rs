@@ -75,3 +75,4 @@ pub use start::readdress::{AddressChange, readdress};
 pub use start::{Services, start};
 pub use storage::collection_watches::CollectionWatch;
 pub use storage::log::LogOptions;
+pub use storage::retention::ArchiveNeed;

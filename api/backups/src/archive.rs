@@ -1,6 +1,6 @@
 //! The log archive: every ten seconds the leader sends what was written since, so that any moment
-//! can be restored. It holds no log back: where the target is away for longer than the log reaches,
-//! there is a gap, and a backup is made behind it.
+//! can be restored. Nodes keep the entries that it lacks, within the log's budget. An outage of the
+//! target that exceeds the budget leaves a gap, and a backup is made behind it.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant, SystemTime};
@@ -10,12 +10,13 @@ use aerodb_backup_target::{
     read_manifest, segment_name, segments,
 };
 use aerodb_proto::LogSegment;
+use aerodb_raft::ArchiveNeed;
 use tokio::time::sleep;
 
 use super::delay::ArchiveDelay;
 use super::job::BackupJob;
 use super::metrics::BackupMetrics;
-use super::plan::{BackupPlan, OpenedTarget};
+use super::plan::{BackupPlan, OpenedTarget, PLAN};
 use aerodb_api_blobs::ContentFile;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -60,7 +61,7 @@ pub(super) async fn run(state: ApiState, metrics: BackupMetrics) {
     // The target has what was written before `good_at`.
     let (mut position, mut good_at, mut error) = (None, Instant::now(), None);
     loop {
-        sleep(INTERVAL).await;
+        wait_for_next_round(&state, position.as_ref()).await;
         let Some(plan) = plan_to_archive(&state) else {
             (position, good_at) = (None, Instant::now());
             let taken = match state.handle().is_leader() {
@@ -126,6 +127,26 @@ pub(super) async fn run(state: ApiState, metrics: BackupMetrics) {
             }
         }
         note_delay(&state, is_behind.then(|| good_at.elapsed())).await;
+    }
+}
+
+/// Declares which entries the archive needs, and again whenever the plan changes.
+async fn wait_for_next_round(state: &ApiState, position: Option<&ArchivePosition>) {
+    let mut plans = state.handle().watch_collection(PLAN.name);
+    let mut interval = std::pin::pin!(sleep(INTERVAL));
+    loop {
+        let need = match (BackupPlan::in_force(state), position) {
+            (Ok(None), _) => ArchiveNeed::Nothing,
+            (Ok(Some(plan)), Some(position)) if plan.revision == position.plan.revision => {
+                ArchiveNeed::From(position.next)
+            }
+            _ => ArchiveNeed::Unknown,
+        };
+        state.handle().set_archive_need(need);
+        tokio::select! {
+            () = &mut interval => return,
+            () = plans.wait_for_write() => {}
+        }
     }
 }
 

@@ -272,7 +272,7 @@ impl SimPlan {
             drawn.kinds.push(SimFaultKind::DamagedTransfer);
             // A follower needs a snapshot only if the leader purges its log soon.
             drawn.options.snapshot_log_entries = 8;
-            drawn.options.log_keep_entries = 0;
+            drawn.options.log_keep_bytes = Some(0);
         }
         if asked.stale_copy && nodes >= 3 {
             let node = rng.random_range(1..=nodes);
@@ -394,8 +394,13 @@ fn options(rng: &mut SmallRng) -> Options {
         entries_in_flight_min,
         snapshot_log_entries: pick(&[8, 30, 120, 200_000]),
         snapshot_log_bytes: pick(&[4_000, 256 << 20, 256 << 20]),
-        log_keep_bytes: pick(&[2_000, 256 << 20, 256 << 20]),
-        log_keep_entries: pick(&[0, 3, 40, 20_000]),
+        // The smaller of two draws, so that most runs need snapshots.
+        log_keep_bytes: Some(pick(&[2_000, 256 << 20, 256 << 20]).min(pick(&[
+            0,
+            1_000,
+            12_000,
+            256 << 20,
+        ]))),
         entry_bytes_max: pick(&[1, 600, 4_000, 16 << 20]) as usize,
         entries_in_flight_max,
         intake_max: pick(&[1, 8, 16_384, 16_384]) as usize,

@@ -43,7 +43,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// Frequent snapshots and purges put data into every class of files. The test repairs far more
 /// often than a node may by default.
 const LIMITS: [&str; 3] =
-    ["snapshot_log_entries=500", "log_keep_entries=200", "repairs_per_hour_max=1000"];
+    ["snapshot_log_entries=500", "log_keep_bytes=65536", "repairs_per_hour_max=1000"];
 
 const FILES: u64 = 4;
 const FILE_BYTES: usize = 200_000;

@@ -13,12 +13,13 @@ const SOON: Duration = Duration::from_secs(10);
 const SERIES_MAX: usize = 400;
 
 /// Names and types that alerts and dashboards depend on.
-const NAMES: [(&str, &str); 13] = [
+const NAMES: [(&str, &str); 14] = [
     ("aerodb_raft_term", "gauge"),
     ("aerodb_raft_is_leader", "gauge"),
     ("aerodb_raft_commit_index", "gauge"),
     ("aerodb_raft_applied_index", "gauge"),
     ("aerodb_raft_durable_index", "gauge"),
+    ("aerodb_snapshot_transfers_outrun_total", "counter"),
     ("aerodb_replication_lag_entries", "gauge"),
     ("aerodb_replication_lag_seconds", "gauge"),
     ("aerodb_http_request_duration_seconds", "histogram"),

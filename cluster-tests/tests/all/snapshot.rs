@@ -20,7 +20,7 @@ const LOOK: Duration = Duration::from_micros(300);
 
 /// A cluster that makes snapshots, and purges its log, after a few hundred entries.
 async fn start(proxy: bool) -> Cluster {
-    let limits = ["snapshot_log_entries=200", "log_keep_entries=50"];
+    let limits = ["snapshot_log_entries=200", "log_keep_bytes=16384"];
     let args =
         limits.iter().flat_map(|limit| ["--limit".to_owned(), (*limit).to_owned()]).collect();
     Cluster::start(3, Options { proxy, args, ..Options::default() }).await.unwrap()

@@ -30,11 +30,10 @@ const SAMPLES_PER_PERIOD: u32 = 36;
 /// How long the cluster may take to recover from a fault.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(120);
 /// Small caches and short retention, so that the steady state is reached during the warm-up.
-const NODE_LIMITS: [&str; 5] = [
+const NODE_LIMITS: [&str; 4] = [
     "cache_bytes_max=67108864",
     "history_seconds=60",
     "snapshot_log_entries=2000",
-    "log_keep_entries=2000",
     "log_keep_bytes=33554432",
 ];
 

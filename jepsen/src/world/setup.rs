@@ -18,7 +18,7 @@ use super::{JepsenCluster, SERVICE_KEY, advice, clock, missing};
 use crate::planted;
 
 /// Bounds that let a log be purged within seconds.
-const SMALL_LIMITS: [&str; 2] = ["snapshot_log_entries=200", "log_keep_entries=50"];
+const SMALL_LIMITS: [&str; 2] = ["snapshot_log_entries=200", "log_keep_bytes=16384"];
 
 /// A rate limit for repairs that no run reaches.
 const REPAIR_LIMIT: &str = "repairs_per_hour_max=10000";

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::acme::{AcmeConfig, check_unused_settings};
-use super::limits::{Limits, add_shared_cache_limit};
+use super::limits::{Limits, add_shared_cache_limit, take_removed_limits};
 use super::validate;
 use crate::shared::address;
 use crate::shared::exit::UserError;
@@ -125,6 +125,9 @@ pub(crate) struct ServerConfig {
     pub(crate) peers: BTreeMap<u64, String>,
     /// Bounds on what this node takes.
     pub(crate) limits: Limits,
+    /// A warning for each configured limit that no longer exists.
+    #[serde(skip)]
+    pub(crate) removed_limit_warnings: Vec<String>,
 }
 
 impl ServerConfig {
@@ -268,7 +271,9 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
     let advertise_http = advertise_http.unwrap_or_else(|| http_addr.to_string());
     // Members that reach each other over loopback run on one machine. A joining node has no peers.
     let shares_machine = peers.len() != 1 && address::is_loopback(&advertise_peer);
-    let limits = if shares_machine { add_shared_cache_limit(layer.limits) } else { layer.limits };
+    let mut limits =
+        if shares_machine { add_shared_cache_limit(layer.limits) } else { layer.limits };
+    let removed_limit_warnings = take_removed_limits(&mut limits);
     Ok(ServerConfig {
         mode: NodeMode::Server,
         local_mode: None,
@@ -328,6 +333,7 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
         drain_wait_ms: layer.drain_wait_ms.unwrap_or(0),
         peers,
         limits: Limits::with(&limits)?,
+        removed_limit_warnings,
     })
 }
 
@@ -580,6 +586,18 @@ mod tests {
             let error = check(flags, "", None).unwrap_err();
             assert!(error.contains(says), "{flags:?}: {error}");
         }
+    }
+
+    #[test]
+    fn a_removed_limit_is_ignored_with_a_warning() {
+        let config = check(
+            &["--node-id=1", "--peers=1=127.0.0.1:7500"],
+            "[limits]\nlog_keep_entries = 50",
+            None,
+        )
+        .unwrap();
+        let warnings = validate::warnings(&config);
+        assert!(warnings.iter().any(|it| it.contains("'log_keep_entries'")), "{warnings:?}");
     }
 
     #[test]

@@ -72,11 +72,10 @@ pub(crate) struct Limits {
     pub(crate) snapshot_log_bytes: u64,
     /// Number of entries appended to the Raft log that triggers a snapshot and log compaction.
     pub(crate) snapshot_log_entries: u64,
-    /// Raft log entries retained after a snapshot, so that a slightly lagging node can catch up
-    /// without a snapshot.
-    pub(crate) log_keep_entries: u64,
-    /// Maximum total size of the Raft log entries retained after a snapshot, in bytes.
-    pub(crate) log_keep_bytes: u64,
+    /// Maximum size of the Raft log that is retained for a lagging node or the log archive. By
+    /// default the size of the data, but at least 1 GiB and at most a tenth of the disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) log_keep_bytes: Option<u64>,
     /// The time between automatic scrubs, which verify the checksums of all data on the node.
     pub(crate) scrub_interval_seconds: u64,
     /// The rate at which a scrub reads data.
@@ -103,6 +102,23 @@ pub(super) fn add_shared_cache_limit(mut named: BTreeMap<String, u64>) -> BTreeM
         named.entry("cache_bytes_max".to_owned()).or_insert(bytes);
     }
     named
+}
+
+/// Limits that a release had, and what has replaced each. They are ignored with a warning.
+const REMOVED_LIMITS: [(&str, &str); 1] =
+    [("log_keep_entries", "the log is now retained by size, which log_keep_bytes can override")];
+
+/// Takes the limits that no longer exist out of `named`, and returns a warning for each.
+pub(super) fn take_removed_limits(named: &mut BTreeMap<String, u64>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, replacement) in REMOVED_LIMITS {
+        if named.remove(name).is_some() {
+            warnings.push(format!(
+                "the limit '{name}' is ignored: {replacement}. Remove it from the configuration"
+            ));
+        }
+    }
+    warnings
 }
 
 /// Valid range of `cache_bytes_max`: RocksDB ends the process if it cannot create the cache.
@@ -141,8 +157,7 @@ impl Limits {
             unused_content_seconds: 60,
             snapshot_log_bytes: 256 << 20,
             snapshot_log_entries: 200_000,
-            log_keep_entries: 20_000,
-            log_keep_bytes: 256 << 20,
+            log_keep_bytes: None,
             scrub_interval_seconds: 7 * 86_400,
             scrub_bytes_per_second: 32 << 20,
             repairs_per_hour_max: 3,
@@ -153,8 +168,11 @@ impl Limits {
     pub(crate) fn with(named: &BTreeMap<String, u64>) -> Result<Self, UserError> {
         let memory_bytes = named.get("memory_bytes").copied().unwrap_or_else(machine_memory::bytes);
         let known = Self::for_memory(memory_bytes).by_name()?;
-        if let Some(name) = named.keys().find(|name| !known.contains_key(*name)) {
-            let names: Vec<&str> = known.keys().map(String::as_str).collect();
+        let described = Self::augment_args(clap::Command::new("limits"));
+        let mut names: Vec<&str> =
+            described.get_arguments().map(|argument| argument.get_id().as_str()).collect();
+        names.sort_unstable();
+        if let Some(name) = named.keys().find(|name| !names.contains(&name.as_str())) {
             let similar = similar_name(name, names.iter().copied());
             let question = similar.map_or(String::new(), |one| format!("; did you mean '{one}'?"));
             return Err(UserError::usage(format!("unknown limit '{name}'{question}"))
@@ -194,7 +212,7 @@ impl Limits {
         })
     }
 
-    /// All bounds by their names.
+    /// The bounds that have a value, by their names.
     pub(crate) fn by_name(&self) -> Result<BTreeMap<String, u64>, UserError> {
         let value = serde_json::to_value(self).and_then(serde_json::from_value);
         value.map_err(|error| UserError::failed("cannot list the limits").why(error.to_string()))
@@ -209,6 +227,8 @@ mod tests {
     fn named_limits_replace_defaults() {
         let limits = Limits::with(&BTreeMap::from([("body_bytes_max".to_owned(), 5)])).unwrap();
         assert_eq!(limits, Limits { body_bytes_max: 5, ..Limits::default() });
+        let limits = Limits::with(&BTreeMap::from([("log_keep_bytes".to_owned(), 5)])).unwrap();
+        assert_eq!(limits, Limits { log_keep_bytes: Some(5), ..Limits::default() });
     }
 
     #[test]

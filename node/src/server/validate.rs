@@ -61,7 +61,7 @@ pub(crate) fn check(config: &ServerConfig) -> Result<(), UserError> {
 
 /// Warnings about a valid configuration.
 pub(crate) fn warnings(config: &ServerConfig) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let mut warnings = config.removed_limit_warnings.clone();
     let has_https = config.https_cert.is_some() || config.acme.is_some();
     if !config.http_addr.ip().is_loopback() && !has_https {
         warnings.push(format!(

@@ -38,6 +38,7 @@ pub(crate) struct Metrics {
     pub(crate) backup_time: Gauge,
     pub(crate) messages_dropped: IntCounter,
     pub(crate) lease_reads: IntCounter,
+    pub(crate) snapshot_transfers_outrun: IntCounter,
     pub(crate) transactions: TransactionMetrics,
 }
 
@@ -65,6 +66,14 @@ impl Metrics {
                 IntCounter::new(
                     "aerodb_raft_lease_reads_total",
                     "Linearizable reads that the leader served under its lease.",
+                )?,
+            )?,
+            snapshot_transfers_outrun: register(
+                registry,
+                IntCounter::new(
+                    "aerodb_snapshot_transfers_outrun_total",
+                    "Snapshots that this node sent in vain, because the writes exceeded the log's \
+                     budget before the receiver caught up.",
                 )?,
             )?,
             messages_dropped: register(

@@ -7,11 +7,17 @@ use openraft::RaftLogReader;
 use super::Handle;
 use crate::base::convert;
 use crate::base::error::Error;
+use crate::storage::retention::ArchiveNeed;
 
 impl Handle {
     /// The counters as of the last entry that this node has applied.
     pub fn applied(&self) -> proto::StateMeta {
         *self.node.storage.engine.meta()
+    }
+
+    /// Keeps the entries that the log archive needs, as far as the log's budget allows.
+    pub fn set_archive_need(&self, need: ArchiveNeed) {
+        self.node.storage.retention.set_archive_need(need);
     }
 
     /// Returns the applied entries in `from..=to` as pairs of index and serialized

@@ -20,6 +20,7 @@ use tonic::{Response, Status};
 
 use crate::base::runtime::spawn::Spawner;
 use crate::base::types::{MemberAddresses, TypeConfig, Vote, no_leader_vote};
+use crate::storage::retention::LogRetention;
 use crate::storage::snapshot::transfer::OutgoingTransfers;
 use crate::storage::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier};
 
@@ -45,29 +46,26 @@ pub(crate) struct PeerClientFactory {
     channels: Arc<PeerConnections>,
     transfers: Arc<OutgoingTransfers>,
     spawner: Arc<dyn Spawner>,
-    first_log_index: FirstLogIndex,
+    pub(crate) retention: Arc<LogRetention>,
     announced_commit: Arc<AtomicU64>,
     pub(crate) awaited_commit: AwaitedCommit,
     pub(crate) heartbeat_rounds: HeartbeatRounds,
     verifier: Option<SnapshotVerifier>,
 }
 
-/// Returns the first index in this node's log.
-pub(crate) type FirstLogIndex = Arc<dyn Fn() -> u64 + Send + Sync>;
-
 impl PeerClientFactory {
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
         channels: Arc<PeerConnections>,
         spawner: Arc<dyn Spawner>,
-        first_log_index: FirstLogIndex,
+        retention: Arc<LogRetention>,
     ) -> Self {
         Self {
             identity,
             channels,
             transfers: Arc::default(),
             spawner,
-            first_log_index,
+            retention,
             announced_commit: Arc::default(),
             awaited_commit: AwaitedCommit::default(),
             heartbeat_rounds: HeartbeatRounds::default(),
@@ -115,7 +113,7 @@ impl PeerClientFactory {
             lanes: self.channels.connections_to(target, &peer.peer_addr),
             spawner: self.spawner.clone(),
             to: target,
-            first_log_index: self.first_log_index.clone(),
+            retention: self.retention.clone(),
             announced_commit: self.announced_commit.clone(),
             awaited_commit: self.awaited_commit.clone(),
             heartbeat_rounds: self.heartbeat_rounds.clone(),
@@ -153,7 +151,7 @@ pub(super) struct PeerLink {
     lanes: Lanes,
     pub(super) spawner: Arc<dyn Spawner>,
     to: u64,
-    first_log_index: FirstLogIndex,
+    pub(super) retention: Arc<LogRetention>,
     announced_commit: Arc<AtomicU64>,
     pub(super) awaited_commit: AwaitedCommit,
     pub(super) heartbeat_rounds: HeartbeatRounds,
@@ -170,11 +168,6 @@ impl PeerLink {
 
     pub(super) fn to(&self) -> u64 {
         self.to
-    }
-
-    /// The index of the first entry that this node could send.
-    pub(super) fn first_log_index(&self) -> u64 {
-        (self.first_log_index)()
     }
 
     /// Encodes `request`, and records its commit index in `announced_commit`. The follower may

@@ -95,6 +95,8 @@ struct Pipeline<S> {
 struct PendingAppend {
     sent: Instant,
     bytes: usize,
+    /// The index of its first entry, if it has entries.
+    first_index: Option<u64>,
     /// How much later a commit notice directly followed this request, if one did.
     notice_gap: Option<Duration>,
 }
@@ -105,6 +107,8 @@ enum PipelineEvent {
     Response(Result<Option<proto::AppendResponse>, tonic::Status>),
     NoticeDue,
     Stalled,
+    /// An entry in flight is no longer kept.
+    Released,
 }
 
 impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
@@ -113,12 +117,9 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         loop {
             match self.wait().await {
                 PipelineEvent::Request(Some(request)) if self.needs_snapshot(&request) => {
-                    tracing::debug!("the log was purged under an append stream");
-                    return Some(Err(errors::broken(
-                        "the node needs a snapshot because the log entries that it is missing have \
-                         been purged",
-                    )));
+                    return Some(Err(report_purged_log()));
                 }
+                PipelineEvent::Released => return Some(Err(report_purged_log())),
                 PipelineEvent::Request(Some(request)) => self.send_or_delay(request),
                 PipelineEvent::Request(None) => {
                     self.send_delayed_notice();
@@ -176,12 +177,21 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 None => std::future::pending().await,
             }
         };
+        let oldest_entry = self.in_flight.iter().find_map(|request| request.first_index);
+        let retention = &self.link.retention;
+        let released = async move {
+            match oldest_entry {
+                Some(index) => retention.wait_until_released(index).await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             biased;
             response = responses.message() => PipelineEvent::Response(response),
             request = request => PipelineEvent::Request(request),
             () = notice => PipelineEvent::NoticeDue,
             () = stall => PipelineEvent::Stalled,
+            () = released => PipelineEvent::Released,
         }
     }
 
@@ -190,7 +200,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     /// request is always sent, because it may be a one-time probe for where the logs match.
     fn needs_snapshot(&self, request: &Append) -> bool {
         let next = request.prev_log_id.map_or(0, |id| id.index() + 1);
-        request.entries.is_empty() && next < self.link.first_log_index()
+        request.entries.is_empty() && next < self.link.retention.first_kept()
     }
 
     /// The response deadline of the oldest in-flight request, if any.
@@ -242,7 +252,12 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             // the stream has failed and its response side reports why.
             let _ = requests.try_send(self.link.announce(&request));
         }
-        self.in_flight.push_back(PendingAppend { sent: Instant::now(), bytes, notice_gap: None });
+        self.in_flight.push_back(PendingAppend {
+            sent: Instant::now(),
+            bytes,
+            first_index: request.entries.first().map(|entry| entry.log_id.index()),
+            notice_gap: None,
+        });
         self.in_flight_bytes += bytes;
     }
 
@@ -264,4 +279,12 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         self.last_response_at = Instant::now();
         wire::appended_from_wire(response).map_err(|status| errors::from_status(&status))
     }
+}
+
+/// The error that ends a stream whose next entries are no longer kept.
+fn report_purged_log() -> RpcError {
+    tracing::debug!("the log was purged under an append stream");
+    errors::broken(
+        "the node needs a snapshot because the log entries that it is missing have been purged",
+    )
 }

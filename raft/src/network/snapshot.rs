@@ -47,6 +47,7 @@ pub(super) async fn send(
     };
     let total = snapshot.manifest.files.iter().map(|file| file.size_bytes).sum();
     let progress = transfers.begin(link.to(), total, offer.have_bytes.iter().sum());
+    link.retention.begin_catch_up(link.to(), snapshot.next_index(), progress.share());
     if let Some(verifier) = verifier {
         let (verifier, snapshot) = (verifier.clone(), snapshot.clone());
         let verified = run_blocking(spawner.as_ref(), move || verifier.verify(&snapshot)).await;
@@ -60,7 +61,14 @@ pub(super) async fn send(
     let mut client = link.client(Lane::Snapshot);
     let call = client.send_snapshot(ReceiverStream::new(outgoing));
     let sending = async {
-        feed.run(reader).await?;
+        tokio::select! {
+            biased;
+            // The receiver could not continue from this snapshot, so a newer one is sent instead.
+            () = link.retention.wait_until_released(snapshot.next_index()) => {
+                return Err(errors::broken("the log after the snapshot has been purged").into());
+            }
+            fed = feed.run(reader) => fed?,
+        }
         tokio::time::sleep(install_timeout).await;
         Err(link.timeout(RPCTypes::InstallSnapshot, install_timeout).into())
     };

@@ -42,6 +42,7 @@ use crate::read::voter_check::Voter;
 use crate::storage::Raft;
 use crate::storage::collection_watches::CollectionWatches;
 use crate::storage::log::LogStore;
+use crate::storage::retention::{ArchiveNeed, LogRetention};
 use crate::storage::snapshot::transfer::{OutgoingTransfers, SnapshotReceiver};
 use crate::submit::Submitter;
 use maintenance::MaintenancePlans;
@@ -70,6 +71,8 @@ pub(crate) struct NodeStorage {
     pub(crate) engine: Arc<Engine>,
     /// The Raft log. Raft appends and purges; upkeep measures its size to schedule snapshots.
     pub(crate) log: LogStore,
+    /// What snapshot transfers and the log archive need of the log, and what upkeep keeps of it.
+    pub(crate) retention: Arc<LogRetention>,
     /// The store that holds the log and this node's own records: its ID, the cluster ID, and
     /// whether it is recovering from data loss. Startup and upkeep write those records.
     pub(crate) log_db: Arc<dyn KvStore>,
@@ -118,8 +121,7 @@ pub(crate) struct NodeNetwork {
     /// Messages between services on different nodes. The peer port delivers them to the services'
     /// inboxes.
     pub(crate) messages: Messages,
-    /// Outgoing snapshot transfers, updated by Raft's network client. The log is retained while any
-    /// is running.
+    /// Outgoing snapshot transfers, updated by Raft's network client.
     pub(crate) transfers: Arc<OutgoingTransfers>,
     /// The incoming snapshot. The peer port writes it, and the topology shows its progress.
     pub(crate) incoming: Arc<SnapshotReceiver>,
@@ -298,7 +300,10 @@ impl RaftNode {
             disk_free_bytes: self.upkeep.process.disk_free_bytes(),
             is_disk_full: self.upkeep.process.is_disk_full(),
             is_disk_low: self.upkeep.process.is_disk_low(),
-            archive_next_index: 0,
+            archive_next_index: match self.storage.retention.archive_need() {
+                ArchiveNeed::From(index) => index,
+                ArchiveNeed::Nothing | ArchiveNeed::Unknown => 0,
+            },
             disk_used_bytes: self.upkeep.process.disk_used_bytes(),
             revision: meta.revision,
             zone: self.options.zone.clone(),

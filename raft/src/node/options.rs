@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::base::startup_status::StartupStatus;
 use crate::storage::log::LogOptions;
+use crate::storage::retention::ArchiveNeed;
 
 /// Options of a node. Timeouts have the same meaning as in openraft unless noted otherwise.
 #[derive(Clone, Debug)]
@@ -60,11 +61,11 @@ pub struct Options {
     pub snapshot_log_bytes: u64,
     /// A new snapshot is taken once the log has grown by this many entries since the last one.
     pub snapshot_log_entries: u64,
-    /// The number of entries kept before a snapshot, so that a briefly absent node can catch up
-    /// without one.
-    pub log_keep_entries: u64,
-    /// The maximum size of those entries. It takes precedence over their number.
-    pub log_keep_bytes: u64,
+    /// How far a member or the log archive may be behind and still catch up from the log. By
+    /// default it follows from the sizes of the state and the disk.
+    pub log_keep_bytes: Option<u64>,
+    /// What the log archive needs until the first call of `Handle::set_archive_need`.
+    pub archive_need: ArchiveNeed,
     /// The limits of the log store.
     pub log: LogOptions,
     /// The maximum size of a log entry. A larger batch is split into parts.
@@ -132,8 +133,8 @@ impl Options {
             election_max: Duration::from_millis(400),
             snapshot_log_bytes: 256 << 20,
             snapshot_log_entries: 200_000,
-            log_keep_entries: 20_000,
-            log_keep_bytes: 256 << 20,
+            log_keep_bytes: None,
+            archive_need: ArchiveNeed::Nothing,
             log: LogOptions::default(),
             entry_bytes_max: 4 << 20,
             entries_in_flight_min: 1,

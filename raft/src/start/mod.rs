@@ -66,6 +66,7 @@ use crate::read::sole_voter::SoleVoter;
 use crate::read::voter_check::{Voter, VoterCheck};
 use crate::storage::Raft;
 use crate::storage::collection_watches::CollectionWatches;
+use crate::storage::retention::LogRetention;
 use crate::storage::state_machine::StateMachine;
 use crate::submit::{SubmitWindow, Submitter};
 use crate::{leadership, upkeep};
@@ -215,16 +216,11 @@ impl StartingNode {
             network_options.clone(),
         ));
         let peers = Peers::new(channels.clone(), identity.clone(), first_members(&options, &own));
-        let network = {
-            let log = storage.log.clone();
-            PeerClientFactory::new(
-                identity.clone(),
-                channels.clone(),
-                spawner.clone(),
-                Arc::new(move || log.first_index()),
-            )
-            .with_verifier(storage.verifier.clone())
-        };
+        let retention = Arc::new(LogRetention::default());
+        retention.set_archive_need(options.archive_need);
+        let network =
+            PeerClientFactory::new(identity.clone(), channels.clone(), spawner.clone(), retention)
+                .with_verifier(storage.verifier.clone());
 
         let messages = Messages::new(peers.clone(), metrics.messages_dropped.clone());
         Ok(Self {
@@ -547,6 +543,7 @@ impl StartingNode {
             storage: NodeStorage {
                 engine,
                 log,
+                retention: network.retention.clone(),
                 log_db,
                 applied,
                 revision,
@@ -635,7 +632,8 @@ fn raft_config(options: &Options) -> Config {
         install_snapshot_timeout: 10 * 60 * 1_000,
         // Upkeep triggers snapshots itself, by bytes and entries, to bound the size of the log.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: options.log_keep_entries,
+        // Upkeep also decides what to purge, so a new snapshot must not purge anything.
+        max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 64,
         // Off by default. It keeps a node that cannot win an election from disrupting the leader.
         enable_pre_vote: Some(true),

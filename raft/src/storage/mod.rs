@@ -3,6 +3,7 @@
 pub(crate) mod collection_watches;
 pub(crate) mod log;
 pub(crate) mod loss_marker;
+pub(crate) mod retention;
 pub(crate) mod snapshot;
 pub(crate) mod state_machine;
 

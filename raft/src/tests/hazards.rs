@@ -1,5 +1,6 @@
 //! Tests that this crate guards against openraft's pitfalls. The log's tests also cover the
-//! committed position after a restart, and the network's cover pre-votes.
+//! committed position after a restart, the network's cover pre-votes, and `retention.rs` covers
+//! purging.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -56,35 +57,6 @@ async fn hazard_3_leadership_is_handed_only_to_a_replica_that_answers() {
     assert!(checks.iter().any(|check| check.name == "contact"), "{checks:?}");
     leader.write(create()).await;
     assert_eq!(*leader.node.consensus.leadership.borrow(), before, "nothing has changed");
-}
-
-/// The log retained before a snapshot is bounded by bytes as well as by entries.
-#[tokio::test(flavor = "multi_thread")]
-async fn hazard_4_the_log_behind_a_snapshot_is_bounded_by_bytes() {
-    const KEEP_BYTES: u64 = 8 << 10;
-    let group = RaftGroup::start(1, |options| {
-        options.snapshot_log_entries = 50;
-        options.log_keep_entries = 1_000_000;
-        options.log_keep_bytes = KEEP_BYTES;
-    })
-    .await;
-    let member = group.node(1);
-    member.write(create()).await;
-    for number in 0..120 {
-        member.write(insert(&format!("{number}"))).await;
-    }
-    let log = &member.node.storage.log;
-    until("the log to be purged", || (log.first_index() > 50).then_some(())).await;
-    let first = log.first_index();
-    let covered = until("the snapshot", || {
-        let metrics = member.node.consensus.raft.metrics();
-        openraft::async_runtime::watch::WatchReceiver::borrow_watched(&metrics)
-            .snapshot
-            .map(|id| id.index())
-    })
-    .await;
-    let kept = log.bytes_between(first, covered + 1).await.unwrap();
-    assert!(kept > 0 && kept <= KEEP_BYTES, "{kept} bytes are kept behind the snapshot");
 }
 
 /// At a leader change, only some in-flight writes have been appended. Each takes effect exactly

@@ -14,6 +14,7 @@ mod pause;
 mod proposer;
 mod quorum;
 mod repair;
+mod retention;
 mod rules;
 mod sole_voter;
 mod voter_check;

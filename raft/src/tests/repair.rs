@@ -74,7 +74,7 @@ fn copy_tree(from: &Path, to: &Path) {
 impl RaftGroup {
     /// Nodes that have the collection `notes` with the document `first`.
     async fn with_document(nodes: u64) -> Self {
-        let group = Self::start(nodes, |options| options.log_keep_entries = 0).await;
+        let group = Self::start(nodes, |options| options.log_keep_bytes = Some(0)).await;
         group.node(1).write(create()).await;
         group.node(1).write(insert("first")).await;
         for id in 1..=nodes {

@@ -1,47 +1,60 @@
 //! Takes Raft snapshots and purges the log.
+//!
+//! An entry is purged once a snapshot has it and no reader within the budget needs it.
+//! [`super::log_budget`] sizes the budget, and [`super::log_demands`] finds what the readers need.
 
+use aerodb_engine::planted;
 use openraft::async_runtime::watch::WatchReceiver;
 
+use super::log_budget::LogBudget;
+use super::log_demands::collect_demand;
+use crate::network::RaftStopped;
 use crate::node::RaftNode;
 
-/// How many times longer than usual the log may grow while a snapshot is being sent.
-const GROWTH_WHILE_SENDING_MAX: u64 = 4;
+/// Why a round of maintenance was skipped.
+#[derive(Debug, thiserror::Error)]
+enum MaintenanceError {
+    #[error("cannot determine the size of the Raft log: {0}")]
+    Unreadable(#[from] std::io::Error),
+    #[error("replication has stopped: {0}")]
+    Stopped(#[from] RaftStopped),
+}
 
-/// Takes a snapshot when the log has grown too long, and purges entries before the last snapshot
-/// when they use too much disk space.
+/// Purges the entries that are no longer needed, and takes a snapshot when one is due.
 pub(super) async fn maintain_log(node: &RaftNode) {
-    let options = &node.options;
+    if let Err(error) = try_maintain_log(node).await {
+        tracing::debug!(%error, "log maintenance skipped");
+    }
+}
+
+async fn try_maintain_log(node: &RaftNode) -> Result<(), MaintenanceError> {
+    let raft = &node.consensus.raft;
     let applied = node.storage.applied.borrow().index;
-    let snapshot_index =
-        node.consensus.raft.metrics().borrow_watched().snapshot.map_or(0, |last| last.index());
-    let bytes = node.storage.log.bytes_between(snapshot_index + 1, applied + 1).await.unwrap_or(0);
-    let exceeds_limit = |times: u64| {
-        applied.saturating_sub(snapshot_index) > times * options.snapshot_log_entries
-            || bytes > times * options.snapshot_log_bytes
-    };
-    // Postpone the next snapshot while one is being sent. The receiver needs the log entries after
-    // its snapshot, and would have to start over if a new snapshot purged them. The growth is still
-    // bounded, however slow the receiver is.
-    let growth_factor =
-        if node.network.transfers.running().is_empty() { 1 } else { GROWTH_WHILE_SENDING_MAX };
-    let log_stopped =
-        |fatal| tracing::debug!(%fatal, "log maintenance skipped: replication has stopped");
-    if exceeds_limit(growth_factor)
-        && let Err(fatal) = node.consensus.raft.trigger().snapshot().await
-    {
-        return log_stopped(fatal);
+    let snapshot_next = raft.metrics().borrow_watched().snapshot.map_or(0, |last| last.index() + 1);
+    let growth_bytes = node.storage.log.bytes_between(snapshot_next, applied + 1).await?;
+    let budget = LogBudget::measure(node).await;
+    let growth_bytes_max = node.options.snapshot_log_bytes.min(budget.space_bytes);
+    node.storage.retention.record_backlog(growth_bytes.min(growth_bytes_max));
+
+    let demand = collect_demand(node, budget, snapshot_next).await?;
+    purge_before(node, demand.first_needed).await?;
+
+    let is_due = growth_bytes > growth_bytes_max
+        || (applied + 1).saturating_sub(snapshot_next) > node.options.snapshot_log_entries;
+    // An interrupted transfer can resume only while its snapshot is the current one.
+    if is_due && !demand.is_snapshot_needed {
+        raft.trigger().snapshot().await?;
     }
-    let first_kept = node.storage.log.keep_from(snapshot_index + 1, options.log_keep_bytes).await;
-    match first_kept {
-        Ok(first_kept)
-            if first_kept > node.storage.log.first_index()
-                && node.network.transfers.running().is_empty() =>
-        {
-            if let Err(fatal) = node.consensus.raft.trigger().purge_log(first_kept - 1).await {
-                log_stopped(fatal);
-            }
-        }
-        Ok(_) => {}
-        Err(error) => tracing::debug!(%error, "cannot determine the size of the Raft log"),
+    Ok(())
+}
+
+async fn purge_before(node: &RaftNode, index: u64) -> Result<(), RaftStopped> {
+    let first_index = node.storage.log.first_index();
+    if index > first_index {
+        node.consensus.raft.trigger().purge_log(index - 1).await?;
     }
+    // openraft postpones the purge for as long as a stream needs the entries.
+    let released = if planted!("slow-stream-kept") { 0 } else { index };
+    node.storage.retention.release_before(released.max(first_index));
+    Ok(())
 }

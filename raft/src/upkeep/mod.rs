@@ -14,6 +14,8 @@ mod build;
 mod expire;
 pub(crate) mod levels;
 mod log;
+mod log_budget;
+mod log_demands;
 mod oversized_entries;
 mod silence;
 mod snapshots;

@@ -57,6 +57,22 @@ async fn append_stream_ends_when_its_next_entry_was_purged() {
     assert_eq!(answers.map(|answer| answer.is_ok()).collect::<Vec<_>>().await, [true, true]);
 }
 
+/// openraft purges nothing that a stream needs, so a slow member's stream must not wait for it.
+#[tokio::test]
+async fn append_stream_ends_when_an_entry_in_flight_is_released() {
+    let server = TestPeerServer::start(FakeRaft::default()).await;
+    server.raft.answers_after.store(usize::MAX, Ordering::SeqCst);
+    let mut network = network();
+    let mut node = network.new_client(NODE, &server.peer()).await;
+    let input = stream::iter([append(5, 1)]).chain(stream::pending());
+    let mut answers = node.stream_append(input, soft_ttl(20_000)).await.unwrap();
+    network.retention.release_before(5);
+    assert!(futures::FutureExt::now_or_never(answers.next()).is_none(), "its entry is still kept");
+    network.retention.release_before(6);
+    let answer = answers.next().await;
+    assert!(matches!(answer, Some(Err(RPCError::Network(_)))), "{answer:?}");
+}
+
 #[tokio::test]
 async fn entries_replace_commit_notices_and_the_last_notice_arrives() {
     const WRITES: u64 = 2_000;

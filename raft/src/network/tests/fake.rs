@@ -338,12 +338,10 @@ pub(super) fn network_over(connector: Arc<dyn Connector>) -> PeerClientFactory {
 fn network_with(connector: Arc<dyn Connector>, first_log_index: u64) -> PeerClientFactory {
     let identity = Arc::new(NodeIdentity::new(1, "127.0.0.1:1", "here"));
     let channels = Arc::new(PeerConnections::new(connector, Arc::new(TaskSpawner), options()));
-    PeerClientFactory::new(
-        identity,
-        channels,
-        Arc::new(ThreadSpawner::default()),
-        Arc::new(move || first_log_index),
-    )
+    let spawner = Arc::new(ThreadSpawner::default());
+    let network = PeerClientFactory::new(identity, channels, spawner, Arc::default());
+    network.retention.release_before(first_log_index);
+    network
 }
 
 /// A client of a node whose log begins at `first_log_index`.

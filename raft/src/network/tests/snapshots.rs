@@ -77,6 +77,18 @@ async fn a_snapshot_is_sent_and_installed() {
 }
 
 #[tokio::test]
+async fn a_snapshot_is_not_sent_once_the_entry_after_it_is_released() {
+    let dir = tempfile::tempdir().unwrap();
+    let (server, sent) = (TestPeerServer::start(FakeRaft::default()).await, snapshot(dir.path()));
+    let mut factory = network();
+    let mut node = factory.new_snapshot_client(NODE, &server.peer()).await;
+    factory.retention.release_before(sent.snapshot.next_index() + 1);
+    let error = send(&mut node, &sent).await.unwrap_err();
+    assert!(error.to_string().contains("has been purged"), "{error}");
+    assert!(server.raft.installed.lock().is_empty());
+}
+
+#[tokio::test]
 async fn a_snapshot_of_which_nothing_is_missing_is_installed_too() {
     let dir = tempfile::tempdir().unwrap();
     let (server, sent) = (TestPeerServer::start(FakeRaft::default()).await, snapshot(dir.path()));

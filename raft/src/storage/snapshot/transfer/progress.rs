@@ -61,6 +61,13 @@ pub(crate) struct TransferGuard<'a> {
     progress: Arc<TransferProgress>,
 }
 
+impl TransferGuard<'_> {
+    /// The progress, for an observer that outlives the transfer.
+    pub(crate) fn share(&self) -> Arc<TransferProgress> {
+        self.progress.clone()
+    }
+}
+
 impl std::ops::Deref for TransferGuard<'_> {
     type Target = TransferProgress;
 

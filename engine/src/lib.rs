@@ -29,7 +29,7 @@ pub use base::limits::Limits;
 pub use base::ranges::RangeSet;
 pub use base::time::rfc3339;
 pub use base::vault_key::VaultKey;
-pub use base::{levels, planted, schedule, work};
+pub use base::{disk_budget, levels, planted, schedule, work};
 pub use catalog::{API_KEYS_NAME, Catalog};
 pub use catalog::{
     column_changes, credential, delayed_jobs, field_access, file_fields, policy, schema, snapshots,

@@ -46,10 +46,9 @@ pub use base::error::Error;
 pub use base::fence::Fence;
 pub use base::fence::{REMOVED, SUPERSEDED};
 pub use base::runtime::Random;
+pub use base::runtime::disk_space::{DiskPurpose, DiskSpace};
 pub use base::runtime::openraft_runtime::seed_this_thread;
-pub use base::runtime::process_stats::{
-    ResourceMonitor, SystemResourceMonitor, required_free_bytes,
-};
+pub use base::runtime::process_stats::{ResourceMonitor, SystemResourceMonitor};
 pub use base::runtime::spawn::{Spawner, TaskSpawner, ThreadSpawner};
 pub use base::start_error::StartError;
 pub use base::startup_status::StartupStatus;

@@ -223,8 +223,7 @@ async fn keeps_content_as_long_as_an_object_refers_to_it(store: Option<&str>) {
                 }
                 5 => {
                     let contents = api.state.content();
-                    let upload =
-                        contents.begin(json!({}), &place, Duration::from_secs(60)).await.unwrap();
+                    let upload = contents.begin(json!({}), Duration::from_secs(60)).await.unwrap();
                     let mut writing = contents.write(upload, &place, 100);
                     writing.push(format!("{seed} {step}").into()).await.unwrap();
                     writing.finish().await.unwrap();

@@ -140,7 +140,7 @@ impl FileAccess {
             "arriving_bytes": bytes,
             "admitted_at": admitted_at,
         });
-        let upload = contents.begin(counted, &place, self.whole_lifetime()).await?;
+        let upload = contents.begin(counted, self.whole_lifetime()).await?;
         let target = UploadTarget {
             upload,
             bucket: &new.bucket_id,

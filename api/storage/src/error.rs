@@ -206,7 +206,10 @@ impl StorageFailure {
 impl<P: Into<Problem>> From<P> for StorageFailure {
     fn from(problem: P) -> Self {
         let problem: Problem = problem.into();
-        // Only a trigger or policy on `storage.objects` raises SQL errors here.
+        if problem.code() == Code::StorageFull {
+            return Self::Problem(problem);
+        }
+        // Only a trigger or policy on `storage.objects` raises other SQL errors here.
         let Some(sql) = problem.sql() else { return Self::Problem(problem) };
         if sql.sqlstate == "42501" {
             return Self::new(403, "AccessDenied", "Unauthorized", &sql.message);

@@ -183,7 +183,7 @@ impl FileAccess {
             stored.properties.metadata = None;
         }
         let document = serde_json::to_value(stored).map_err(Problem::internal)?;
-        let id = self.state.content().begin(document, &begun.place, lifetime).await?;
+        let id = self.state.content().begin(document, lifetime).await?;
         let upload = Upload {
             files: self.clone(),
             id,

@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use aerodb_engine::apply::{ApplyEntry, ApplyPayload, ApplyResult};
 use aerodb_engine::decide::{
-    CommandNumber, CommandVerdict, Decider, DiskSpace, OpenTransaction, StepProgress,
-    TransactionOptions, WorkGrant,
+    CommandNumber, CommandVerdict, Decider, OpenTransaction, StepProgress, TransactionOptions,
+    WorkGrant,
 };
 use aerodb_engine::kv::rocks::RocksEnv;
 use aerodb_engine::{Engine, Limits, view};
@@ -170,7 +170,7 @@ impl Leader {
                 if self.decider.has_work() {
                     self.apply_entry()?;
                 } else if self.decider.locks().has_hidden_step() {
-                    self.decider.decide_hidden_step(NOW_MS, DiskSpace::Sufficient)?;
+                    self.decider.decide_hidden_step(NOW_MS)?;
                 } else {
                     std::thread::sleep(std::time::Duration::from_micros(100));
                 }

@@ -1,5 +1,6 @@
 //! Limits, work budgets, time and small data structures. Nothing here knows about documents.
 
+pub mod disk_budget;
 pub(crate) mod exact_sum;
 pub(crate) mod hash_maps;
 pub(crate) mod json_string;

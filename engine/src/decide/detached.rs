@@ -352,6 +352,7 @@ impl Decider {
         }
         check_entry_size(measure_effects(&effects), &result, &self.limits)?;
         if let Some(op) = &command.op {
+            self.overlay.check_disk_space(op, &effects)?;
             quota::check_staged_writes(&mut self.overlay, op)?;
         }
         if run.is_large {

@@ -16,13 +16,14 @@ use std::sync::Arc;
 use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_step::Action;
 use aerodb_proto::{Effect, HiddenClear, HiddenStep, HiddenWrites, SqlResults, outcome};
-use aerodb_sql::base::sqlstate;
 
 use super::Decider;
-use super::base::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use super::base::error::{DecideError, refuse_concurrent};
 use super::base::{CommitStamp, OperationDecision};
+use super::overlay::disk_demand::refuse_for_disk_space;
 use super::overlay::index_entries::{IndexFieldReader, compute_changes};
 use super::overlay::{Overlay, has_stamps};
+use crate::base::disk_budget::DiskDemand;
 use crate::base::packed_keys::PackedKeys;
 use crate::catalog::Catalog;
 use crate::document::body;
@@ -54,11 +55,11 @@ pub(super) enum StepAction {
         effects: Vec<Effect>,
         /// The creation time that the transaction has given to its new rows.
         provisional_ms: u64,
-        size: TransactionSize,
+        demand: DiskDemand,
         indexes: StepIndexes,
     },
     /// Deletes consecutive rows and index entries for `TRUNCATE`.
-    Clear(HiddenClear, TransactionSize),
+    Clear(HiddenClear, DiskDemand),
     RevertWrite,
     RevertMark,
 }
@@ -72,23 +73,6 @@ pub(super) enum StepIndexes {
     /// They depend on the step's revision or time, and the transaction has redefined the
     /// collection, so they must be computed with this catalog of the transaction.
     Redefined(Arc<Catalog>),
-}
-
-/// How much a transaction has written, up to and including a step.
-pub(super) enum TransactionSize {
-    /// One log entry could hold it, so it may use the disk space of ordinary writes.
-    WithinLargeWrite,
-    /// It is larger, so its steps are refused when disk space is low.
-    BeyondLargeWrite,
-}
-
-/// Whether the disk can take more hidden writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskSpace {
-    /// There is enough free space.
-    Sufficient,
-    /// The remaining space is reserved for ordinary writes and for rollbacks.
-    Low,
 }
 
 /// How hidden steps follow each other.
@@ -167,25 +151,27 @@ impl Decider {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn decide_hidden_step(&mut self, now_ms: u64, space: DiskSpace) -> Result<(), Error> {
+    pub fn decide_hidden_step(&mut self, now_ms: u64) -> Result<(), Error> {
         if self.has_work() {
             return Err(Error::Inconsistent("a hidden step does not start its entry".into()));
         }
         let revision = self.revision + 1;
         let Some(step) = self.locks().take_hidden_step(revision) else { return Ok(()) };
         let time_ms = self.times.command_time_ms(now_ms);
+        let needed_bytes = match &step.action {
+            StepAction::Write { demand, .. } | StepAction::Clear(_, demand) => demand.bytes(),
+            _ => 0,
+        };
+        let spent_bytes = self.engine.disk_budget().spent_bytes();
         let action = match step.action {
             StepAction::Mark => {
                 self.overlay.marks_mut().mark(step.collection, self.revision);
                 Action::Mark(true)
             }
-            StepAction::Write { size: TransactionSize::BeyondLargeWrite, .. }
-            | StepAction::Clear(_, TransactionSize::BeyondLargeWrite)
-                if space == DiskSpace::Low =>
+            StepAction::Write { demand, .. } | StepAction::Clear(_, demand)
+                if !self.engine.disk_budget().allows(demand) =>
             {
-                let message = "a node has too little disk space for this transaction: find it with \
-                               `aerodb cluster status`, free or add space, and retry";
-                self.locks().refuse_hidden_step(refuse_with_sqlstate(sqlstate::DISK_FULL, message));
+                self.locks().refuse_hidden_step(refuse_for_disk_space());
                 return Ok(());
             }
             StepAction::Clear(..) if self.is_truncation_outdated(step.collection) => {
@@ -224,6 +210,9 @@ impl Decider {
             result: outcome::Result::Sql(SqlResults::default()),
         };
         drop(self.accept_decision(None, None, decision, time_ms));
+        // That has counted the effects, but not the rows that they copy to history.
+        let budget = self.engine.disk_budget();
+        budget.spend((spent_bytes + needed_bytes).saturating_sub(budget.spent_bytes()));
         Ok(())
     }
 

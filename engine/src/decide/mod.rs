@@ -56,9 +56,10 @@ pub use detached::{
     TransactionOptions, WriteHold,
 };
 use detached::{SteppedRun, WriteJournal};
-pub use hidden::{DiskSpace, StepPacing};
+pub use hidden::StepPacing;
 pub use locks::{LockTable, LockWait, set_hidden_step_pause};
 use overlay::Overlay;
+use overlay::disk_demand::estimate_disk_bytes;
 pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, WorkGrant};
 pub use write::free_numbers::{IdReservation, take_free_ids};
@@ -341,8 +342,8 @@ impl Decider {
             })
     }
 
-    /// Dispatches the operation to its module, then checks quotas and adds the audit entry. `guard`
-    /// enforces the caller's policies, if any apply.
+    /// Dispatches the operation to its module, then checks disk space and quotas, and adds the
+    /// audit entry. `guard` enforces the caller's policies, if any apply.
     fn dispatch_operation(
         &mut self,
         command: &Command,
@@ -360,6 +361,7 @@ impl Decider {
             )
             .into());
         };
+        overlay.check_background_growth(op)?;
         overlay.sql.begin_command(command);
         let mut writer = OverlayWriter {
             overlay,
@@ -442,8 +444,11 @@ impl Decider {
             }
         };
         let decision = overlay.sql.add_catalog_effects(decision);
-        // The quotas of a detached run are checked at its commit.
-        if matches!(decision, OperationDecision::Change { .. }) && overlay.detached.is_none() {
+        // A detached run is checked at its commit.
+        if let OperationDecision::Change { effects, .. } = &decision
+            && overlay.detached.is_none()
+        {
+            overlay.check_disk_space(op, effects)?;
             overlay::quota::check_staged_writes(overlay, op)?;
         }
         let mut writer = OverlayWriter {
@@ -509,6 +514,7 @@ impl Decider {
         if let Some(number) = number {
             self.overlay.remember_outcome(seq, number, &record);
         }
+        let version_bytes = self.overlay.count_version_bytes();
         self.overlay.commit(seq, revision);
         self.record_ranges(&effects, revision);
         if let Some(journal) = &mut self.journal {
@@ -526,7 +532,9 @@ impl Decider {
             effects,
             idempotency,
         };
-        self.building.bytes += effects.encoded_len();
+        let effect_bytes = effects.encoded_len();
+        self.engine.disk_budget().spend(estimate_disk_bytes(effect_bytes, version_bytes));
+        self.building.bytes += effect_bytes;
         self.building.effects.push(effects);
         self.overlay.unseal_outcome(&mut outcome);
         CommandVerdict::Proposed(outcome)

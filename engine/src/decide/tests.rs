@@ -37,6 +37,7 @@ mod date_times;
 mod definitions;
 mod delays;
 mod detached;
+mod disk_space;
 mod idempotency;
 mod interactive;
 mod lacking;

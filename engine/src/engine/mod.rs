@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use prost::Message;
 
 use crate::apply::{self, ApplyEntry, ApplyResult};
+use crate::base::disk_budget::DiskBudget;
 use crate::base::limits::Limits;
 use crate::catalog::Catalog;
 use crate::planted;
@@ -56,6 +57,7 @@ pub struct Engine {
     pub(crate) uses: Arc<IndexUsage>,
     /// The source of `txid_current()` while this node is the leader.
     pub(crate) transaction_ids: Mutex<transaction_ids::TransactionIds>,
+    disk_budget: DiskBudget,
 }
 
 /// Contents of a checkpoint, read from its files.
@@ -95,6 +97,7 @@ impl Engine {
             uses: current.uses.clone(),
             current: ArcSwap::from_pointee(current),
             transaction_ids: Mutex::default(),
+            disk_budget: DiskBudget::default(),
             writing: Mutex::new(()),
             collecting: Mutex::new(()),
             voters_without_vault_key: Mutex::default(),
@@ -114,6 +117,17 @@ impl Engine {
     /// Lets SQL queries continue in temporary files on `disk`. Later calls have no effect.
     pub fn set_spill_disk(&self, disk: Arc<dyn aerodb_sql::SpoolDisk>) {
         self.uses.spill_disk.get_or_init(|| disk);
+    }
+
+    /// The size of the writes that the state has only in memory, and has yet to store on the disk.
+    pub fn count_unflushed_bytes(&self) -> u64 {
+        let figures = self.current().store.figures();
+        figures.iter().find(|(name, _)| *name == "memtable_bytes").map_or(0, |it| it.1 as u64)
+    }
+
+    /// Limits what this node accepts while it leads. It is unlimited until it is renewed.
+    pub fn disk_budget(&self) -> &DiskBudget {
+        &self.disk_budget
     }
 
     /// Reports all SQL that runs on this node to `observer`. Later calls have no effect.

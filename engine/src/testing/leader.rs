@@ -253,6 +253,13 @@ impl TestLeader {
         self.push(ApplyPayload::Blank);
         self.new_epoch();
     }
+
+    /// Reports how many more bytes the disks can take.
+    pub(crate) fn set_headroom(&self, growth_bytes: u64, deletion_bytes: u64) {
+        let budget = self.node.engine().disk_budget();
+        let headroom = crate::disk_budget::DiskHeadroom { growth_bytes, deletion_bytes };
+        budget.renew(headroom, budget.spent_bytes());
+    }
 }
 
 /// The outcome in a verdict.

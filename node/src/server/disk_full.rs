@@ -1,15 +1,18 @@
 //! A full disk. A node whose write failed for lack of space cannot continue, because it does not
-//! know which part was written. It ends as after any storage error, but its process restarts, waits
-//! for free space without open ports or files, and then starts the node.
+//! know which part was written (A7). It stops as after any storage error, but its process restarts
+//! and deletes the [ballast](super::ballast). If there is none, it waits for free space without
+//! open ports or files.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use aerodb_raft::{DiskPurpose, DiskSpace, SystemResourceMonitor};
 use anyhow::Error;
 use tokio::time::sleep;
 
+use super::ballast;
 use super::run::{NodeFenced, wait_for_stop_signal};
 use crate::shared::os;
 
@@ -22,17 +25,12 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(super) fn is_disk_full(error: &Error, dir: &Path) -> bool {
     // Errors of background flushes and compactions lack a message, so the free space is checked.
     // Other errors, such as a port in use, have nothing to do with space.
-    says_so(error) || (error.is::<NodeFenced>() && free(dir).is_some_and(|free| free < wanted(dir)))
+    says_so(error) || (error.is::<NodeFenced>() && lacks_space(dir))
 }
 
 /// RocksDB gives the system's own words, and no code.
 fn says_so(error: &Error) -> bool {
     error.chain().any(|cause| cause.to_string().contains("No space left on device"))
-}
-
-/// Whether this process restarted because of a full disk.
-pub(super) fn restarted_for_full_disk() -> bool {
-    std::env::var_os(VARIABLE).is_some()
 }
 
 /// Restarts this process with the same id and arguments; returns the error if that fails.
@@ -60,29 +58,31 @@ fn again() -> Command {
     command
 }
 
-/// Waits until the disk that holds `dir` has room.
-pub(super) async fn wait_for_free_space(dir: &Path) {
+/// Returns once the disk that holds `dir` has space for a start.
+pub(super) async fn make_space_for_start(dir: &Path) {
+    let was_full = std::env::var_os(VARIABLE).is_some();
+    if (was_full || ballast::is_needed(dir)) && ballast::release(dir) {
+        return;
+    }
+    if !was_full {
+        return;
+    }
+    let disk = DiskSpace::measure(&SystemResourceMonitor, dir);
     tracing::warn!(
         dir = %dir.display(),
-        free_bytes = free(dir).unwrap_or(0),
-        wanted_bytes = wanted(dir),
+        free_bytes = disk.free_bytes,
+        wanted_bytes = disk.kept_bytes(DiskPurpose::Deletion),
         "the disk is full: the node will restart when disk space is available"
     );
-    // A disk that does not say how much room it has is tried.
-    while free(dir).is_some_and(|free| free < wanted(dir)) {
+    while lacks_space(dir) {
         sleep(LOOK).await;
     }
     tracing::info!("disk space is available again; starting the node");
 }
 
-fn free(dir: &Path) -> Option<u64> {
-    let found = rustix::fs::statvfs(dir).ok()?;
-    Some(found.f_bavail * found.f_frsize)
-}
-
-fn wanted(dir: &Path) -> u64 {
-    let all = rustix::fs::statvfs(dir).map_or(u64::MAX, |found| found.f_blocks * found.f_frsize);
-    aerodb_raft::required_free_bytes(all)
+/// Whether less is free than a node needs for itself. A disk of unknown size is tried.
+fn lacks_space(dir: &Path) -> bool {
+    DiskSpace::measure(&SystemResourceMonitor, dir).available_bytes(DiskPurpose::Deletion) == 0
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 mod acme;
 mod admin;
+mod ballast;
 mod cache_sizes;
 mod certificates;
 mod cluster_init;
@@ -228,11 +229,10 @@ async fn start(
         tracing::warn!("{warning}");
     }
     let dir = config.data_dir.clone();
-    if disk_full::restarted_for_full_disk() {
-        tokio::select! {
-            () = disk_full::wait_for_free_space(&dir) => {}
-            () = run::wait_for_stop_signal() => return Ok(()),
-        }
+    tokio::select! {
+        biased;
+        () = disk_full::make_space_for_start(&dir) => {}
+        () = run::wait_for_stop_signal() => return Ok(()),
     }
     let traces = traces::start();
     let telemetry = Telemetry {

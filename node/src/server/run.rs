@@ -29,7 +29,7 @@ use super::cache_sizes::CacheSizes;
 use super::certificates::{Certificates, ClientCertificate};
 use super::freed_memory::return_freed_memory;
 use super::vault_key::load_vault_key;
-use super::{COMPILE, NodeMode, PROVE, ServerConfig, acme, service_key};
+use super::{COMPILE, NodeMode, PROVE, ServerConfig, acme, ballast, service_key};
 use crate::shared::client::LocalNode;
 use crate::shared::exit::{Exit, UserError};
 use crate::shared::output::{CommandOutput, OutputFormat};
@@ -163,6 +163,10 @@ pub(super) async fn run(
     };
     let state = ApiState::new(front, handle.clone(), limits);
     tokio::spawn(service_key::watch(state.clone(), config.data_dir.clone()));
+    // The nodes of `aerodb dev` and `aerodb start` are many and short-lived, and need no ballast.
+    if config.mode == NodeMode::Server {
+        tokio::spawn(ballast::maintain(handle.clone()));
+    }
     if let Some(acme) = acme {
         acme.start(state.clone());
     }

@@ -2,6 +2,7 @@
 //! time and the runtime.
 
 pub(crate) mod applied_position;
+pub(crate) mod audit;
 pub(crate) mod convert;
 pub(crate) mod error;
 pub(crate) mod fence;

@@ -41,6 +41,11 @@ impl QueryDisk {
         })
     }
 
+    /// The gauge of the files' total size.
+    pub(crate) fn share_used_bytes(&self) -> IntGauge {
+        self.used_bytes.clone()
+    }
+
     fn check_budget(&self) -> SqlResult<()> {
         let limit = self.bytes_max;
         if self.used_bytes.get().cast_unsigned() <= limit {
@@ -73,7 +78,6 @@ impl SpoolFile for QueryFile {
         let growth = end.saturating_sub(self.length.fetch_max(end, Ordering::Relaxed));
         self.disk.used_bytes.add(growth.cast_signed());
         self.disk.check_budget()?;
-        self.disk.directory.check_query_space(bytes.len())?;
         self.file.write(offset, bytes)?;
         self.disk.written_bytes.inc_by(bytes.len() as u64);
         Ok(())

@@ -1,8 +1,6 @@
 //! Temporary files for `COPY` and for sorts. They are unlinked as soon as they are created, so a
 //! crash frees their space. Unlike other I/O errors, an error here does not stop the node, because
 //! they hold no replicated state.
-//!
-//! The *reserved space* is the free disk space below which the node refuses writes.
 
 use std::fs::File;
 use std::io;
@@ -10,21 +8,18 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use aerodb_engine::disk_budget::DISK_SPACE_ADVICE;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::sql::interpreter::{SpoolDisk, SpoolFile, SqlError, SqlResult};
 
-use crate::base::runtime::process_stats::{ResourceMonitor, required_free_bytes};
+use crate::base::runtime::disk_space::{DiskPurpose, DiskSpace};
+use crate::base::runtime::process_stats::ResourceMonitor;
 
 /// A file is flushed whenever it has grown by this much. The kernel would otherwise write gigabytes
 /// back at once, and the fsyncs of the Raft log would wait behind them.
 const FLUSH_INTERVAL_BYTES: u64 = 4 << 20;
-/// An export leaves the reserved space divided by this number free, so that the node can still
-/// write its log.
-const EXPORT_RESERVE_DIVISOR: u64 = 8;
-/// A query leaves the reserved space times this number free, so that it fails before writes do.
-const QUERY_RESERVE_FACTOR: u64 = 2;
 
-/// A directory whose temporary files can use all disk space that the node does not reserve.
+/// A directory whose temporary files can use the free disk space and a part of the reserve.
 #[derive(Clone)]
 pub struct SpoolDirectory {
     path: PathBuf,
@@ -37,11 +32,15 @@ struct UnlinkedFile {
 }
 
 fn report_io_error(error: io::Error) -> SqlError {
-    let code = match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => sqlstate::DISK_FULL,
-        _ => sqlstate::IO_ERROR,
-    };
-    SqlError::new(code, format!("cannot use a temporary file for the statement: {error}"))
+    let message = format!("cannot use a temporary file for the statement: {error}");
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            let mut error = SqlError::new(sqlstate::DISK_FULL, message);
+            error.hint = Some(DISK_SPACE_ADVICE.to_owned());
+            error
+        }
+        _ => SqlError::new(sqlstate::IO_ERROR, message),
+    }
 }
 
 fn create_unlinked(directory: &Path) -> io::Result<File> {
@@ -65,31 +64,22 @@ impl SpoolDirectory {
     /// Checks that `bytes` more can be written. Blocks the thread.
     ///
     /// # Errors
-    /// `53100` if they would use the space that the node reserves.
+    /// `53100` if they would leave too little free.
     pub fn check_space(&self, bytes: usize) -> SqlResult<()> {
-        let reserved = required_free_bytes(self.machine.disk_size_bytes(&self.path));
-        self.check_remainder(bytes, reserved)
+        self.check_available(bytes, DiskPurpose::Temporary)
     }
 
-    /// Like [`Self::check_space`], but allows most of the reserved space. Operators export rows
-    /// before they delete them from a nearly full disk.
+    /// Like [`Self::check_space`], but allows most of the reserve. Operators export rows before
+    /// they delete them from a nearly full disk.
     ///
     /// # Errors
     /// `53100` if even that is not enough.
     pub fn check_export_space(&self, bytes: usize) -> SqlResult<()> {
-        let reserved = required_free_bytes(self.machine.disk_size_bytes(&self.path));
-        self.check_remainder(bytes, reserved / EXPORT_RESERVE_DIVISOR)
+        self.check_available(bytes, DiskPurpose::Export)
     }
 
-    /// Like [`Self::check_space`], but also leaves space for the writes that run beside a query.
-    pub(super) fn check_query_space(&self, bytes: usize) -> SqlResult<()> {
-        let reserved = required_free_bytes(self.machine.disk_size_bytes(&self.path));
-        self.check_remainder(bytes, reserved * QUERY_RESERVE_FACTOR)
-    }
-
-    /// Fails if writing `bytes` more would leave less than `reserved` bytes free.
-    fn check_remainder(&self, bytes: usize, reserved: u64) -> SqlResult<()> {
-        if self.machine.disk_free_bytes(&self.path).saturating_sub(bytes as u64) < reserved {
+    fn check_available(&self, bytes: usize, purpose: DiskPurpose) -> SqlResult<()> {
+        if DiskSpace::measure(&*self.machine, &self.path).available_bytes(purpose) < bytes as u64 {
             return Err(report_io_error(io::ErrorKind::StorageFull.into()));
         }
         Ok(())
@@ -126,7 +116,9 @@ mod tests {
     use super::*;
     use crate::connections::QueryDisk;
 
-    const DISK_BYTES: u64 = 100 << 30;
+    const DISK_BYTES: u64 = 10 << 30;
+    /// What temporary files leave free on that disk.
+    const KEPT_BYTES: u64 = 512 << 20;
     const LARGE_BYTES: usize = 9 << 20;
 
     struct FixedDisk {
@@ -179,7 +171,7 @@ mod tests {
     #[test]
     fn a_spool_leaves_the_reserved_space_free() {
         let directory = tempfile::tempdir().unwrap();
-        let mut spool = open_spool(directory.path(), required_free_bytes(DISK_BYTES));
+        let mut spool = open_spool(directory.path(), KEPT_BYTES);
         spool.append(b"fits in memory").unwrap();
         spool.append(&vec![0; LARGE_BYTES]).unwrap();
         assert_eq!(spool.measure_memory() as u64, spool.len());
@@ -190,7 +182,7 @@ mod tests {
     #[test]
     fn a_spool_returns_to_memory_when_the_disk_fills() {
         let directory = tempfile::tempdir().unwrap();
-        let free_bytes = required_free_bytes(DISK_BYTES) + LARGE_BYTES as u64;
+        let free_bytes = KEPT_BYTES + LARGE_BYTES as u64;
         let mut spool = open_spool(directory.path(), free_bytes);
         spool.append(&vec![b'a'; LARGE_BYTES]).unwrap();
         assert_eq!(spool.measure_memory(), 0);
@@ -219,16 +211,16 @@ mod tests {
     }
 
     #[test]
-    fn a_query_stops_before_the_node_refuses_writes() {
+    fn a_query_leaves_space_for_deletions() {
         let directory = tempfile::tempdir().unwrap();
-        let disk = open_query_disk(directory.path(), required_free_bytes(DISK_BYTES) + 1_000, 100);
+        let disk = open_query_disk(directory.path(), KEPT_BYTES + 2, 100);
         let error = disk.create_file().unwrap().write(0, b"row").unwrap_err();
         assert_eq!(error.code, sqlstate::DISK_FULL);
     }
 
     #[test]
     fn an_export_can_use_most_of_the_reserved_space() {
-        let free_bytes = required_free_bytes(DISK_BYTES);
+        let free_bytes = KEPT_BYTES;
         let directory = SpoolDirectory::new(PathBuf::new(), Arc::new(FixedDisk { free_bytes }));
         directory.check_export_space(free_bytes as usize / 2).unwrap();
         let error = directory.check_export_space(free_bytes as usize).unwrap_err();

@@ -6,18 +6,16 @@ use std::collections::BTreeMap;
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::{ListQuery, QueryError};
-use aerodb_engine::{StateView, json, rfc3339};
+use aerodb_engine::{StateView, json};
 use aerodb_proto as proto;
 use proto::Command;
 use serde::Serialize;
 
+use crate::base::audit::AuditStamp;
 use crate::base::types::MemberAddresses;
 
 const NODES: SystemCollection =
     SystemCollection { name: "_nodes", indexes: &[], history_seconds: 0 };
-/// The audit log. The API declares its indexes.
-const AUDIT: SystemCollection =
-    SystemCollection { name: "_audit", indexes: &[], history_seconds: 0 };
 /// The number of documents read per page.
 const PAGE_DOCUMENTS: usize = 1_000;
 
@@ -68,40 +66,19 @@ pub(super) struct MemberReplacement {
     pub(super) random: [u8; 16],
 }
 
-/// The audit log entry for a replacement.
-#[derive(Serialize)]
-struct ReplacementEntry {
-    time: String,
-    action: &'static str,
-    actor: &'static str,
-    target: String,
-    detail: ReplacementDetail,
-}
-
 #[derive(Serialize)]
 struct ReplacementDetail {
     replaced_by: u64,
 }
 
 impl MemberReplacement {
-    fn build_audit_entry(&self) -> ReplacementEntry {
-        ReplacementEntry {
-            time: rfc3339(self.now_ms),
-            action: "node_replaced",
-            actor: "system",
-            target: self.replaced.to_string(),
-            detail: ReplacementDetail { replaced_by: self.replaced_by },
-        }
-    }
-
-    /// A UUIDv7, because entries are sorted by the timestamps in their IDs.
-    fn entry_id(&self) -> String {
-        let random = u128::from_be_bytes(self.random) & ((1_u128 << 80) - 1);
-        let id = (u128::from(self.now_ms) << 80) | random;
-        let id = (id & !(0xf_u128 << 76)) | (7_u128 << 76);
-        let id = (id & !(0b11_u128 << 62)) | (0b10_u128 << 62);
-        let hex = format!("{id:032x}");
-        [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+    fn add_audit_entry(
+        &self,
+        write: SystemWrite,
+    ) -> Result<SystemWrite, aerodb_engine::prepare::Error> {
+        let stamp = AuditStamp { now_ms: self.now_ms, random: self.random };
+        let detail = ReplacementDetail { replaced_by: self.replaced_by };
+        stamp.add_entry(write, "node_replaced", &self.replaced.to_string(), detail)
     }
 }
 
@@ -186,7 +163,7 @@ pub(super) fn write(
         write = write.put(&NODES, &id.to_string(), record)?;
     }
     if let Some(replacement) = replacement {
-        write = write.insert(&AUDIT, &replacement.entry_id(), &replacement.build_audit_entry())?;
+        write = replacement.add_audit_entry(write)?;
     }
     Ok(write.command(None))
 }
@@ -200,11 +177,11 @@ mod tests {
         let now_ms = 0x0199_1234_5678;
         let replacement =
             MemberReplacement { replaced: 2, replaced_by: 4, now_ms, random: [0xff; 16] };
-        assert_eq!(replacement.entry_id(), "01991234-5678-7fff-bfff-ffffffffffff");
         let command = write(7, None, &MemberRecords::new(), Some(&replacement)).unwrap();
         let Some(proto::command::Op::System(write)) = command.op else { panic!("no system write") };
         let operations = write.transaction.unwrap().operations;
         assert_eq!(operations.len(), 1);
         assert_eq!(operations[0].collection, "_audit");
+        assert_eq!(operations[0].id, "01991234-5678-7fff-bfff-ffffffffffff");
     }
 }

@@ -275,6 +275,7 @@ impl RaftNode {
             (files.fetching, files.missing)
         };
         let recovering = *self.consensus.relearning.borrow();
+        let headroom = self.upkeep.process.disk_headroom();
         aerodb_proto::StatusResponse {
             group: crate::network::GROUP,
             node_id: self.options.node_id,
@@ -298,8 +299,10 @@ impl RaftNode {
             cpu_micros: self.upkeep.process.cpu_micros(),
             memory_bytes: self.upkeep.process.memory_bytes(),
             disk_free_bytes: self.upkeep.process.disk_free_bytes(),
-            is_disk_full: self.upkeep.process.is_disk_full(),
-            is_disk_low: self.upkeep.process.is_disk_low(),
+            is_disk_full: headroom.is_nearly_full(),
+            is_disk_low: headroom.is_nearly_full(),
+            disk_growth_bytes: Some(headroom.growth_bytes),
+            disk_deletion_bytes: headroom.deletion_bytes,
             archive_next_index: match self.storage.retention.archive_need() {
                 ArchiveNeed::From(index) => index,
                 ArchiveNeed::Nothing | ArchiveNeed::Unknown => 0,

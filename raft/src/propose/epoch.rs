@@ -311,8 +311,7 @@ impl<'a> Epoch<'a> {
     /// Submits the next hidden step of a large transaction, as an entry of its own.
     async fn submit_hidden_step(&mut self) -> Result<(), Error> {
         self.submit_entry().await;
-        let space = self.context.process.classify_disk_space();
-        self.decider.decide_hidden_step(self.context.clock.now_ms(), space)?;
+        self.decider.decide_hidden_step(self.context.clock.now_ms())?;
         if !self.decider.has_work() {
             return Ok(());
         }

@@ -33,7 +33,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::base::applied_position::AppliedPosition;
 use crate::base::fence::Fence;
 use crate::base::metrics::Metrics;
-use crate::base::runtime::process_stats::ProcessStats;
 use crate::base::runtime::spawn::Spawner;
 use crate::base::time::clock::Clock;
 use crate::base::time::sleep_until_deadline;
@@ -60,7 +59,6 @@ pub(crate) struct ProposerContext {
     pub(crate) reads: LeaderReads,
     pub(crate) spawner: Arc<dyn Spawner>,
     pub(crate) fence: Fence,
-    pub(crate) process: Arc<ProcessStats>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) entry_bytes_max: usize,
     pub(crate) entries_in_flight_min: usize,

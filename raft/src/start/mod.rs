@@ -189,13 +189,13 @@ impl StartingNode {
     async fn open(mut options: Options, services: Services) -> Result<Self, StartError> {
         let storage = OpenStorage::open(&options, &services).await?;
         let Services { random, connector, spawner, machine, registry, .. } = &services;
-        let process = Arc::new(ProcessStats::new(machine.clone()));
         let metrics = Metrics::new(registry).map_err(|e| StartError::Options(e.to_string()))?;
         let metrics = Arc::new(metrics);
         let directory = SpoolDirectory::new(options.data_dir.clone(), machine.clone());
         let disk =
             QueryDisk::new(directory, storage.engine.limits().query_disk_bytes_max, registry)
                 .map_err(|e| StartError::Options(e.to_string()))?;
+        let process = Arc::new(ProcessStats::new(machine.clone(), disk.share_used_bytes()));
         storage.engine.set_spill_disk(Arc::new(disk));
 
         let own = StoredNodeIdentity::load(&*storage.log_db, &options, random, storage.content()?)?;
@@ -486,7 +486,6 @@ impl StartingNode {
             spawner: spawner.clone(),
             fence: fence.clone(),
             metrics: metrics.clone(),
-            process: self.process.clone(),
             random: self.services.random.clone(),
             entry_bytes_max: options.entry_bytes_max,
             entries_in_flight_min: options.entries_in_flight_min,

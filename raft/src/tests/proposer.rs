@@ -33,7 +33,6 @@ async fn proposer_abandons_entries_in_flight_when_replication_stops() {
     let (replication, leadership) = watch::channel(current);
     let metrics = Arc::new(Metrics::new(&prometheus::Registry::new()).unwrap());
     let proposer = Proposer::start(ProposerContext {
-        process: node.upkeep.process.clone(),
         node_id: 1,
         raft: node.consensus.raft.clone(),
         engine: node.storage.engine.clone(),

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::disk_budget::STORAGE_FULL;
 use aerodb_engine::view::{BuildPosition, IndexBuilder, QueryError};
 use aerodb_engine::{Engine, StateView};
 use aerodb_proto as proto;
@@ -29,6 +30,8 @@ const CHECK_BYTES_PER_STEP: usize = 2 << 20;
 const TRANSIENT_ERROR_CODES: [&str; 2] = ["prepared_too_early", "restoring"];
 /// The delay before retrying a failed step.
 const BUILD_PAUSE: Duration = Duration::from_millis(200);
+/// The additional delay if the disks are nearly full.
+const DISK_SPACE_PAUSE: Duration = Duration::from_secs(2);
 /// How long a conversion of index keys waits for its table lock. Transactions queue behind it.
 const CONVERSION_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay before it asks for the lock again.
@@ -233,7 +236,10 @@ pub(super) async fn submit(consensus: &NodeConsensus, op: Op) -> bool {
     match consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT).await {
         Ok(proto::Outcome { result: Some(outcome::Result::Refusal(refusal)), .. }) => {
             let (code, detail) = (refusal.code.as_str(), refusal.detail.as_str());
-            if TRANSIENT_ERROR_CODES.contains(&code) {
+            if code == STORAGE_FULL {
+                tracing::debug!("an index build waits for disk space");
+                sleep(DISK_SPACE_PAUSE).await;
+            } else if TRANSIENT_ERROR_CODES.contains(&code) {
                 tracing::debug!(code, detail, "index build or schema validation postponed")
             } else {
                 tracing::warn!(code, detail, "index build or schema validation rejected")

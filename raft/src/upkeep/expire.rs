@@ -9,6 +9,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::disk_budget::STORAGE_FULL;
 use aerodb_engine::view::{ExpirySearch, QueryError};
 use aerodb_proto as proto;
 use proto::command::Op;
@@ -128,6 +129,10 @@ async fn expire_from_index(
                 .await
             {
                 Ok(outcome) => match outcome.result {
+                    // No later document would fit either.
+                    Some(outcome::Result::Refusal(refusal)) if refusal.code == STORAGE_FULL => {
+                        return None;
+                    }
                     // The step may be too large, so retry with fewer documents. If even a single
                     // document is rejected, skip it.
                     Some(outcome::Result::Refusal(refusal)) if limit == 1 => {

@@ -1,6 +1,6 @@
 //! How many bytes of log a node keeps for a member that is behind, or for the log archive.
 
-use crate::base::runtime::process_stats::required_free_bytes;
+use crate::base::runtime::disk_space::{DiskPurpose, DiskSpace};
 use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
 
@@ -62,15 +62,10 @@ impl LogBudget {
             return Self { bytes, space_bytes: u64::MAX };
         }
         let wanted_bytes = configured_bytes.unwrap_or(default_bytes.min(size_bytes / DISK_DIVISOR));
-        let space_bytes = (log_bytes + free_bytes).saturating_sub(low_disk_bytes(size_bytes));
-        let space_bytes = space_bytes.max(SPACE_BYTES_MIN);
+        let without_log = DiskSpace { size_bytes, free_bytes: log_bytes + free_bytes };
+        let space_bytes = without_log.available_bytes(DiskPurpose::KeptLog).max(SPACE_BYTES_MIN);
         Self { bytes: wanted_bytes.min(space_bytes), space_bytes }
     }
-}
-
-/// The free space that the log leaves, so that it is never the reason for refusing a write.
-fn low_disk_bytes(size_bytes: u64) -> u64 {
-    4 * required_free_bytes(size_bytes)
 }
 
 #[cfg(test)]
@@ -106,7 +101,7 @@ mod tests {
             let usage = DiskUsage { size_bytes, free_bytes, log_bytes, state_bytes: 0 };
             LogBudget::compute(Some(20 * GIB), usage).bytes
         };
-        let low_bytes = low_disk_bytes(size_bytes);
+        let low_bytes = DiskSpace { size_bytes, free_bytes: 0 }.kept_bytes(DiskPurpose::KeptLog);
         assert_eq!(compute(0, low_bytes + 3 * GIB), 3 * GIB);
         assert_eq!(compute(2 * GIB, low_bytes + GIB), 3 * GIB, "the log's growth changes nothing");
         assert_eq!(compute(0, 0), SPACE_BYTES_MIN);

@@ -11,6 +11,7 @@
 //! training vector indexes.
 
 mod build;
+mod disk_budget;
 mod expire;
 pub(crate) mod levels;
 mod log;
@@ -79,6 +80,10 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
     spawn_periodic(node, STATUS_POLL_INTERVAL, members::leader_fitness::yield_to_fitter_voter);
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
+    spawn_periodic(node, GC_INTERVAL, vectors::train_index);
+    disk_budget::start(node);
+    tombstones::start(node);
+    vacuum::start(node);
     tokio::spawn(initialize_cluster(node.clone()));
     tokio::spawn(levels::raise_feature_level(node.clone()));
     tokio::spawn(oversized_entries::purge_oversized_entries(node.clone()));
@@ -178,7 +183,10 @@ async fn poll_members(node: Arc<RaftNode>, round: u64) {
     members::vault_keys::compare_vault_keys(&node);
     let others: Vec<u64> = node.network.peers.others().into_keys().collect();
     let leader = node.consensus.leadership.borrow().leader;
-    let due = |id: &&u64| round.is_multiple_of(FOLLOWER_POLL_ROUNDS) || Some(**id) == leader;
+    // Equal disks fill together, and the followers' reports then decide whether writes stop.
+    let polls_all = round.is_multiple_of(FOLLOWER_POLL_ROUNDS)
+        || node.upkeep.process.disk_headroom().is_nearly_full();
+    let due = |id: &&u64| polls_all || Some(**id) == leader;
     futures::future::join_all(
         others.iter().filter(due).map(|&id| reports::poll_status(node.clone(), id)),
     )
@@ -188,19 +196,7 @@ async fn poll_members(node: Arc<RaftNode>, round: u64) {
     export_peer_silence(&node);
     export_feature_levels(&node);
     compare_clocks(&node);
-    record_voter_disks(&node);
     members::settings::monitor_settings(&node).await;
-}
-
-/// Records whether another voter is low on disk space. An unreachable one does not count, because
-/// its last report would stop large transactions for as long as it is down.
-fn record_voter_disks(node: &RaftNode) {
-    let reachable = node.upkeep.reachable_members();
-    let is_low = node.network.peers.other_voters().into_iter().any(|id| {
-        reachable.contains(&id)
-            && node.upkeep.member_report(id).is_some_and(|report| report.status.is_disk_low)
-    });
-    node.upkeep.process.set_voter_disk_low(is_low);
 }
 
 /// Exports replication lag. The leader exports that of its followers, and a follower its own.
@@ -313,13 +309,7 @@ async fn sample_lag_and_disk(node: Arc<RaftNode>) {
 async fn maintain_storage(node: Arc<RaftNode>) {
     update_raft_metrics(&node);
     let (engine, metrics) = (node.storage.engine.clone(), node.upkeep.metrics.clone());
-    let process = node.upkeep.process.clone();
-    let data_dir = node.options.data_dir.clone();
-    let work = move || {
-        // A large transaction could use up the reserve within `SAMPLE_EVERY`.
-        process.measure_free_space(&data_dir);
-        maintain_state(&engine, &metrics)
-    };
+    let work = move || maintain_state(&engine, &metrics);
     let maintained = run_blocking(node.storage.spawner.as_ref(), work).await;
     if let Err(error) = maintained {
         node.storage.fence.fence(&error.to_string());

@@ -92,7 +92,8 @@ impl From<AuthError> for AuthFailure {
 impl<P: Into<Problem>> From<P> for AuthFailure {
     fn from(problem: P) -> Self {
         let problem: Problem = problem.into();
-        if problem.sql().is_none() && problem.code() != Code::SqlError {
+        let is_sql_error = problem.sql().is_some() || problem.code() == Code::SqlError;
+        if !is_sql_error || problem.code() == Code::StorageFull {
             return Self::Problem(problem);
         }
         // As in GoTrue, the client does not learn why a trigger failed.

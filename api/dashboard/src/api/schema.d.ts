@@ -5262,7 +5262,7 @@ export interface components {
          *     - `content_unavailable` (503): Part of the file is not stored on any reachable node. Retry when more nodes are available.
          *     - `issuer_unavailable` (503): The node could not fetch the public keys of a third-party token's issuer. Retry later. The node's log has the cause.
          *     - `store_unavailable` (503): A request to the bucket's external object store failed. Retry later. The node's log has the cause.
-         *     - `storage_full` (507): There is no disk space for more files; the remaining space is reserved for documents. Delete files or add disk space.
+         *     - `storage_full` (507): The disks are nearly full, and nothing was written. Add disk space, or drop collections and delete files and snapshots.
          *     - `outcome_unknown` (504): The write may or may not have been applied. Retry with the same `Idempotency-Key` to apply it exactly once.
          * @enum {string}
          */

@@ -4,7 +4,7 @@
 //!
 //! ```ignore
 //! let place = contents.place(None);                                 // on the nodes
-//! let upload = contents.begin(json!({}), &place, lifetime).await?;  // a document in `_uploads`
+//! let upload = contents.begin(json!({}), lifetime).await?;  // a document in `_uploads`
 //! let mut writing = contents.write(upload, &place, bytes_max);      // chunks on a majority of the
 //! disks writing.push(bytes).await?; let content = contents.seal(upload, &place,
 //! writing.finish().await?).await?; let write = SystemWrite::new().put(&PICTURES, id, &json!({..,
@@ -147,7 +147,7 @@ impl ContentService {
         Self(shared)
     }
 
-    /// Begins an upload to `place`: `document` is in `_uploads` until [`end_upload`], for
+    /// Begins an upload: `document` is in `_uploads` until [`end_upload`], for
     /// `lifetime` at most.
     ///
     /// # Errors
@@ -155,15 +155,8 @@ impl ContentService {
     pub async fn begin(
         &self,
         mut document: Value,
-        place: &ContentLocation,
         lifetime: Duration,
     ) -> Result<UploadId, Problem> {
-        if place.is_local() && !self.0.store.has_room() {
-            return Err(Problem::new(
-                Code::StorageFull,
-                "this node does not have enough disk space for more files",
-            ));
-        }
         document["expires_at"] = self.expiry(lifetime).into();
         let id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
         let write = SystemWrite::new().insert(&UPLOADS, &id.simple().to_string(), &document)?;

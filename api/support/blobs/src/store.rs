@@ -8,12 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
+use aerodb_raft::{DiskPurpose, DiskSpace, SystemResourceMonitor};
+
 use super::names::{Chunk, ChunkHash, UploadId};
 
-/// Room that uploads leave to documents, bytes: a node whose disk is full stops.
-const ROOM_BYTES: u64 = 2 << 30;
-/// On a small disk this part of it.
-const ROOM_PART: u64 = 5;
 /// A file that is being written has a name that begins so.
 const UNFINISHED: char = '.';
 /// Writing a file takes less than this.
@@ -78,11 +76,7 @@ impl ChunkStore {
     /// Whether uploads may go on.
     pub(super) fn has_room(&self) -> bool {
         let dir = self.dir.parent().unwrap_or(&self.dir);
-        // A disk that does not say how much room it has is tried.
-        rustix::fs::statvfs(dir).map_or(true, |disk| {
-            let wanted = ROOM_BYTES.min(disk.f_blocks * disk.f_frsize / ROOM_PART);
-            disk.f_bavail * disk.f_frsize >= wanted
-        })
+        DiskSpace::measure(&SystemResourceMonitor, dir).available_bytes(DiskPurpose::Files) > 0
     }
 
     /// Writes a chunk; once this returns it survives a crash of the machine.

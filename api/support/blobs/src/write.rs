@@ -205,10 +205,9 @@ async fn store(
         }
     }
     Err(match is_full {
-        true => Problem::new(
-            Code::StorageFull,
-            "not enough disk space for more files; the remaining space is reserved for documents",
-        ),
+        true => {
+            Problem::new(Code::StorageFull, aerodb_engine::disk_budget::describe_storage_full())
+        }
         false => Problem::new(
             Code::QuorumLost,
             "too few nodes are available to store the file; retry later",

@@ -18,7 +18,7 @@ use crate::catalog::credential::Principal;
 use crate::decide::Decider;
 use crate::decide::base::error::{DecideError, refuse_lost_transaction};
 use crate::decide::base::{CommandVerdict, CommitStamp, OperationDecision};
-use crate::decide::hidden::{PlannedStep, StepAction, TransactionSize};
+use crate::decide::hidden::{PlannedStep, StepAction};
 use crate::decide::locks::{ClaimedSequences, TransactionLocks};
 use crate::decide::overlay::Overlay;
 use crate::decide::work_shares::CommandDeferral;
@@ -134,10 +134,7 @@ impl Decider {
         };
         run.locks.xmin = RunXmin::Reserved(xmin);
         for step in &mut plan.steps {
-            let StepAction::Write { effects, size, .. } = &mut step.action else { continue };
-            // A detached run writes no more rows than one large write may, so do not refuse these
-            // steps when disk space is low.
-            *size = TransactionSize::WithinLargeWrite;
+            let StepAction::Write { effects, .. } = &mut step.action else { continue };
             for effect in effects {
                 if let Some(Kind::PutDoc(put)) = &mut effect.kind {
                     put.reserved_xmin = xmin;

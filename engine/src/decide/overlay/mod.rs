@@ -10,6 +10,7 @@ mod changed_keys;
 mod checkpoint;
 mod cursor_snapshots;
 mod definitions;
+pub(super) mod disk_demand;
 mod documents;
 pub(super) mod earlier_keys;
 mod effects;

@@ -8,6 +8,7 @@ use aerodb_proto::Effect;
 use aerodb_sql::LockMode;
 use prost::Message;
 
+use super::disk_demand::estimate_disk_bytes;
 use super::transfer::indexes_stamps;
 use super::truncation::ClearedBase;
 use super::{MessageQueue, Overlay};
@@ -16,7 +17,7 @@ use crate::catalog::marks::RevisionMarks;
 use crate::catalog::sql::stores_messages;
 use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_lost_transaction};
 use crate::decide::base::refusal;
-use crate::decide::hidden::{PlannedStep, StepAction, StepIndexes, TransactionSize};
+use crate::decide::hidden::{PlannedStep, StepAction, StepIndexes};
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::write::audit::DocumentWrites;
 use crate::decide::xmin::RunXmin;
@@ -37,6 +38,10 @@ pub(in crate::decide) struct StepSummary {
     pub(in crate::decide) has_key_changes: bool,
     /// By how many bytes its rows have grown, as quotas count them.
     pub(in crate::decide) growth_bytes: i64,
+    /// The size of the rows that it stores, and of the versions that they replace.
+    pub(in crate::decide) version_bytes: usize,
+    /// Its [balance](super::disk_demand::weigh_change), which is negative for a deletion.
+    pub(in crate::decide) balance_bytes: i64,
 }
 
 struct OwnMark {
@@ -298,7 +303,10 @@ impl Overlay {
     /// Queues a step that writes `effects`. No row may be read until [`Self::read_own_steps`].
     pub(in crate::decide) fn queue_writes(&mut self, effects: Vec<Effect>, summary: StepSummary) {
         let provisional_ms = self.spill.provisional_ms;
-        let size = self.count_step_bytes(effects.iter().map(Message::encoded_len).sum());
+        let effect_bytes = effects.iter().map(Message::encoded_len).sum();
+        self.spill.effect_bytes += effect_bytes;
+        let bytes = estimate_disk_bytes(effect_bytes, summary.version_bytes);
+        let demand = self.count_step_demand(&summary, bytes, 0);
         let indexes = if self.can_reindex_steps(summary.collection) {
             StepIndexes::Provisional
         } else if indexes_stamps(self.catalog(), summary.collection) {
@@ -306,17 +314,7 @@ impl Overlay {
         } else {
             StepIndexes::Final
         };
-        self.queue_step(StepAction::Write { effects, provisional_ms, size, indexes }, summary);
-    }
-
-    /// Adds a step of `bytes` to the transaction's size.
-    pub(super) fn count_step_bytes(&mut self, bytes: usize) -> TransactionSize {
-        self.spill.effect_bytes += bytes;
-        if self.has_outgrown_memory() || self.spill.effect_bytes > self.limits().large_bytes_max {
-            TransactionSize::BeyondLargeWrite
-        } else {
-            TransactionSize::WithinLargeWrite
-        }
+        self.queue_step(StepAction::Write { effects, provisional_ms, demand, indexes }, summary);
     }
 
     pub(super) fn queue_step(&mut self, action: StepAction, summary: StepSummary) {

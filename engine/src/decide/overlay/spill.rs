@@ -23,6 +23,7 @@ use super::{MessageQueue, Overlay, StagedDocument};
 use crate::base::hash_maps::DocKey;
 use crate::decide::base::error::DecideError;
 use crate::decide::hidden::{ENTRY_BYTES_MAX, MEASURED_BYTES_MIN, STEP_BYTES, STEP_ROWS_MAX};
+use crate::decide::overlay::disk_demand::weigh_change;
 use crate::decide::overlay::index_entries::{self, IndexFieldReader};
 use crate::decide::overlay::quota::measure_growth;
 use crate::decide::write::audit;
@@ -64,6 +65,8 @@ pub(in crate::decide) struct SpillState {
     pub(in crate::decide) change_count: u64,
     /// The size of the effects of all steps so far.
     pub(super) effect_bytes: usize,
+    /// The disk space of those steps that count as deletions.
+    pub(super) deletion_bytes: u64,
     /// The position of the connection's innermost savepoint.
     pub(in crate::decide) savepoint: LogPosition,
     /// The positions of the open cursors.
@@ -164,7 +167,7 @@ impl Overlay {
             && (!self.hidden.is_empty() || self.exceeds_memory(self.log.writes.len()))
     }
 
-    pub(super) fn has_outgrown_memory(&self) -> bool {
+    fn has_outgrown_memory(&self) -> bool {
         self.spill.row_count > self.limits().transaction_memory_rows_max
     }
 
@@ -318,8 +321,13 @@ impl Overlay {
         step.effects.push(effect);
         step.summary.collection = *collection;
         step.summary.replaced_count += usize::from(staged.base.is_some());
+        step.summary.version_bytes +=
+            measure_body(staged.base.as_ref()) + measure_body(staged.now.as_ref());
         step.summary.has_key_changes |= staged.is_moved;
         step.summary.growth_bytes += measure_growth(staged.base.as_ref(), staged.now.as_ref());
+        if !self.is_system_id(*collection) {
+            step.summary.balance_bytes += weigh_change(staged.base.as_ref(), staged.now.as_ref());
+        }
         if step.bytes >= STEP_BYTES || step.effects.len() == STEP_ROWS_MAX {
             let full = std::mem::take(step);
             self.queue_writes(full.effects, full.summary);

@@ -213,20 +213,25 @@ impl Overlay {
 
         self.log.earlier_keys.get_mut().clear();
         let step = self.hidden.steps.len();
-        let queue = |clear: HiddenClear, growth_bytes: i64| {
-            let replaced_count = clear.row_count as usize;
+        let mut planned = Vec::new();
+        let plan = |clear: HiddenClear, growth_bytes: i64| planned.push((clear, growth_bytes));
+        // The scan need not be recorded as a read, because the whole table is locked or validated.
+        stored.read_unrecorded(|| plan_steps(&*stored, table, entry_count, plan))?;
+
+        // Each step copies up to the step size to history, although its log entry is small.
+        let mut following_bytes = (planned.len() * STEP_BYTES) as u64;
+        for (clear, growth_bytes) in planned {
             let summary = StepSummary {
                 collection: table,
-                replaced_count,
+                replaced_count: clear.row_count as usize,
                 growth_bytes,
+                balance_bytes: growth_bytes,
                 ..StepSummary::default()
             };
-            // Count each step at the full step size, although its log entry is small.
-            let size = self.count_step_bytes(STEP_BYTES);
-            self.queue_step(StepAction::Clear(clear, size), summary);
-        };
-        // The scan need not be recorded as a read, because the whole table is locked or validated.
-        stored.read_unrecorded(|| plan_steps(&*stored, table, entry_count, queue))?;
+            following_bytes -= STEP_BYTES as u64;
+            let demand = self.count_step_demand(&summary, STEP_BYTES as u64, following_bytes);
+            self.queue_step(StepAction::Clear(clear, demand), summary);
+        }
         for (key, staged) in self.staged.iter_mut().filter(|(key, _)| key.0 == table) {
             if let Some(base) = staged.base.take() {
                 self.hidden.cleared_bases.push(ClearedBase { step, key: key.clone(), base });

@@ -47,7 +47,7 @@ fn decide_within(
     if !matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })) {
         return decided.verdict;
     }
-    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    apply_hidden_steps(leader);
     decide_within(leader, command, WorkGrant::Stepped)
 }
 

@@ -116,7 +116,6 @@ struct TestClients {
     isolation: IsolationLevel,
     /// Whether decided commands stay unapplied.
     is_lagging: bool,
-    disk_space: DiskSpace,
     leader: TestLeader,
 }
 
@@ -136,7 +135,6 @@ impl TestClients {
             blocked_command: None,
             isolation,
             is_lagging: false,
-            disk_space: DiskSpace::Sufficient,
             leader,
         }
     }

@@ -332,10 +332,35 @@ fn files_come_back_with_all_that_counts_them() {
     check_replica(&leader);
 }
 
+/// Writes enough to `collection` that its space is worth reclaiming.
+fn fill_collection(leader: &mut TestLeader, collection: &str) {
+    let document = format!(r#"{{"text":"{}"}}"#, "x".repeat(400_000));
+    for id in ["a", "b", "d"] {
+        assert!(leader.submit(&put(collection, id, &document)).changed);
+    }
+}
+
+#[test]
+fn only_an_automatic_snapshot_that_frees_space_is_reclaimable() {
+    let mut leader = TestLeader::new();
+    fill_collection(&mut leader, "c");
+    leader.submit(&crate::testing::snapshot("named"));
+    leader.submit(&careful(drop("c")));
+    leader.submit(&crate::testing::create("empty"));
+    leader.submit(&careful(drop("empty")));
+    assert_eq!(leader.node.view().find_reclaimable_snapshot().unwrap(), None);
+
+    leader.submit(&crate::testing::create("large"));
+    fill_collection(&mut leader, "large");
+    leader.submit(&careful(drop("large")));
+    let found = leader.node.view().find_reclaimable_snapshot().unwrap();
+    assert_eq!(found, Some(last_automatic(&leader)));
+}
+
 #[test]
 fn snapshot_that_is_restored_makes_no_room() {
     let mut leader = TestLeader::with(Limits { automatic_snapshots_max: 2, ..Limits::default() });
-    leader.submit(&put("c", "a", r#"{"n":1}"#));
+    fill_collection(&mut leader, "c");
     leader.submit(&crate::testing::create("d"));
     leader.submit(&careful(drop("c")));
     let source = last_automatic(&leader);
@@ -343,7 +368,7 @@ fn snapshot_that_is_restored_makes_no_room() {
     leader.submit(&restore("r", &source, "c", ""));
     assert!(automatic(&leader).contains(&source), "{:?}", automatic(&leader));
     // The other snapshot is needed to undo the restore.
-    assert_eq!(leader.node.view().surplus_snapshot(true).unwrap(), None);
+    assert_eq!(leader.node.view().find_reclaimable_snapshot().unwrap(), None);
     assert_eq!(leader.restore(1).state, RestoreState::Done);
     // The source snapshot may be used again, so another one is evicted first.
     leader.submit(&careful(drop("c")));

@@ -34,7 +34,7 @@ fn begin_steps(leader: &mut TestLeader, command: &Command) {
 
 /// Applies the queued steps of `command`, and then commits it.
 fn commit_steps(leader: &mut TestLeader, command: &Command) -> Outcome {
-    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    apply_hidden_steps(leader);
     leader.clock_ms += 5;
     let verdict = decide_once(leader, command, WorkGrant::Stepped).unwrap();
     leader.append();
@@ -59,7 +59,7 @@ fn only_conflicting_writes_wait_for_the_steps() {
         }
         let id = format!("other{}", leader.log.len());
         assert!(leader.submit(&put("locks", &id, r#"{"item":"b"}"#)).changed);
-        leader.decider.decide_hidden_step(leader.clock_ms, DiskSpace::Low).unwrap();
+        leader.decider.decide_hidden_step(leader.clock_ms).unwrap();
         assert!(leader.append().is_some());
         leader.apply();
         assert_eq!(count_lines(&mut leader), r#"[["5"]]"#);
@@ -75,14 +75,14 @@ fn a_conflict_after_the_steps_reverts_them() {
     let digest = leader.node.view().collections_digest().unwrap();
     let command = delete("c", "a");
     begin_steps(&mut leader, &command);
-    apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
+    apply_hidden_steps(&mut leader);
     // Simulate an overflow of the journal of concurrent writes, which counts as a conflict.
     let revision = leader.decider.revision;
     leader.decider.journal.as_mut().unwrap().record_barrier(revision);
     let deferred = decide_once(&mut leader, &command, WorkGrant::Stepped);
     assert_eq!(deferred, Err(CommandDeferral::Conflict(WriteHold::All)));
     assert!(leader.decider.locks().has_run_steps());
-    apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
+    apply_hidden_steps(&mut leader);
     assert_eq!(leader.node.view().collections_digest().unwrap(), digest);
     assert!(outcome(race(&mut leader, &command, &[]).unwrap()).changed);
 }
@@ -93,7 +93,7 @@ fn steps_count_against_a_quota() {
     leader.submit(&set_quota("locks", 100));
     let verdict = race(&mut leader, &insert("locks", THREE_DOCUMENTS), &[]).unwrap();
     assert!(show(&verdict).starts_with("quota_exceeded"), "{verdict:?}");
-    apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
+    apply_hidden_steps(&mut leader);
     assert!(!leader.node.engine().has_hidden_writes());
 }
 
@@ -107,7 +107,7 @@ fn a_failover_before_the_commit_leaves_nothing() {
     assert!(commit_steps(&mut former, &command).changed);
     for length in first_length..former.log.len() {
         let mut leader = take_over(&former, length);
-        apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
+        apply_hidden_steps(&mut leader);
         assert!(!leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
     }

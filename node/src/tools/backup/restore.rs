@@ -182,7 +182,7 @@ pub(crate) fn new_identity() -> Identity {
 }
 
 /// Not data: of a mount point, and what a node keeps about itself from its first moment on.
-const KEPT: [&str; 4] = ["lost+found", "records", "metrics", "vault-key"];
+const KEPT: [&str; 5] = ["lost+found", "records", "metrics", "reserve", "vault-key"];
 
 /// The folder may be a mount point, and what an interrupted restore left is no data.
 fn check_empty(dir: &Path) -> Result<(), UserError> {

@@ -3,9 +3,13 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use aerodb_engine::decide::DiskSpace;
+use aerodb_engine::disk_budget::DiskHeadroom;
+use parking_lot::Mutex;
+use prometheus::IntGauge;
+
+use super::disk_space::DiskSpace;
 
 /// The resource usage of this process. Unavailable values are 0.
 pub trait ResourceMonitor: Send + Sync + 'static {
@@ -64,36 +68,24 @@ fn usable_blocks(all: u64, free: u64, available: u64) -> u64 {
     all.saturating_sub(free).saturating_add(available)
 }
 
-/// The free space that a node needs for a log file and a table or two.
-const DISK_FREE_BYTES_MIN: u64 = 256 << 20;
-/// Large transactions leave this multiple of the required space free.
-const TRANSACTION_RESERVE_FACTOR: u64 = 3;
-/// On a small disk, this fraction of its size is enough.
-const SMALL_DISK_DIVISOR: u64 = 10;
-
-/// The free space below which a disk of this size counts as full.
-pub fn required_free_bytes(disk_size_bytes: u64) -> u64 {
-    DISK_FREE_BYTES_MIN.min(disk_size_bytes / SMALL_DISK_DIVISOR)
-}
-
 /// The statistics of this process. Expensive ones are cached from the last measurement.
 pub(crate) struct ProcessStats {
     machine: Arc<dyn ResourceMonitor>,
-    disk_size_bytes: AtomicU64,
-    disk_free_bytes: AtomicU64,
+    disk_space: Mutex<DiskSpace>,
+    disk_headroom: Mutex<DiskHeadroom>,
     disk_used_bytes: AtomicU64,
-    /// Whether another reachable voter reports [`Self::is_disk_low`].
-    is_voter_disk_low: AtomicBool,
+    /// The size of the temporary files of running queries.
+    temporary_bytes: IntGauge,
 }
 
 impl ProcessStats {
-    pub(crate) fn new(machine: Arc<dyn ResourceMonitor>) -> Self {
+    pub(crate) fn new(machine: Arc<dyn ResourceMonitor>, temporary_bytes: IntGauge) -> Self {
         Self {
             machine,
-            disk_size_bytes: 0.into(),
-            disk_free_bytes: 0.into(),
+            disk_space: Mutex::default(),
+            disk_headroom: Mutex::new(DiskHeadroom::UNLIMITED),
             disk_used_bytes: 0.into(),
-            is_voter_disk_low: false.into(),
+            temporary_bytes,
         }
     }
 
@@ -109,39 +101,24 @@ impl ProcessStats {
         self.machine.memory_bytes()
     }
 
+    /// The disk at the last measurement: a disk that hangs must not delay the caller.
+    pub(crate) fn disk_space(&self) -> DiskSpace {
+        *self.disk_space.lock()
+    }
+
     /// The size of the disk at the last measurement.
     pub(crate) fn disk_size_bytes(&self) -> u64 {
-        self.disk_size_bytes.load(Ordering::Relaxed)
+        self.disk_space().size_bytes
     }
 
-    /// Free disk space at the last measurement: a disk that hangs must not delay the caller.
+    /// Free disk space at the last measurement.
     pub(crate) fn disk_free_bytes(&self) -> u64 {
-        self.disk_free_bytes.load(Ordering::Relaxed)
+        self.disk_space().free_bytes
     }
 
-    /// Whether the disk was full at the last measurement.
-    pub(crate) fn is_disk_full(&self) -> bool {
-        self.disk_free_bytes() < required_free_bytes(self.disk_size_bytes())
-    }
-
-    /// Large transactions stop before the disk is full, so that the node can still roll them back.
-    pub(crate) fn is_disk_low(&self) -> bool {
-        let reserve_bytes =
-            TRANSACTION_RESERVE_FACTOR * required_free_bytes(self.disk_size_bytes());
-        self.disk_free_bytes() < reserve_bytes
-    }
-
-    pub(crate) fn set_voter_disk_low(&self, is_low: bool) {
-        self.is_voter_disk_low.store(is_low, Ordering::Relaxed);
-    }
-
-    /// Every voter stores the rows of a large transaction, so the fullest disk limits it.
-    pub(crate) fn classify_disk_space(&self) -> DiskSpace {
-        if self.is_disk_low() || self.is_voter_disk_low.load(Ordering::Relaxed) {
-            DiskSpace::Low
-        } else {
-            DiskSpace::Sufficient
-        }
+    /// What the disk could still take at the last measurement.
+    pub(crate) fn disk_headroom(&self) -> DiskHeadroom {
+        *self.disk_headroom.lock()
     }
 
     /// Disk space of the data at the last measurement.
@@ -149,16 +126,17 @@ impl ProcessStats {
         self.disk_used_bytes.load(Ordering::Relaxed)
     }
 
-    /// Measures the free space on the disk that holds `dir`. Blocks.
-    pub(crate) fn measure_free_space(&self, dir: &Path) {
-        self.disk_free_bytes.store(self.machine.disk_free_bytes(dir), Ordering::Relaxed);
+    /// Measures the disk that holds `dir`, to which the state has yet to write `unflushed_bytes`.
+    /// Blocks.
+    pub(crate) fn measure_disk(&self, dir: &Path, unflushed_bytes: u64) {
+        let space = DiskSpace::measure(&*self.machine, dir);
+        let temporary_bytes = self.temporary_bytes.get().cast_unsigned();
+        *self.disk_space.lock() = space;
+        *self.disk_headroom.lock() = space.compute_headroom(unflushed_bytes, temporary_bytes);
     }
 
-    /// Measures the files under `dir` and their disk. Blocks.
+    /// Measures the files under `dir`. Blocks.
     pub(crate) fn measure(&self, dir: &Path) {
-        // Free space first, so that the disk does not look full during the first measurement.
-        self.measure_free_space(dir);
-        self.disk_size_bytes.store(self.machine.disk_size_bytes(dir), Ordering::Relaxed);
         self.disk_used_bytes.store(self.machine.disk_used_bytes(dir), Ordering::Relaxed);
     }
 }

@@ -185,7 +185,7 @@ codes! {
     ContentUnavailable "content_unavailable" 503 "File content unavailable": "Part of the file is not stored on any reachable node. Retry when more nodes are available.";
     IssuerUnavailable "issuer_unavailable" 503 "Token issuer unavailable": "The node could not fetch the public keys of a third-party token's issuer. Retry later. The node's log has the cause.";
     StoreUnavailable "store_unavailable" 503 "Object store unavailable": "A request to the bucket's external object store failed. Retry later. The node's log has the cause.";
-    StorageFull "storage_full" 507 "File storage full": "There is no disk space for more files; the remaining space is reserved for documents. Delete files or add disk space.";
+    StorageFull "storage_full" 507 "Disk nearly full": "The disks are nearly full, and nothing was written. Add disk space, or drop collections and delete files and snapshots.";
     OutcomeUnknown "outcome_unknown" 504 "Outcome unknown": "The write may or may not have been applied. Retry with the same `Idempotency-Key` to apply it exactly once.";
 }
 

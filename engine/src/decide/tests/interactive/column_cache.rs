@@ -56,7 +56,7 @@ fn cached_columns_follow_a_truncation_and_its_rollback() {
             let concurrent_view = clients.leader.node.view();
             assert_eq!(read_sum(&concurrent_view), "[[30]]");
             clients.play(end);
-            apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+            apply_hidden_steps(&mut clients.leader);
             assert_cached_sum(&clients.leader.node, expected);
             assert_eq!(read_sum(&concurrent_view), "[[30]]");
         }

@@ -16,7 +16,7 @@ impl TestClients {
         std::thread::scope(|scope| {
             let worker = scope.spawn(work);
             while !worker.is_finished() {
-                apply_hidden_steps(&mut self.leader, self.disk_space);
+                apply_hidden_steps(&mut self.leader);
                 std::thread::park_timeout(std::time::Duration::from_micros(200));
             }
             worker.join().unwrap()
@@ -24,10 +24,10 @@ impl TestClients {
     }
 }
 
-pub(in crate::decide::tests) fn apply_hidden_steps(leader: &mut TestLeader, space: DiskSpace) {
+pub(in crate::decide::tests) fn apply_hidden_steps(leader: &mut TestLeader) {
     while leader.decider.locks().has_hidden_step() {
         leader.append();
-        leader.decider.decide_hidden_step(leader.clock_ms, space).unwrap();
+        leader.decider.decide_hidden_step(leader.clock_ms).unwrap();
         leader.append();
         leader.apply();
     }
@@ -81,7 +81,8 @@ fn a_failover_after_any_entry_restores_the_digest() {
         assert!(leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
         check_readers(&mut leader, since, 2, 0);
-        apply_hidden_steps(&mut leader, DiskSpace::Low);
+        leader.set_headroom(0, 0);
+        apply_hidden_steps(&mut leader);
         assert!(!leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
         check_readers(&mut leader, since, 2, 0);
@@ -97,9 +98,9 @@ fn a_full_disk_rolls_the_transaction_back() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     let digest = clients.leader.node.view().collections_digest().unwrap();
     clients.play(LOAD);
-    clients.disk_space = DiskSpace::Low;
+    clients.leader.set_headroom(0, 0);
     clients.play("a update c set n = 0 => error 53100");
-    apply_hidden_steps(&mut clients.leader, DiskSpace::Low);
+    apply_hidden_steps(&mut clients.leader);
     assert!(!clients.leader.node.engine().has_hidden_writes());
     assert_eq!(clients.leader.node.view().collections_digest().unwrap(), digest);
     clients.finish();
@@ -149,13 +150,13 @@ fn a_load_finds_the_unique_values_of_steps_in_flight() {
 fn a_read_that_waits_for_a_refused_step_reports_the_refusal() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play(LOAD);
-    clients.disk_space = DiskSpace::Low;
+    clients.leader.set_headroom(0, 0);
     // Each unique value occurs twice, so its second check can need the steps in flight.
     clients.play(
         "a insert into c select 'x' || g, g, g / 2 from generate_series(202, 241) g \
          on conflict do nothing => error 53100",
     );
-    apply_hidden_steps(&mut clients.leader, DiskSpace::Low);
+    apply_hidden_steps(&mut clients.leader);
     assert!(!clients.leader.node.engine().has_hidden_writes());
     clients.finish();
 }
@@ -169,7 +170,7 @@ fn a_write_waits_until_a_rollback_is_complete() {
          a rollback
          http insert into c (id, n, code) values ('3', 0, 3) => waits",
     );
-    apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+    apply_hidden_steps(&mut clients.leader);
     clients.play("http resume \n b select count(*) from c => [[3]]");
     clients.finish();
 }
@@ -222,7 +223,7 @@ fn a_detached_run_keeps_its_locks_and_sequence_values_during_its_steps() {
     let grant = WorkGrant::Detached(leader.run_detached(&update, WriteHold::Nothing));
     let decided = leader.decider.decide_within(None, &update, leader.clock_ms, grant).unwrap();
     assert!(matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })));
-    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    apply_hidden_steps(leader);
     clients.play(
         "b select nextval('tickets') => [[3]]
          b commit
@@ -247,12 +248,12 @@ fn a_held_commit_waits_for_the_revert_of_a_detached_run() {
     let grant = WorkGrant::Detached(leader.run_detached(&update, WriteHold::Nothing));
     let decided = leader.decider.decide_within(None, &update, leader.clock_ms, grant).unwrap();
     assert!(matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })));
-    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    apply_hidden_steps(leader);
     leader.decider.end_journal();
     assert!(leader.decider.holds_commit(&prepared));
     assert!(leader.decider.may_hold_writes());
 
-    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    apply_hidden_steps(leader);
     assert!(!leader.decider.holds_commit(&prepared));
     assert!(!leader.decider.may_hold_writes());
     let commit = command(Op::CommitTransaction(0));
@@ -266,7 +267,7 @@ fn apply_overlapping_steps(leader: &mut TestLeader) -> usize {
     let mut count = 0;
     leader.append();
     while leader.decider.locks().has_hidden_step() {
-        leader.decider.decide_hidden_step(leader.clock_ms, DiskSpace::Sufficient).unwrap();
+        leader.decider.decide_hidden_step(leader.clock_ms).unwrap();
         count += usize::from(leader.append().is_some());
     }
     leader.apply();

@@ -64,9 +64,8 @@ fn a_commit_checks_a_unique_index_that_was_built_meanwhile() {
 }
 
 #[test]
-fn a_commit_of_many_rows_uses_steps_even_if_disk_space_is_low() {
+fn a_commit_of_many_rows_uses_steps() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
-    clients.disk_space = DiskSpace::Low;
     clients.play(
         "a insert into c select g::text, g, g from generate_series(3, 17000) g
          a insert into bookings (id, room, n) values ('a', 1, 1)
@@ -94,7 +93,7 @@ fn hidden_rows_count_toward_a_quota() {
          a insert into c select g::text, g, g from generate_series(16, 27) g
          a commit => error quota_exceeded",
     );
-    apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+    apply_hidden_steps(&mut clients.leader);
     // A table above its quota accepts writes that do not grow it.
     clients.leader.submit(&set_quota("c", 1));
     clients.play("a update c set n = 0 \n a commit \n b select count(*) from c => [[15]]");

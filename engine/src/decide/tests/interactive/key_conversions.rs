@@ -68,7 +68,7 @@ fn a_conversion_resumes_after_a_large_transaction() {
             assert!(clients.leader.build_step(1).is_none(), "{write}");
             let paused_version = clients.leader.node.engine().meta().catalog_version();
             clients.play(end);
-            apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+            apply_hidden_steps(&mut clients.leader);
             assert!(clients.leader.node.engine().meta().catalog_version() > paused_version);
             assert_eq!(clients.submit(command(Op::BuildIndex(step)), WorkGrant::Whole), expected);
             clients.complete_conversion();

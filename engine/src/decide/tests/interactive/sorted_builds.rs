@@ -136,7 +136,7 @@ fn a_build_pauses_for_a_large_transaction() {
             assert!(clients.leader.builder.prepare_at(&view, position, 1).unwrap().is_none());
             assert!(clients.prepare_build_step().is_none());
             clients.play(end);
-            apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+            apply_hidden_steps(&mut clients.leader);
             clients.leader.submit(&command(Op::BuildIndex(prepared)));
             clients.finish_build(IndexState::Ready);
         }
@@ -167,7 +167,7 @@ fn a_build_ends_between_a_snapshot_and_the_first_spill() {
             clients.leader.submit(&command(Op::BuildIndex(step)));
             clients.play(&format!("{update} => error 40001"));
         }
-        apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+        apply_hidden_steps(&mut clients.leader);
         clients.finish_build(state);
     }
 }

@@ -44,10 +44,60 @@ fn a_truncation_logs_no_rows_and_survives_a_failover_after_any_entry() {
     for length in start + 1..clients.leader.log.len() {
         let mut leader = take_over(&clients.leader, length);
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
-        apply_hidden_steps(&mut leader, DiskSpace::Low);
+        leader.set_headroom(0, 0);
+        apply_hidden_steps(&mut leader);
         assert!(!leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
     }
+    clients.finish();
+}
+
+#[test]
+fn a_large_deletion_needs_space_for_its_rollback() {
+    for statement in [TRUNCATE, "a delete from c"] {
+        let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+        clients.play(
+            "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 40) n
+             a commit",
+        );
+        let digest = clients.leader.node.view().collections_digest().unwrap();
+        let engine = clients.leader.node.engine().clone();
+        let spent_before = engine.disk_budget().spent_bytes();
+        clients.leader.set_headroom(0, 10 << 20);
+        clients.play(statement);
+        apply_hidden_steps(&mut clients.leader);
+        let needed_bytes = engine.disk_budget().spent_bytes() - spent_before;
+        clients.play("a rollback");
+        apply_hidden_steps(&mut clients.leader);
+
+        clients.leader.set_headroom(0, needed_bytes);
+        clients.play(&format!("{statement} => error 53100"));
+        apply_hidden_steps(&mut clients.leader);
+        assert!(!clients.leader.node.engine().has_hidden_writes());
+        assert_eq!(clients.leader.node.view().collections_digest().unwrap(), digest);
+
+        clients.leader.set_headroom(0, 3 * needed_bytes);
+        clients.play("a rollback");
+        clients.play(statement);
+        clients.play("a commit \n b select count(*) from c => [[0]]");
+        clients.finish();
+    }
+}
+
+#[test]
+fn a_large_deletion_may_write_less_than_it_deletes() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play(
+        "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 80) n
+         a commit",
+    );
+    clients.leader.set_headroom(0, 10 << 20);
+    clients.play(
+        "a delete from c
+         a insert into c (id, n, code) select n::text, n, n from generate_series(101, 120) n
+         a commit
+         b select count(*) from c => [[20]]",
+    );
     clients.finish();
 }
 
@@ -130,7 +180,7 @@ fn a_table_above_its_quota_accepts_only_a_reload_that_does_not_grow_it() {
          a insert into c values ('4', 4, 4), ('5', 5, 5)
          a commit => error quota_exceeded"
     ));
-    apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+    apply_hidden_steps(&mut clients.leader);
     clients.play("b select sum(n) from c => [[3]]");
     clients.finish();
 }

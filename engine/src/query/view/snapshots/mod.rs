@@ -29,6 +29,9 @@ use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 
+/// An automatic snapshot that retains less than this is kept even on a nearly full disk.
+const RECLAIMED_BYTES_MIN: u64 = 1 << 20;
+
 impl StateView {
     /// All snapshots, the oldest first.
     ///
@@ -188,11 +191,11 @@ impl StateView {
     }
 
     /// Chooses the oldest automatic snapshot for deletion, if automatic snapshots together exceed
-    /// their size limit or the disk is nearly full.
+    /// their size limit.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn surplus_snapshot(&self, is_disk_full: bool) -> Result<Option<String>, QueryError> {
+    pub fn surplus_snapshot(&self) -> Result<Option<String>, QueryError> {
         let snapshots = self.snapshot_summaries()?;
         let mut bytes = 0;
         // Only automatic snapshots have `before`, the operation that they preceded.
@@ -200,11 +203,32 @@ impl StateView {
             let collections = automatic.collections.iter().map(|saved| saved.id);
             bytes += self.bytes_kept_at(automatic.revision, collections)?;
         }
-        if bytes <= self.limits.automatic_snapshot_bytes_max && !is_disk_full {
+        if bytes <= self.limits.automatic_snapshot_bytes_max {
             return Ok(None);
         }
         let removable = sort_for_eviction(snapshots.to_vec(), &self.restore_jobs()?);
         Ok(removable.into_iter().next().map(|oldest| oldest.name))
+    }
+
+    /// Chooses the oldest automatic snapshot whose deletion would free a useful amount of space.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn find_reclaimable_snapshot(&self) -> Result<Option<String>, QueryError> {
+        let snapshots = self.snapshot_summaries()?;
+        // A named snapshot keeps all of a dropped collection, whatever else is deleted.
+        let is_kept = |id: u32| {
+            let mut named = snapshots.iter().filter(|found| found.before.is_none());
+            self.catalog.by_id(id).is_some_and(|found| found.dropped().is_some())
+                && named.any(|found| found.collections.iter().any(|saved| saved.id == id))
+        };
+        for automatic in sort_for_eviction(snapshots.to_vec(), &self.restore_jobs()?) {
+            let ids = automatic.collections.iter().map(|saved| saved.id).filter(|id| !is_kept(*id));
+            if self.bytes_kept_at(automatic.revision, ids)? >= RECLAIMED_BYTES_MIN {
+                return Ok(Some(automatic.name));
+            }
+        }
+        Ok(None)
     }
 
     /// The restores that are running or ended within the last day.

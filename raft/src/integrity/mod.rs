@@ -4,7 +4,8 @@
 //! The next start verifies the data and quarantines what is damaged ([`opener`]). A lost state is
 //! replaced by a snapshot ([`state_transfer`]), and a lost log is relearned (`start::relearn`).
 //! Only a failed checksum or a missing file leads to a repair, so a bug that fences every node does
-//! not make them discard their data.
+//! not make them discard their data. An outdated state is also replaced in this way if the disk is
+//! too small for two copies ([`state_discard`]).
 
 mod digests;
 mod metrics;
@@ -13,6 +14,7 @@ mod quarantine;
 mod record;
 mod restart;
 mod scrub;
+mod state_discard;
 mod state_transfer;
 
 use std::io;
@@ -32,6 +34,7 @@ pub(crate) use self::opener::StoreOpener;
 pub(crate) use self::quarantine::preserve_quarantine;
 use self::record::IntegrityFile;
 pub(crate) use self::scrub::SCRUB_TOPIC;
+pub(crate) use self::state_discard::cancel_state_discard;
 pub(crate) use self::state_transfer::SnapshotRequest;
 use crate::network::PeerClientFactory;
 use crate::node::RaftNode;
@@ -71,6 +74,7 @@ struct LiveIntegrity {
     is_scrubbing: bool,
     scrubs: u64,
     is_digesting: bool,
+    is_discarding_state: bool,
     digest_index: u64,
     digest: String,
 }
@@ -156,6 +160,7 @@ pub(crate) fn start(node: &Arc<RaftNode>, env: Arc<dyn StoreEnv>, sender: PeerCl
     spawn_until_stopped(node, record::refresh_identity_copy(node.clone()));
     spawn_until_stopped(node, quarantine::clear_after_recovery(node.clone()));
     spawn_until_stopped(node, restart::restart_when_damaged(node.clone()));
+    spawn_until_stopped(node, state_discard::discard_when_needed(node.clone()));
     spawn_until_stopped(node, state_transfer::serve(node.clone(), snapshot_requests, sender));
     spawn_until_stopped(node, scrub::accept_requests(node.clone(), scrub_requests));
     spawn_until_stopped(node, scrub::run_schedule(node.clone(), env));

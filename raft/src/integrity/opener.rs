@@ -95,6 +95,8 @@ impl StoreOpener {
     /// Opens each store and decides whether to replace it. A damaged log can be rebuilt only from
     /// other voters. A damaged state can also be rebuilt from the local snapshot and log.
     fn examine(&self) -> Result<ExaminedStores, StartError> {
+        let deleted = self.integrity.delete_discarded_state(&self.options.data_dir);
+        deleted.map_err(|error| self.data_error(error))?;
         let record = self.integrity.record();
         if record.verify_at_start {
             self.options.starting.set_step("this node is verifying its data after a failure");

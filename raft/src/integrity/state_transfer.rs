@@ -34,7 +34,7 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The request of a starting node.
 pub(crate) struct SnapshotRequest<'a> {
-    /// The first index of the node's log. The snapshot must have all entries before it.
+    /// The snapshot must have all entries before this index.
     pub(crate) next_index_min: u64,
     pub(crate) peers: &'a Peers,
     pub(crate) learned: &'a LearnedMembership,

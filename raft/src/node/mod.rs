@@ -274,7 +274,8 @@ impl RaftNode {
             let files = self.storage.files.lock();
             (files.fetching, files.missing)
         };
-        let recovering = *self.consensus.relearning.borrow();
+        let is_relearning = *self.consensus.relearning.borrow();
+        let recovering = is_relearning || self.storage.integrity.is_discarding_state();
         let headroom = self.upkeep.process.disk_headroom();
         aerodb_proto::StatusResponse {
             group: crate::network::GROUP,

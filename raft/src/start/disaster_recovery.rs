@@ -15,7 +15,7 @@ use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 
 use crate::base::convert;
-use crate::integrity::preserve_quarantine;
+use crate::integrity::{cancel_state_discard, preserve_quarantine};
 use crate::node::options::Options;
 use crate::storage::log::{self, LOG_SPEC, LogStore};
 use crate::storage::loss_marker;
@@ -77,6 +77,7 @@ pub fn recover(
     let survived = converted.inspect_err(|_| drop(remove(&staging)))?;
     // Keep quarantined data, which can hold the last copy of writes that the new cluster lacks.
     preserve_quarantine(data_dir, &survived.former_cluster_id).map_err(recovery_error)?;
+    cancel_state_discard(data_dir).map_err(recovery_error)?;
     // A single rename activates the new state.
     let new_state = Engine::find_store_dir(&staging.join("state")).map_err(recovery_error)?;
     engine.install(&new_state).map_err(recovery_error)?;

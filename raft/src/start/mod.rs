@@ -296,12 +296,12 @@ impl StartingNode {
         Ok(PeerPort { gate, consensus, handler, learned, stop, is_new })
     }
 
-    /// Waits for a snapshot from another member that reaches the start of the log.
+    /// Waits for a snapshot from another member that is recent enough to start Raft from.
     async fn receive_snapshot(&self, port: &PeerPort) -> Result<(), StartError> {
         let PeerPort { gate, consensus, learned, .. } = port;
-        let OpenStorage { log, snapshots, incoming, .. } = &self.storage;
+        let OpenStorage { snapshots, incoming, .. } = &self.storage;
         let request = SnapshotRequest {
-            next_index_min: log.first_index(),
+            next_index_min: self.storage.next_index_min(),
             peers: &self.peers,
             learned,
             identity: &self.identity,
@@ -326,6 +326,7 @@ impl StartingNode {
     async fn align_stores(&self) -> Result<u64, StartError> {
         let OpenStorage { engine, snapshots, .. } = &self.storage;
         let mut log = self.storage.log.clone();
+        self.storage.integrity.end_state_discard().map_err(|e| self.storage.data_error(e))?;
         storage::install_newer_snapshot(engine, snapshots, &*self.services.spawner)
             .await
             .map_err(|e| self.storage.data_error(e))?;

@@ -19,7 +19,7 @@ use crate::integrity::{Integrity, StoreOpener};
 use crate::members::survey::newest_membership;
 use crate::node::options::Options;
 use crate::storage::log::{self, LogHooks, LogMetrics, LogStore, write_cluster_id};
-use crate::storage::snapshot::transfer::SnapshotReceiver;
+use crate::storage::snapshot::transfer::{SnapshotReceiver, SpaceCheck};
 use crate::storage::snapshot::{SnapshotStore, SnapshotVerifier};
 
 /// The stores of a node. Damaged ones have been replaced by empty ones.
@@ -93,6 +93,7 @@ impl OpenStorage {
         let verifier = SnapshotVerifier { engine: engine.clone(), integrity: integrity.clone() };
         let incoming = SnapshotReceiver::open(dir.join("snapshots/incoming"), spawner.clone());
         let incoming = incoming.await.map_err(data_error)?.with_verifier(verifier.clone());
+        let incoming = incoming.with_space_check(SpaceCheck::new(services.machine.clone()));
         Ok(Self {
             engine,
             log,
@@ -135,10 +136,16 @@ impl OpenStorage {
         self.engine.meta().applied.map_or(0, |id| id.index + 1)
     }
 
-    /// Whether the log starts after the end of both the state and the local snapshot.
+    /// The index that the state must reach before Raft can run: the start of the log, or that of
+    /// the snapshot for which the former state was discarded.
+    pub(super) fn next_index_min(&self) -> u64 {
+        self.log.first_index().max(self.integrity.record().awaited_snapshot_index)
+    }
+
+    /// Whether both the state and the local snapshot end before [`Self::next_index_min`].
     pub(super) fn needs_snapshot(&self) -> bool {
         let of_snapshot = self.snapshots.current().map_or(0, |snapshot| snapshot.next_index());
-        self.log.first_index() > self.next_index_of_state().max(of_snapshot)
+        self.next_index_min() > self.next_index_of_state().max(of_snapshot)
     }
 
     /// The newest membership in this node's data, if it needs other members before Raft can run.

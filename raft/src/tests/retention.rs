@@ -1,5 +1,9 @@
 //! The log is kept for the members and the archive that are within its budget, and for nobody else.
 
+use std::sync::Arc;
+
+use aerodb_engine::kv::StoreEnv;
+use aerodb_engine::kv::rocks::RocksEnv;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::group::{GroupMember, RaftGroup, until};
@@ -32,7 +36,7 @@ impl GroupMember {
     }
 
     /// Writes until a new snapshot is taken, and returns its index.
-    pub(super) async fn write_past_snapshot(&self) -> u64 {
+    async fn write_past_snapshot(&self) -> u64 {
         let before = self.node.storage.applied.borrow().index;
         for number in 0..3 * SNAPSHOT_ENTRIES {
             self.write(insert(&format!("{before} {number}"))).await;
@@ -41,7 +45,7 @@ impl GroupMember {
         until("a snapshot", look).await
     }
 
-    pub(super) async fn wait_for_purge(&self, index: u64) {
+    async fn wait_for_purge(&self, index: u64) {
         until("the purge", || (self.first_index() > index).then_some(())).await;
     }
 }
@@ -105,4 +109,21 @@ async fn an_archive_beyond_the_budget_holds_nothing() {
     member.handle.set_archive_need(ArchiveNeed::From(member.node.consensus.last_index()));
     member.write_past_snapshot().await;
     member.wait_for_purge(member.write_past_snapshot().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disaster_recovery_keeps_a_state_that_was_about_to_be_discarded() {
+    let (mut group, _, survivor) = start(None).await;
+    let revision = group.node(survivor).read(PATIENCE).await.unwrap();
+    group.node(survivor).node.storage.integrity.begin_state_discard(1_000).unwrap();
+    for id in 1..=3 {
+        group.stop(id).await;
+    }
+    let env: Arc<dyn StoreEnv> = Arc::new(RocksEnv::new(8 << 20));
+    let identity =
+        aerodb_proto::Identity { cluster_id: "recovered".to_owned(), secret: vec![7; 32].into() };
+    crate::recover(&env, &group.options_mut(survivor).data_dir, &identity).unwrap();
+
+    group.resume(&[survivor]).await;
+    assert!(group.node(survivor).read(PATIENCE).await.unwrap() > revision);
 }

@@ -20,16 +20,19 @@ const SMALL_DISK_DIVISOR: u64 = 10;
 /// What disk space is needed for, in the order in which a filling disk stops these uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskPurpose {
-    /// The content of uploads. It stops first, so that no upload can block other writes.
-    Files,
-    /// The log that is kept for members that are behind, which must not block writes either.
+    /// The log that is kept for members that are behind, which must block no write or upload.
     KeptLog,
+    /// The content of uploads, which must not block other writes.
+    Files,
     /// Writes that add data.
     Growth,
     /// The temporary files of statements.
     Temporary,
     /// Deletions, which copy rows to history. The rest is for the node itself.
     Deletion,
+    /// A Raft snapshot that is being received. Its receiver applies no writes meanwhile, and frees
+    /// its former state afterwards.
+    Snapshot,
     /// The first part of a result that waits for its client. Operators export rows before they
     /// delete them.
     Export,
@@ -56,10 +59,12 @@ impl DiskSpace {
             .clamp(UNIT_BYTES_MIN, UNIT_BYTES_MAX)
             .min(self.size_bytes / SMALL_DISK_DIVISOR);
         match purpose {
-            DiskPurpose::Files | DiskPurpose::KeptLog => 4 * unit,
+            DiskPurpose::KeptLog => 5 * unit,
+            DiskPurpose::Files => 4 * unit,
             DiskPurpose::Growth => 3 * unit,
             DiskPurpose::Temporary => 2 * unit,
             DiskPurpose::Deletion => unit,
+            DiskPurpose::Snapshot => unit / 4,
             DiskPurpose::Export => unit / 8,
         }
     }

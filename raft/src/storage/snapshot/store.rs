@@ -53,6 +53,14 @@ impl SnapshotStore {
         Ok(None)
     }
 
+    /// Deletes the snapshots in `root`, which no store has open. A partly received one stays.
+    pub(crate) fn remove_all(root: &Path) -> io::Result<()> {
+        for path in list_directories(root)? {
+            remove(&path)?;
+        }
+        Ok(())
+    }
+
     /// The newest snapshot.
     pub(crate) fn current(&self) -> Option<SnapshotDir> {
         self.current.lock().clone()

@@ -11,13 +11,14 @@ use std::sync::Arc;
 use aerodb_engine::planted;
 use aerodb_proto as proto;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tonic::Status;
 
 use crate::base::runtime::spawn::{Spawner, run_blocking};
 use crate::base::types::{Vote, no_leader_vote};
 use crate::storage::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier, manifest};
 
-use super::{CHUNK_BYTES_MAX, TransferProgress};
+use super::{CHUNK_BYTES_MAX, SpaceCheck, SpaceShortage, TransferProgress};
 
 /// Why an offer, chunk or snapshot was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +38,9 @@ pub(crate) enum SnapshotReceiveError {
     /// A file does not match the manifest and was deleted: offer again.
     #[error("the received file {0} is corrupt and was deleted")]
     Damaged(String),
+    /// The snapshot does not fit on this node's disk.
+    #[error(transparent)]
+    NoSpace(#[from] SpaceShortage),
     /// This node's disk failed.
     #[error("the snapshot cannot be stored: {0}")]
     Io(#[from] io::Error),
@@ -58,6 +62,7 @@ impl From<SnapshotReceiveError> for Status {
             }
             SnapshotReceiveError::Damaged(_) => Status::data_loss(message),
             SnapshotReceiveError::Busy => Status::unavailable(message),
+            SnapshotReceiveError::NoSpace(_) => Status::resource_exhausted(message),
             SnapshotReceiveError::Io(_) => {
                 tracing::error!(error = %message, "cannot receive a snapshot");
                 Status::unavailable(message)
@@ -91,6 +96,7 @@ pub(crate) struct SnapshotReceiver {
     progress: Arc<Mutex<Option<Arc<TransferProgress>>>>,
     spawner: Arc<dyn Spawner>,
     verifier: Option<SnapshotVerifier>,
+    space: Option<SpaceCheck>,
 }
 
 impl SnapshotReceiver {
@@ -103,6 +109,7 @@ impl SnapshotReceiver {
             progress: Arc::default(),
             spawner,
             verifier: None,
+            space: None,
         })
     }
 
@@ -112,6 +119,16 @@ impl SnapshotReceiver {
         Self { verifier: Some(verifier), ..self }
     }
 
+    /// Refuses the snapshots that do not fit on the disk.
+    pub(crate) fn with_space_check(self, space: SpaceCheck) -> Self {
+        Self { space: Some(space), ..self }
+    }
+
+    /// The results of the space check, if there is one.
+    pub(crate) fn watch_shortage(&self) -> Option<watch::Receiver<Option<SpaceShortage>>> {
+        self.space.as_ref().map(SpaceCheck::watch_shortage)
+    }
+
     /// Accepts an offered snapshot, abandoning any transfer of a different one.
     pub(crate) async fn offer(
         &self,
@@ -119,10 +136,19 @@ impl SnapshotReceiver {
         manifest: proto::SnapshotManifest,
     ) -> Result<AcceptedOffer, SnapshotReceiveError> {
         let progress = self.progress.clone();
+        let space = self.space.clone();
         self.with_store(move |store| {
             let offered = store.offer(vote, &manifest)?;
-            let total = manifest.files.iter().map(|file| file.size_bytes).sum();
-            let done = offered.have_bytes.iter().sum();
+            let total: u64 = manifest.files.iter().map(|file| file.size_bytes).sum();
+            let done: u64 = offered.have_bytes.iter().sum();
+            let next_index = manifest.last_log_id.map_or(0, |id| id.index.saturating_add(1));
+            if let Some(space) = space
+                && let Err(shortage) = space.check(&store.root, next_index, total - done)
+            {
+                store.current = None;
+                *progress.lock() = None;
+                return Err(shortage.into());
+            }
             *progress.lock() = Some(Arc::new(TransferProgress::new(total, done)));
             Ok(offered)
         })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use aerodb_proto as proto;
 
+use crate::base::runtime::process_stats::ResourceMonitor;
 use crate::base::runtime::spawn::TaskSpawner;
 use crate::base::types::Vote;
 use crate::storage::snapshot::{SnapshotDir, manifest};
@@ -13,7 +14,7 @@ use crate::storage::snapshot::{SnapshotDir, manifest};
 use super::incoming::SnapshotReceiveError;
 use super::{
     AcceptedOffer, CHUNK_BYTES_MAX, SnapshotFileChunk, SnapshotReadError, SnapshotReader,
-    SnapshotReceiver,
+    SnapshotReceiver, SpaceCheck, SpaceShortage,
 };
 
 const TERM: u64 = 5;
@@ -396,4 +397,52 @@ fn snapshot_sender_detects_its_own_damaged_files() {
     assert!(matches!(read(vec![0; 4]), Err(SnapshotReadError::Damaged(_))));
     fs::remove_file(&path).unwrap();
     assert!(matches!(read(vec![0; 4]), Err(SnapshotReadError::Gone(_))));
+}
+
+/// A disk with this many free bytes.
+struct SmallDisk(u64);
+
+impl ResourceMonitor for SmallDisk {
+    fn cpu_micros(&self) -> u64 {
+        0
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        0
+    }
+
+    fn disk_free_bytes(&self, _dir: &Path) -> u64 {
+        self.0
+    }
+
+    /// Too small for a reserve.
+    fn disk_size_bytes(&self, _dir: &Path) -> u64 {
+        1
+    }
+
+    fn disk_used_bytes(&self, _dir: &Path) -> u64 {
+        0
+    }
+}
+
+#[tokio::test]
+async fn an_offer_is_refused_unless_its_missing_bytes_fit() {
+    let dir = tempfile::tempdir().unwrap();
+    let sent = snapshot(dir.path(), 10);
+    let total: u64 = sent.manifest.files.iter().map(|file| file.size_bytes).sum();
+    let open = async |free_bytes| {
+        let ReceiverFixture { root, incoming } = ReceiverFixture::open(dir.path()).await;
+        let space = SpaceCheck::new(Arc::new(SmallDisk(free_bytes)));
+        ReceiverFixture { root, incoming: incoming.with_space_check(space) }
+    };
+    let receiver = open(total - 1).await;
+    let refused = receiver.incoming.offer(leader(), sent.manifest.clone()).await;
+    assert!(matches!(refused, Err(SnapshotReceiveError::NoSpace(_))), "{refused:?}");
+    let shortage = *receiver.incoming.watch_shortage().unwrap().borrow();
+    assert_eq!(shortage, Some(SpaceShortage { next_index: sent.next_index(), lacking_bytes: 1 }));
+
+    let receiver = open(total).await;
+    receiver.send(&sent, &receiver.offer(&sent).await, 1).await;
+    let receiver = open(total - 1).await;
+    assert!(receiver.send(&sent, &receiver.offer(&sent).await, usize::MAX).await);
 }

@@ -151,7 +151,7 @@ impl SimClient {
     /// Does what this run's workload is, until the world is healed.
     pub async fn work_at(self, workload: SimWorkload) {
         match workload {
-            SimWorkload::Documents => self.work().await,
+            SimWorkload::Documents | SimWorkload::Retention => self.work().await,
             SimWorkload::Append => self.append().await,
             SimWorkload::Unique => self.contend_for_values().await,
             SimWorkload::Indexes => self.index().await,

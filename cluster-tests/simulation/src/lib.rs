@@ -19,6 +19,7 @@ pub mod check;
 pub mod client;
 mod clocks;
 pub mod connection;
+mod cramped_disk;
 pub mod echo;
 mod finale;
 pub mod freshness;

@@ -2,6 +2,7 @@
 //! disks and leadership transfers.
 
 mod corruption;
+mod retention;
 mod snapshot_transfer;
 mod stale_copy;
 
@@ -15,10 +16,12 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use turmoil::Sim;
 
+use self::retention::ScenarioRun;
 use self::snapshot_transfer::count_refused_transfer;
 use self::stale_copy::MovePhase;
 use crate::call::SimRequest;
 use crate::clocks;
+use crate::cramped_disk::DISCARDS_STATE;
 use crate::network::SimNetwork;
 use crate::plan::name;
 use crate::seams::Slowness;
@@ -106,6 +109,8 @@ pub(crate) struct Nemesis {
     passing: Vec<(Duration, TemporaryFault)>,
     /// The progress of the move of a stale copy.
     move_phase: MovePhase,
+    /// The scenario of the `retention` workload. No random fault begins until it has ended.
+    scenario: Option<ScenarioRun>,
     over: bool,
 }
 
@@ -137,6 +142,7 @@ impl Nemesis {
                 .filter(|kind| world.plan.kinds.contains(kind)),
             passing: Vec::new(),
             move_phase: MovePhase::BeforeCopy,
+            scenario: world.plan.scenario.map(ScenarioRun::new),
             over: false,
             world,
         }
@@ -149,7 +155,8 @@ impl Nemesis {
         self.pass(sim, now);
         self.advance_move(sim, now);
         self.isolate_on_request(sim, now);
-        if !self.over && now >= self.next {
+        self.advance_scenario(sim, now);
+        if !self.over && self.scenario.is_none() && now >= self.next {
             let pause = self.rng.random_range(20..=self.world.plan.pause_max.as_millis() as u64);
             self.next = now + Duration::from_millis(pause);
             let first_fault = self.first_fault.take();
@@ -196,6 +203,8 @@ impl Nemesis {
         self.network.heal(sim);
         self.links_work(sim);
         self.passing.clear();
+        self.scenario = None;
+        self.set_cramped(&self.all(), false);
         let nodes: Vec<u64> = self.lives.keys().copied().collect();
         for id in nodes {
             let place = &self.world.places[&id];
@@ -525,6 +534,10 @@ impl Nemesis {
             let is_original = self.world.plan.stale_copy.is_some_and(|copy| copy.node == id);
             if is_original && reason == aerodb_raft::SUPERSEDED {
                 self.world.checker.lock().coverage.originals_fenced += 1;
+                continue;
+            }
+            if reason == DISCARDS_STATE {
+                self.note_discard(id);
                 continue;
             }
             let damaged = self.damaged_hosts.contains(&id);

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use crate::call::{self, SimReply};
 use crate::check::hidden_writes::MEMORY_ROWS_MAX;
 use crate::check::large_writes::INLINE_DOCUMENTS_MAX;
+use crate::cramped_disk::{CrampedMachine, DISCARDS_STATE};
 use crate::plan::{SimPlan, SimWorkload, name};
 use crate::seams::{SimClock, SimConnector, SimMachine, SimThreads};
 use crate::store::SimEnv;
@@ -51,6 +52,8 @@ pub(crate) async fn run_node(world: Arc<SimWorld>, place: Arc<SimHost>) -> turmo
         tokio::select! {
             biased;
             reason = fence.fenced() => return end(&place, &reason).await,
+            // Nothing else requests maintenance in the simulation.
+            _ = handle.wait_for_maintenance() => return end(&place, DISCARDS_STATE).await,
             request = requests.recv() => {
                 let Some(request) = request else { return end(&place, "nobody can reach it any more").await };
                 tokio::spawn(serve(world.clone(), place.clone(), handle.clone(), request));
@@ -110,7 +113,10 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
         random: Arc::new(move |bytes| rng.lock().fill_bytes(bytes)),
         connector: Arc::new(SimConnector),
         spawner: Arc::new(SimThreads::new(seed ^ 0x5eed, plan.workload, place.slowness.clone())),
-        machine: Arc::new(SimMachine),
+        machine: Arc::new(CrampedMachine {
+            machine: SimMachine,
+            is_cramped: place.is_cramped.clone(),
+        }),
         registry: prometheus::Registry::new(),
         limits: Limits {
             idempotency_bytes_max: plan.idempotency_bytes_max,

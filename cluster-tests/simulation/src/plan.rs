@@ -64,6 +64,36 @@ pub enum SimWorkload {
     Hidden,
     /// The leader is isolated in the middle of transactions. It also runs only on request.
     Deposed,
+    /// Followers fall behind, in a scenario that the seed selects. It also runs only on request.
+    Retention,
+}
+
+/// How a follower falls behind in the `retention` workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetentionScenario {
+    /// It is offline for less than the budget, and the leader changes meanwhile.
+    Absence,
+    /// It needs a snapshot, and is slow to install it.
+    SlowTransfer,
+    /// Its disk is slower than the writes.
+    SlowFollower,
+    /// Its disk is slow, and the quorum needs it.
+    SlowQuorum,
+    /// It has no space for a snapshot, and another voter is offline.
+    CrampedWithoutQuorum,
+    /// Two of five voters have no space for a snapshot.
+    TwoCramped,
+}
+
+impl RetentionScenario {
+    const ALL: [Self; 6] = [
+        Self::Absence,
+        Self::SlowTransfer,
+        Self::SlowFollower,
+        Self::SlowQuorum,
+        Self::CrampedWithoutQuorum,
+        Self::TwoCramped,
+    ];
 }
 
 impl SimWorkload {
@@ -77,7 +107,8 @@ impl SimWorkload {
             | Self::Locks
             | Self::Advisory
             | Self::Hidden
-            | Self::Deposed => None,
+            | Self::Deposed
+            | Self::Retention => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
             Self::Indexes => Some(INDEXED),
@@ -97,7 +128,8 @@ impl SimWorkload {
             | Self::Locks
             | Self::Advisory
             | Self::Hidden
-            | Self::Deposed => Vec::new(),
+            | Self::Deposed
+            | Self::Retention => Vec::new(),
             Self::Append => {
                 let empty = || {
                     SimStepAction::Insert(OracleFields::from([(
@@ -201,6 +233,8 @@ pub struct SimPlan {
     pub lists: u64,
     /// The node that moves, if any.
     pub stale_copy: Option<StaleCopyPlan>,
+    /// The scenario that precedes the random faults, if any.
+    pub scenario: Option<RetentionScenario>,
 }
 
 /// A node's move to a new address, with an outdated copy of its disk.
@@ -256,6 +290,7 @@ impl SimPlan {
             workload: SimWorkload::Documents,
             lists: 0,
             stale_copy: None,
+            scenario: None,
         };
         // As above.
         if !asked.calm && seed.is_multiple_of(7) {
@@ -303,12 +338,42 @@ impl SimPlan {
             drawn.kinds.retain(|kind| *kind != SimFaultKind::Partition);
             drawn.kinds.push(SimFaultKind::SlowDisk);
         }
+        if asked.workload == Some(SimWorkload::Retention) && !asked.calm {
+            drawn = drawn.with_retention_scenario();
+        }
         drawn.options.repairs_per_hour_max = REPAIRS_PER_HOUR_MAX;
         // Without scrubs, damage stays until something reads it.
         if drawn.kinds.contains(&SimFaultKind::Corruption) && !seed.is_multiple_of(5) {
             drawn.options.scrub_interval = SCRUB_INTERVAL;
         }
         drawn.deal(asked)
+    }
+
+    /// Scenarios expect events within seconds, so they need a busy cluster that is otherwise fast.
+    fn with_retention_scenario(self) -> Self {
+        use SimFaultKind::{Kill, Partition, PowerCut, Promote, SlowDisk};
+        let scenario = RetentionScenario::ALL[self.seed as usize % RetentionScenario::ALL.len()];
+        let usual = Options::new(0, "");
+        let options = Options {
+            snapshot_log_entries: 8,
+            log_keep_bytes: (scenario != RetentionScenario::Absence).then_some(1_000),
+            // Without group commit, a slow disk limits the throughput.
+            log: LogOptions { write_batch_jobs_max: 1, ..usual.log.clone() },
+            ..usual
+        };
+        Self {
+            nodes: if scenario == RetentionScenario::TwoCramped { 5 } else { 3 },
+            pace_ms: 60,
+            chaos: Duration::from_secs(24),
+            pause_max: Duration::from_millis(1_500),
+            kinds: vec![Kill, Partition, PowerCut, Promote, SlowDisk],
+            latency: (Duration::ZERO, Duration::from_millis(2)),
+            slowness: Slowness::default(),
+            options,
+            stale_copy: None,
+            scenario: Some(scenario),
+            ..self
+        }
     }
 
     /// Deals the workload. By a chance of its own: what else a seed means does not depend on it.

@@ -119,6 +119,7 @@ pub fn copy_log_counts(coverage: &mut SimCoverage) {
         coverage.large_writes,
         coverage.large_writes_in_run_2,
         coverage.large_writes_in_run_3,
+        coverage.transfers_outrun,
     ] = TRACE.with_borrow(|trace| trace.counts);
 }
 
@@ -140,7 +141,7 @@ const ALARMS: [&str; 2] =
     ["an entry was voided although no earlier entry was rejected", "state_diverged"];
 
 /// Log lines that are counted, in the order of [`copy_log_counts`].
-const COUNTED: [&str; 8] = [
+const COUNTED: [&str; 9] = [
     "repair_finished",
     "scrub_finished",
     "not caught up yet error=raft is shutting down",
@@ -149,6 +150,7 @@ const COUNTED: [&str; 8] = [
     "large_write_applied",
     "runs=2 held_ms=",
     "runs=3 held_ms=",
+    "snapshot_transfer_outrun",
 ];
 
 /// The modules that write counted lines at the debug level.

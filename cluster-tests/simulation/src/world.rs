@@ -37,6 +37,8 @@ pub struct SimHost {
     pub skew_ms: Arc<AtomicI64>,
     /// How slow its storage is.
     pub slowness: Arc<Mutex<Slowness>>,
+    /// Whether its disk can hold a snapshot only in place of the state.
+    pub is_cramped: Arc<AtomicBool>,
     /// A node that lives here from now on joins the cluster; the founder is replaced.
     pub joins: AtomicBool,
     /// Counts its lives: each draws other random numbers.
@@ -90,6 +92,7 @@ impl SimWorld {
                 disk,
                 skew_ms: Arc::default(),
                 slowness: Arc::new(Mutex::new(plan.slowness)),
+                is_cramped: Arc::default(),
                 joins: AtomicBool::new(false),
                 lives: Mutex::new(0),
                 inbox: Mutex::default(),

@@ -124,7 +124,8 @@ async fn find_member_demand(
         (None, Some(report)) => NextEntry::from_status(&report.status),
         (None, None) => NextEntry::UNKNOWN,
     };
-    let ordinary = MemberDemand { member, next, budget_start, after_snapshot: None, is_receiving: false };
+    let ordinary =
+        MemberDemand { member, next, budget_start, after_snapshot: None, is_receiving: false };
     let Some(catch_up) = retention.find_catch_up(member) else { return Ok(ordinary) };
     let is_installed = next.earliest >= catch_up.next_index && !is_sending_to(node, member);
     if is_installed && next.earliest >= budget_start {

@@ -51,6 +51,15 @@ impl From<proto::LogId> for SimLogId {
     }
 }
 
+/// How far one node's log and state have come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SimLogPosition {
+    pub(crate) purged: u64,
+    pub(crate) last: u64,
+    /// The number of snapshots that it has installed.
+    pub(crate) installs: u64,
+}
+
 /// The invariants of the whole cluster. Shared by the disks of all nodes.
 pub struct InvariantChecker {
     members: LoggedMemberships,
@@ -106,6 +115,14 @@ pub struct SimCoverage {
     pub stopped_catching_up: u64,
     /// The next entry for a follower was purged while the stream to it was open.
     pub purged_under_stream: u64,
+    /// The checks of the retention scenarios that have passed.
+    pub caught_up_from_log: u64,
+    pub caught_up_from_snapshot: u64,
+    pub unneeded_logs_purged: u64,
+    /// The writes during a snapshot transfer exceeded the log's budget.
+    pub transfers_outrun: u64,
+    /// A node gave up its state to make space for a snapshot.
+    pub states_discarded: u64,
     /// A leader computed the age of a stale read while committed entries were not applied.
     pub ages_with_unapplied: u64,
     pub voids: u64,
@@ -217,6 +234,8 @@ struct CheckedNode {
     /// The durable applied index of the state before a snapshot, until the snapshot is written to.
     /// A node that ends while it installs one begins again with the state that it had.
     durable_before: Option<u64>,
+    /// The number of snapshots that it has installed.
+    installs: u64,
     /// Stores that are damaged and not repaired yet. Only these may lose durable data.
     damaged: BTreeSet<SimStoreRole>,
 }
@@ -282,12 +301,25 @@ impl InvariantChecker {
 
     /// The store `role` on `host` is damaged, and may lose durable data until it is repaired.
     pub fn note_damage(&mut self, host: u64, role: SimStoreRole) {
-        let node = self.node_on(host);
-        self.node(node).damaged.insert(role);
+        self.excuse_loss(host, role);
         match role {
             SimStoreRole::Log => self.coverage.logs_damaged += 1,
             SimStoreRole::State => self.coverage.states_damaged += 1,
         }
+    }
+
+    /// The store `role` on `host` may lose durable data until it is rebuilt.
+    pub(crate) fn excuse_loss(&mut self, host: u64, role: SimStoreRole) {
+        let node = self.node_on(host);
+        self.node(node).damaged.insert(role);
+    }
+
+    pub(crate) fn locate_log(&mut self, host: u64) -> SimLogPosition {
+        let node = self.node_on(host);
+        let node = self.node(node);
+        let purged = node.purged.map_or(0, |id| id.index);
+        let last = node.log.last_key_value().map_or(purged, |(index, _)| *index);
+        SimLogPosition { purged, last, installs: node.installs }
     }
 
     /// The stores on `host` are intact again.

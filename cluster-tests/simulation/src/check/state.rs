@@ -103,6 +103,7 @@ impl InvariantChecker {
         let former = node.applied.and_then(|meta| meta.applied).map_or(0, |id| id.index);
         if former < index {
             node.durable_before = Some(node.durable);
+            node.installs += 1;
             self.coverage.snapshots_installed += 1;
         } else if let Some(before) = node.durable_before.take() {
             node.durable = before;

@@ -161,6 +161,22 @@ fn deposed_leaders_confirm_no_stale_result() {
     }
 }
 
+/// Each of the six scenarios runs twice.
+#[test]
+fn followers_catch_up_within_the_budget_of_the_log() {
+    let summary = run(1, 12, &["--workload=retention"]);
+    assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), (&summary.failed, &summary.unknown));
+    for (counter, least) in [
+        ("caught_up_from_log", 3),
+        ("caught_up_from_snapshot", 2),
+        ("unneeded_logs_purged", 4),
+        ("purged_under_stream", 2),
+        ("states_discarded", 6),
+    ] {
+        assert!(summary.seen[counter] >= least, "too few {counter}: {}", summary.text());
+    }
+}
+
 /// Large writes are serializable, whichever of their runs commits. This test runs seeds until it
 /// has seen each.
 #[test]

@@ -171,16 +171,6 @@ async fn write_request(
     // Reverting an unfinished migration brings its dropped columns back.
     migrations::check_idle(&view)?;
     let scope = resolve_scope(&view, collections)?;
-    let missing_bytes =
-        of_cluster(state.handle().count_missing_vacuum_bytes(scope.clone())).await?;
-    if missing_bytes > 0 {
-        let detail = format!(
-            "the vacuum needs {missing_bytes} more bytes of free disk space: add capacity, or \
-             vacuum fewer collections at a time"
-        );
-        return Err(Problem::new(Code::TooLarge, detail));
-    }
-
     let mut record = view.read_vacuum_record()?;
     record.add_request(&scope, view.revision());
     let now_ms = state.now_ms();

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use aerodb_engine::vacuum::VacuumScope;
+use aerodb_engine::{CompactionResult, VacuumCursor};
 
 use leader::Leader;
 use options::Options;
@@ -53,7 +54,8 @@ fn run() -> Result<()> {
         runner::load(&mut loaded, &case).map_err(|error| format!("{}: {error}", case.name))?;
     }
     // Compact now. Otherwise each case's copy could start a compaction during its measurement.
-    loaded.engine.compact(&VacuumScope::Database)?;
+    let mut cursor = VacuumCursor::new(&VacuumScope::Database);
+    while loaded.engine.vacuum_step(&mut cursor, u64::MAX)? == CompactionResult::Compacted {}
 
     for case in cases {
         let measurement = runner::run_case(&loaded, &case, options.repeat)

@@ -20,7 +20,7 @@ use crate::storage::error::Error;
 use crate::storage::kv::{KvSnapshot, KvStore, WriteBatch};
 use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::state::record::{self, ChangeRecord};
-use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
+use crate::storage::state::{self, CHANGE, HISTORY, INDEX_HISTORY, META, keys};
 
 /// The maximum size of the events that one step examines.
 const STEP_BYTES_MAX: usize = 4 << 20;
@@ -33,12 +33,13 @@ impl Engine {
     /// # Errors
     /// When the storage fails.
     pub fn collect_step(&self) -> Result<bool, Error> {
-        let _collecting = self.collecting.lock();
+        let mut pending_purge = self.collecting.lock();
         let current = self.current();
         let view = StateView::new(&current, self.limits().clone())?;
         let (snapshot, catalog) = view.storage();
         let pins = SnapshotPins::load(snapshot, catalog, &current.snapshot_index)?;
-        let mut more = purge_dropped_collection(&*current.store, snapshot)?;
+        self.purge_dropped_collections(&current, snapshot, &mut pending_purge)?;
+        let mut more = false;
         let mut oldest = current.meta.revision;
         for collection in catalog.iter() {
             let watermark = state::watermark(snapshot, collection.id)?;
@@ -144,23 +145,6 @@ fn find_first_event(
     let (revision, _) =
         keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
     Ok(Some(revision))
-}
-
-/// Removes the ranges of one dropped collection.
-fn purge_dropped_collection(store: &dyn KvStore, snapshot: &dyn KvSnapshot) -> Result<bool, Error> {
-    let (from, to) = keys::all_dropped();
-    let mut scan = snapshot.scan(META, &from, &to, false);
-    let Some((key, _)) = scan.next()? else { return Ok(false) };
-    let Some(id) = keys::dropped_id(key) else {
-        return Err(Error::malformed("a dropped collection", "corrupt key"));
-    };
-    let mut batch = WriteBatch::new();
-    for cf in [DOC, HISTORY, CHANGE, INDEX, INDEX_HISTORY] {
-        batch.delete_range(cf, keys::collection_prefix(id), keys::collection_end(id));
-    }
-    batch.delete(META, key);
-    store.write(batch, false)?;
-    Ok(true)
 }
 
 /// Trims the records that map times to revisions, from which watermarks are computed. Of those

@@ -1,7 +1,11 @@
 //! The engine: one state on disk, changed only by [`Engine::apply`], read through [`StateView`]s.
 
+mod dropped_collections;
 mod garbage_collection;
 mod new_cluster;
+mod readers;
+mod reclaim;
+mod space_use;
 mod state_pairs;
 #[cfg(test)]
 mod tests;
@@ -35,8 +39,11 @@ use crate::storage::kv::{KvStore, StoreEnv};
 use crate::storage::shared_dir::SharedDir;
 use crate::storage::state::{DOC, INDEX, META, SPEC, keys};
 use crate::storage::state_dir::{self, StateDir};
+pub use readers::OpenViews;
+pub use reclaim::{CompactionResult, DeadData};
+pub use space_use::StateSpace;
 pub use state_pairs::{PairVisitor, StateLoader};
-pub use vacuum::OpenViews;
+pub use vacuum::VacuumCursor;
 
 /// One node's state. Cheap to share behind an `Arc`; every method may block on the disk.
 pub struct Engine {
@@ -49,7 +56,7 @@ pub struct Engine {
     /// Held while apply or install changes the state.
     writing: Mutex<()>,
     /// Held during a step of garbage collection, which resumes where the previous one ended.
-    collecting: Mutex<()>,
+    collecting: Mutex<Option<dropped_collections::PendingPurge>>,
     /// The voters that lack this node's Vault key. While there are any, no secret is stored.
     pub(crate) voters_without_vault_key: Mutex<Vec<u64>>,
     /// Index usage statistics. They are shared with every state, so they survive a snapshot
@@ -99,7 +106,7 @@ impl Engine {
             transaction_ids: Mutex::default(),
             disk_budget: DiskBudget::default(),
             writing: Mutex::new(()),
-            collecting: Mutex::new(()),
+            collecting: Mutex::new(None),
             voters_without_vault_key: Mutex::default(),
         })
     }
@@ -425,7 +432,6 @@ fn load_state(
         helpers,
         retained: Arc::default(),
         snapshot_index: Arc::default(),
-        view_token: Arc::default(),
         generation,
     })
 }

@@ -1,29 +1,50 @@
 //! The phase of a [vacuum](crate::vacuum) that each node runs on its own files.
 //!
 //! The node deletes expired data, waits until the older *views* (read snapshots) are closed,
-//! compacts its files, and records the number of the completed request.
+//! compacts its files in slices, and records the number of the completed request.
 
 use std::ops::Range;
-use std::sync::{Arc, Weak};
 
 use super::Engine;
+use super::dropped_collections::{delete_keys, list_unpurged};
+use super::readers::OpenViews;
+use super::reclaim::CompactionResult;
 use super::state_pairs::KEYS_END;
 use crate::catalog::vacuum::VacuumScope;
 use crate::storage::error::Error;
-use crate::storage::kv::{Cf, KvStore, WriteBatch};
-use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys, record};
+use crate::storage::kv::{Cf, FamilyFiles, WriteBatch};
+use crate::storage::state::{COLLECTION_FAMILIES, META, keys, record};
 
-/// The views that were open when a vacuum had deleted its garbage. Compaction keeps what they see.
-pub struct OpenViews {
-    token: Weak<()>,
-    /// The store that they read. Installing a Raft snapshot replaces it.
-    store: Weak<dyn KvStore>,
+/// The maximum size of the files in one slice. Each slice can cost a flush.
+const SLICE_BYTES_MAX: u64 = 1 << 30;
+/// A slice takes at most this fraction of the spare disk space, because its neighbors are rewritten
+/// too.
+const SLICE_DIVISOR: u64 = 4;
+
+/// The key ranges that a vacuum has yet to compact.
+#[derive(Clone, Debug)]
+pub struct VacuumCursor {
+    /// The next one is last.
+    ranges: Vec<(Cf, Range<Vec<u8>>)>,
 }
 
-impl OpenViews {
-    /// Whether all of them have been dropped.
-    pub fn are_closed(&self) -> bool {
-        self.token.strong_count() == 0
+impl VacuumCursor {
+    /// The key ranges that can have data of `scope`.
+    pub fn new(scope: &VacuumScope) -> Self {
+        let all_keys = Vec::new()..KEYS_END.to_vec();
+        let collections = match scope {
+            VacuumScope::Database => vec![all_keys.clone()],
+            VacuumScope::Collections(ids) => ids
+                .iter()
+                .map(|&id| keys::collection_prefix(id)..keys::collection_end(id))
+                .collect(),
+        };
+        // The stored outcomes of commands can contain rows.
+        let mut ranges = vec![(META, all_keys)];
+        for keys in collections {
+            ranges.extend(COLLECTION_FAMILIES.map(|family| (family, keys.clone())));
+        }
+        Self { ranges }
     }
 }
 
@@ -42,47 +63,45 @@ impl Engine {
     /// # Errors
     /// When the storage fails.
     pub fn begin_vacuum(&self) -> Result<OpenViews, Error> {
-        let store = Arc::downgrade(&self.current().store);
-        while self.collect_step()? {}
-        let current = self.current();
-
-        // Each view holds a clone of `view_token`. Give later views a new token, so that the old
-        // one's reference count falls to zero when the last earlier view closes.
-        let token = Arc::downgrade(&current.view_token.swap(Arc::default()));
-
-        // The cached view that readers share holds the old token too.
-        current.forget_view();
-        Ok(OpenViews { token, store })
+        self.with_store(|store| {
+            while self.collect_step()? {}
+            // A dropped collection may still wait for its files to be deleted. That could uncover
+            // values behind this vacuum, so leave the files to the compaction.
+            let _collecting = self.collecting.lock();
+            for collection in list_unpurged(&*store.snapshot())? {
+                delete_keys(&**store, collection)?;
+            }
+            Ok(OpenViews::of(store))
+        })
     }
 
-    /// Rewrites the files of `scope` without deleted and overwritten values. This can take hours.
+    /// Rewrites the next slice of `cursor` without deleted and overwritten values, if that writes
+    /// at most `spare_bytes`.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn compact(&self, scope: &VacuumScope) -> Result<(), Error> {
-        // Keep only the store and `generation`, the guard that keeps its directory from being
-        // deleted. Holding the whole state would keep its shared view open.
-        let current = self.current();
-        let _generation = current.generation.clone();
-        let store = current.store.clone();
-        drop(current);
-        for (family, keys) in list_ranges(scope) {
-            store.compact(family, &keys.start, &keys.end)?;
-        }
-        Ok(())
-    }
-
-    /// The approximate size of the files that [`Engine::compact`] rewrites.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn estimate_compaction_bytes(&self, scope: &VacuumScope) -> Result<u64, Error> {
-        let snapshot = self.current().store.snapshot();
-        let mut bytes = 0;
-        for (family, keys) in list_ranges(scope) {
-            bytes += snapshot.bytes_between(family, &keys.start, &keys.end)?;
-        }
-        Ok(bytes)
+    pub fn vacuum_step(
+        &self,
+        cursor: &mut VacuumCursor,
+        spare_bytes: u64,
+    ) -> Result<CompactionResult, Error> {
+        self.with_store(|store| {
+            let Some((cf, range)) = cursor.ranges.last_mut() else {
+                store.forget_deleted_files()?;
+                return Ok(CompactionResult::Finished);
+            };
+            let family = store.list_files().into_iter().nth(cf.index()).unwrap_or_default();
+            let slice_bytes = SLICE_BYTES_MAX.min(spare_bytes / SLICE_DIVISOR);
+            let slice = range.start.clone()..=find_slice_end(&family, range, slice_bytes);
+            let result = self.compact_if_it_fits(store, *cf, &family, &slice, spare_bytes)?;
+            if result == CompactionResult::Compacted {
+                range.start = [&slice.end()[..], &[0]].concat();
+                if range.is_empty() {
+                    cursor.ranges.pop();
+                }
+            }
+            Ok(result)
+        })
     }
 
     /// Records that this node has completed `request`, unless its store was replaced since
@@ -92,7 +111,7 @@ impl Engine {
     /// When the storage fails.
     pub fn finish_vacuum(&self, request: u64, views: &OpenViews) -> Result<(), Error> {
         let current = self.current();
-        if !Weak::ptr_eq(&views.store, &Arc::downgrade(&current.store)) {
+        if !views.belong_to(&current.store) {
             return Ok(());
         }
         let mut batch = WriteBatch::new();
@@ -102,19 +121,15 @@ impl Engine {
     }
 }
 
-/// The key ranges that can have data of `scope`.
-fn list_ranges(scope: &VacuumScope) -> Vec<(Cf, Range<Vec<u8>>)> {
-    let all_keys = Vec::new()..KEYS_END.to_vec();
-    let collections = match scope {
-        VacuumScope::Database => vec![all_keys.clone()],
-        VacuumScope::Collections(ids) => {
-            ids.iter().map(|&id| keys::collection_prefix(id)..keys::collection_end(id)).collect()
-        }
-    };
-    // The stored outcomes of commands can contain rows.
-    let mut ranges = vec![(META, all_keys)];
-    for keys in collections {
-        ranges.extend([DOC, HISTORY, CHANGE, INDEX, INDEX_HISTORY].map(|it| (it, keys.clone())));
-    }
-    ranges
+/// The last key of the first slice of `range`: the end of the file with which it has `slice_bytes`.
+fn find_slice_end(family: &FamilyFiles, range: &Range<Vec<u8>>, slice_bytes: u64) -> Vec<u8> {
+    let files = family.levels.iter().flatten();
+    let mut files: Vec<_> = files.filter(|file| range.contains(file.keys.end())).collect();
+    files.sort_by(|a, b| a.keys.end().cmp(b.keys.end()));
+    let mut bytes = 0;
+    let last = files.into_iter().find(|file| {
+        bytes += file.bytes;
+        bytes >= slice_bytes
+    });
+    last.map_or(&range.end, |file| file.keys.end()).clone()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_proto::StateMeta;
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
@@ -42,8 +42,6 @@ pub(crate) struct EngineState {
     /// The progress of garbage collection, and the history that it has kept for snapshots.
     pub(crate) retained: Arc<RetainedVersions>,
     pub(crate) snapshot_index: Arc<SnapshotIndex>,
-    /// Each view holds a clone. A vacuum replaces it, to learn when all earlier views are closed.
-    pub(crate) view_token: Arc<ArcSwap<()>>,
     /// The store's directory. It is declared after `store`, so that the files outlive the store.
     pub(crate) generation: Arc<SharedDir>,
 }
@@ -63,7 +61,6 @@ impl EngineState {
             helpers: self.helpers.clone(),
             retained: self.retained.clone(),
             snapshot_index: self.snapshot_index.clone(),
-            view_token: self.view_token.clone(),
             generation: self.generation.clone(),
         }
     }

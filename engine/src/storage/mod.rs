@@ -1,6 +1,7 @@
 //! The key-value store, the format of the state on disk, and node-local caches of its records.
 
 pub(crate) mod before_mark;
+pub(crate) mod dead_bytes;
 pub(crate) mod document_cache;
 pub(crate) mod error;
 pub(crate) mod event_revisions;

@@ -47,6 +47,10 @@ const fn deposed(name: &'static str, models: &'static str) -> PlantedBug {
     }
 }
 
+const fn tested(name: &'static str, models: &'static str, test: &'static str) -> PlantedBug {
+    PlantedBug { name, models, caught_by: BugTrap::Test { name: test }, within_s: 300 }
+}
+
 const fn run(
     name: &'static str,
     models: &'static str,
@@ -186,6 +190,21 @@ pub const BUGS: &[PlantedBug] = &[
     ),
     corrupted("snapshot-not-verified", "a snapshot is used without verifying its blocks", 300),
     corrupted("checksum-ignored", "checksums of snapshots are looked at by nobody", 300),
+    tested(
+        "files-deleted-before-flush",
+        "a crash restores a dropped collection whose files are gone",
+        "a_crash_never_restores_a_collection_without_its_files",
+    ),
+    tested(
+        "files-deleted-under-readers",
+        "a read that began before a drop loses its rows",
+        "files_of_a_dropped_collection_outlast_its_readers_and_checkpoints",
+    ),
+    tested(
+        "stale-snapshot-deleted",
+        "a Raft snapshot with dead files is deleted, so that a damaged state cannot be rebuilt",
+        "single_node_rebuilds_its_state_after_reclaiming_space",
+    ),
     run(
         "lease-too-long",
         "a leader lease outlasts the promises of its voters",

@@ -76,18 +76,27 @@ impl PlantedBuild {
         // As they are before: what changes meanwhile makes the build one of other sources.
         let sources = hash_of_sources(root)?;
         self.begin_with_dependencies()?;
+        for (subcommand, targets) in [
+            ("build", &["--bin", "aerodb", "--bin", "simulation"][..]),
+            ("test", &["--lib", "--no-run"]),
+        ] {
+            let status =
+                self.prepare_cargo(subcommand)?.args(targets).status().context("starting cargo")?;
+            ensure!(status.success(), "cargo could not build the planted bugs: {status}");
+        }
+        Ok(std::fs::write(self.stamp(), sources)?)
+    }
+
+    /// A Cargo command that compiles with the planted bugs.
+    pub(super) fn prepare_cargo(&self, subcommand: &str) -> Result<Command> {
+        let root = root()?;
+        let mut command = Command::new("cargo");
         // The whole workspace: other selections give dependencies other features, and RocksDB is
         // compiled once more.
-        let status = Command::new("cargo")
-            .args(["build", "--release", "--locked", "--workspace"])
-            .args(["--bin", "aerodb", "--bin", "simulation", "--target-dir"])
-            .arg(&self.folder)
-            .env("RUSTC_WORKSPACE_WRAPPER", root.join("jepsen/planted-rustc"))
-            .current_dir(root)
-            .status()
-            .context("starting cargo")?;
-        ensure!(status.success(), "cargo could not build the planted bugs: {status}");
-        Ok(std::fs::write(self.stamp(), sources)?)
+        command.args([subcommand, "--release", "--locked", "--workspace", "--target-dir"]);
+        command.arg(&self.folder).current_dir(root);
+        command.env("RUSTC_WORKSPACE_WRAPPER", root.join("jepsen/planted-rustc"));
+        Ok(command)
     }
 
     /// Takes over what is built of the dependencies already, which are the same: RocksDB alone

@@ -57,6 +57,9 @@ pub fn hunt(bug: &PlantedBug, planted: bool, build: &PlantedBuild, runs: &Path) 
             BugTrap::Cell { workload, nemesis, time_s, seed } => {
                 run([workload, nemesis], time_s, seed + tries, bug, planted, build, runs)?
             }
+            // A test has no seeds, so repeating it shows nothing new.
+            BugTrap::Test { .. } if tries > 0 => break,
+            BugTrap::Test { name } => run_test(name, bug, planted, build)?,
         };
         tries +=
             if matches!(bug.caught_by, BugTrap::Simulation { .. }) { SEEDS_AT_ONCE } else { 1 };
@@ -104,6 +107,26 @@ fn simulate(
         String::from_utf8_lossy(&output.stderr)
     );
     Ok(failed)
+}
+
+/// Runs a unit test, and returns the line that reports its failure, if any.
+fn run_test(
+    name: &str,
+    bug: &PlantedBug,
+    planted: bool,
+    build: &PlantedBuild,
+) -> Result<Option<String>> {
+    let mut command = build.prepare_cargo("test")?;
+    command.args(["--lib", name]);
+    if planted {
+        command.env(VARIABLE, bug.name);
+    }
+    let output = run_program(command).context("starting cargo")?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let Some(line) = text.lines().find(|line| line.contains(&format!("{name} ... "))) else {
+        bail!("the test {name} did not run: {}", String::from_utf8_lossy(&output.stderr).trim());
+    };
+    Ok(line.ends_with("FAILED").then(|| line.to_owned()))
 }
 
 /// Does one run with real processes; its first anomaly, if it is invalid.

@@ -54,6 +54,11 @@ pub enum BugTrap {
         /// The first seed.
         seed: u64,
     },
+    /// A unit test, for what depends on RocksDB's files, which the simulation does not have.
+    Test {
+        /// The name of the test's function.
+        name: &'static str,
+    },
 }
 
 impl std::fmt::Display for BugTrap {
@@ -67,6 +72,7 @@ impl std::fmt::Display for BugTrap {
             Self::Cell { workload, nemesis, time_s, seed } => {
                 write!(f, "{workload} × {nemesis}, {time_s} s, seed {seed}")
             }
+            Self::Test { name } => write!(f, "test {name}"),
         }
     }
 }

@@ -3,26 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aerodb_engine::vacuum::VacuumScope;
-use aerodb_engine::view::QueryError;
 use bytes::Bytes;
 use futures::future::join_all;
 
 use super::Handle;
-use crate::upkeep::vacuum::{PROGRESS_TOPIC, count_missing_disk_bytes};
+use crate::upkeep::vacuum::PROGRESS_TOPIC;
 
 /// How long a node may take to report its progress.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Handle {
-    /// The disk space that this node lacks for a vacuum of `scope`, or 0.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub async fn count_missing_vacuum_bytes(&self, scope: VacuumScope) -> Result<u64, QueryError> {
-        count_missing_disk_bytes(&self.node, scope).await
-    }
-
     /// The latest vacuum request that each member has completed, or `None` if it does not respond.
     pub async fn list_completed_vacuums(&self) -> BTreeMap<u64, Option<u64>> {
         let messages = &self.messages();

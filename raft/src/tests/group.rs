@@ -466,8 +466,20 @@ impl KvStore for SlowStore {
         self.store.write(batch, sync)
     }
 
-    fn discard_through(&self, cf: Cf, last: &[u8]) -> kv::Result<()> {
-        self.store.discard_through(cf, last)
+    fn discard_files(&self, cf: Cf, first: &[u8], last: &[u8]) -> kv::Result<()> {
+        self.store.discard_files(cf, first, last)
+    }
+
+    fn compact(&self, cf: Cf, first: &[u8], last: &[u8]) -> kv::Result<()> {
+        self.store.compact(cf, first, last)
+    }
+
+    fn list_files(&self) -> Vec<kv::FamilyFiles> {
+        self.store.list_files()
+    }
+
+    fn read_sequences(&self) -> kv::StoreSequences {
+        self.store.read_sequences()
     }
 
     fn snapshot(&self) -> Arc<dyn KvSnapshot> {

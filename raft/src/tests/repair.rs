@@ -287,6 +287,33 @@ async fn sole_voter_reports_damage_and_keeps_its_only_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn single_node_rebuilds_its_state_after_reclaiming_space() {
+    use aerodb_proto::command::Op;
+
+    let mut group = RaftGroup::with_document(1).await;
+    let fields = format!(r#"{{"body":"{}"}}"#, "x".repeat(500_000));
+    for number in 0..24 {
+        group.node(1).write(super::insert_fields(&number.to_string(), &fields)).await;
+    }
+    group.purge_log(1).await;
+    let dir = group.dir(1);
+    let mut large = files(&dir.join("snapshots"), "sst");
+    large.retain(|table| table.metadata().unwrap().len() > 10_000_000);
+    assert_eq!(large.len(), 1);
+
+    let dropping = aerodb_proto::DropCollection { name: "notes".to_owned() };
+    group.node(1).write(Op::DropCollection(dropping)).await;
+    group.node(1).write(create()).await;
+    group.node(1).write(insert("second")).await;
+    until("the snapshot to release the table", || (!large[0].exists()).then_some(())).await;
+
+    group.stop(1).await;
+    fs::write(dir.join("state/CURRENT"), "g-9").unwrap();
+    group.resume(&[1]).await;
+    group.assert_has(1, "second").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn single_node_drops_a_torn_tail_and_keeps_a_copy() {
     let mut group = RaftGroup::with_document(1).await;
     group.stop(1).await;

@@ -6,6 +6,7 @@
 use aerodb_engine::planted;
 use openraft::async_runtime::watch::WatchReceiver;
 
+use super::compactor::Compactor;
 use super::log_budget::LogBudget;
 use super::log_demands::collect_demand;
 use crate::network::RaftStopped;
@@ -21,26 +22,29 @@ enum MaintenanceError {
 }
 
 /// Purges the entries that are no longer needed, and takes a snapshot when one is due.
-pub(super) async fn maintain_log(node: &RaftNode) {
-    if let Err(error) = try_maintain_log(node).await {
+pub(super) async fn maintain_log(node: &RaftNode, compactor: &Compactor) {
+    if let Err(error) = try_maintain_log(node, compactor).await {
         tracing::debug!(%error, "log maintenance skipped");
     }
 }
 
-async fn try_maintain_log(node: &RaftNode) -> Result<(), MaintenanceError> {
+async fn try_maintain_log(node: &RaftNode, compactor: &Compactor) -> Result<(), MaintenanceError> {
     let raft = &node.consensus.raft;
     let applied = node.storage.applied.borrow().index;
     let snapshot_next = raft.metrics().borrow_watched().snapshot.map_or(0, |last| last.index() + 1);
     let growth_bytes = node.storage.log.bytes_between(snapshot_next, applied + 1).await?;
     let budget = LogBudget::measure(node).await;
     let growth_bytes_max = node.options.snapshot_log_bytes.min(budget.space_bytes);
-    node.storage.retention.record_backlog(growth_bytes.min(growth_bytes_max));
+    let receivers: Vec<u64> = node.network.transfers.running().iter().map(|(id, ..)| *id).collect();
+    let now = node.upkeep.clock.monotonic();
+    node.storage.retention.observe_transfers(now, growth_bytes.min(growth_bytes_max), &receivers);
 
     let demand = collect_demand(node, budget, snapshot_next).await?;
     purge_before(node, demand.first_needed).await?;
 
     let is_due = growth_bytes > growth_bytes_max
-        || (applied + 1).saturating_sub(snapshot_next) > node.options.snapshot_log_entries;
+        || (applied + 1).saturating_sub(snapshot_next) > node.options.snapshot_log_entries
+        || compactor.wants_snapshot(snapshot_next, applied);
     // An interrupted transfer can resume only while its snapshot is the current one.
     if is_due && !demand.is_snapshot_needed {
         raft.trigger().snapshot().await?;

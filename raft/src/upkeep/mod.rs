@@ -11,6 +11,7 @@
 //! training vector indexes.
 
 mod build;
+mod compactor;
 mod disk_budget;
 mod expire;
 pub(crate) mod levels;
@@ -18,6 +19,7 @@ mod log;
 mod log_budget;
 mod log_demands;
 mod oversized_entries;
+mod reclaim;
 mod silence;
 mod snapshots;
 mod tombstones;
@@ -37,6 +39,7 @@ use proto::command::Op;
 use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
+use self::compactor::Compactor;
 use crate::base::applied_position::AppliedPosition;
 use crate::base::metrics::Metrics;
 use crate::base::runtime::spawn::run_blocking;
@@ -76,14 +79,16 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     spawn_periodic(node, STATUS_POLL_INTERVAL, move |node| {
         poll_members(node, rounds.fetch_add(1, Ordering::Relaxed))
     });
-    spawn_periodic(node, MAINTENANCE_INTERVAL, maintain_storage);
+    let compactor = Arc::new(Compactor::default());
+    reclaim::start(node, compactor.clone());
+    vacuum::start(node, compactor.clone());
+    spawn_periodic(node, MAINTENANCE_INTERVAL, move |node| maintain_storage(node, compactor.clone()));
     spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
     spawn_periodic(node, STATUS_POLL_INTERVAL, members::leader_fitness::yield_to_fitter_voter);
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
     spawn_periodic(node, GC_INTERVAL, vectors::train_index);
     disk_budget::start(node);
     tombstones::start(node);
-    vacuum::start(node);
     tokio::spawn(initialize_cluster(node.clone()));
     tokio::spawn(levels::raise_feature_level(node.clone()));
     tokio::spawn(oversized_entries::purge_oversized_entries(node.clone()));
@@ -306,7 +311,7 @@ async fn sample_lag_and_disk(node: Arc<RaftNode>) {
 }
 
 /// Storage upkeep: checks for errors, updates metrics, takes snapshots and deletes old history.
-async fn maintain_storage(node: Arc<RaftNode>) {
+async fn maintain_storage(node: Arc<RaftNode>, compactor: Arc<Compactor>) {
     update_raft_metrics(&node);
     let (engine, metrics) = (node.storage.engine.clone(), node.upkeep.metrics.clone());
     let work = move || maintain_state(&engine, &metrics);
@@ -315,7 +320,7 @@ async fn maintain_storage(node: Arc<RaftNode>) {
         node.storage.fence.fence(&error.to_string());
         return;
     }
-    log::maintain_log(&node).await;
+    log::maintain_log(&node, &compactor).await;
 }
 
 /// Checks the state's store for errors, exports its statistics, and deletes expired history. Blocks

@@ -7,15 +7,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::Engine;
-use aerodb_engine::vacuum::{VACUUM, VacuumRecord, VacuumScope};
+use aerodb_engine::vacuum::{VACUUM, VacuumRecord};
 use aerodb_engine::view::QueryError;
+use aerodb_engine::{CompactionResult, Engine, VacuumCursor};
 use aerodb_proto as proto;
-use openraft::async_runtime::watch::WatchReceiver;
 use proto::command::Op;
 use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
+use super::compactor::{Compactor, RetentionLimit};
 use super::{COMMAND_TIMEOUT, MAINTENANCE_INTERVAL, snapshots};
 use crate::base::error::Error;
 use crate::base::runtime::spawn::{run_blocking, run_in_background};
@@ -26,10 +26,8 @@ use crate::node::{RaftNode, spawn_periodic};
 /// A node responds to a message under this topic with the latest request that it has completed, as
 /// a big-endian number.
 pub(crate) const PROGRESS_TOPIC: &str = "raft/vacuum";
-/// How often a vacuum checks the readers or the Raft snapshot that it waits for.
+/// How often a vacuum checks the readers that it waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The disk space that a compaction must leave for other writes.
-const DISK_RESERVE_BYTES: u64 = 512 << 20;
 /// How often a node that lacks disk space checks again.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -47,12 +45,16 @@ enum VacuumError {
 }
 
 /// Starts this node's tasks.
-pub(super) fn start(node: &Arc<RaftNode>) {
+pub(super) fn start(node: &Arc<RaftNode>, compactor: Arc<Compactor>) {
     let serving = report_progress(node.clone(), node.network.messages.inbox(PROGRESS_TOPIC));
     tokio::spawn(node.upkeep.stop.clone().run_until_cancelled_owned(serving));
-    spawn_periodic(node, MAINTENANCE_INTERVAL, |node| async move {
-        if let Some(Err(error)) = node.upkeep.stop.run_until_cancelled(run_pending(&node)).await {
-            tracing::warn!(%error, "a vacuum was interrupted and will be retried");
+    spawn_periodic(node, MAINTENANCE_INTERVAL, move |node| {
+        let compactor = compactor.clone();
+        async move {
+            let running = node.upkeep.stop.run_until_cancelled(run_pending(&node, &compactor));
+            if let Some(Err(error)) = running.await {
+                tracing::warn!(%error, "a vacuum was interrupted and will be retried");
+            }
         }
     });
 }
@@ -65,7 +67,7 @@ async fn report_progress(node: Arc<RaftNode>, mut requests: Inbox) {
     }
 }
 
-async fn run_pending(node: &Arc<RaftNode>) -> Result<(), VacuumError> {
+async fn run_pending(node: &Arc<RaftNode>, compactor: &Compactor) -> Result<(), VacuumError> {
     if node.storage.engine.catalog().get(VACUUM.name).is_none() {
         return Ok(());
     }
@@ -82,7 +84,7 @@ async fn run_pending(node: &Arc<RaftNode>) -> Result<(), VacuumError> {
         record = read_state(node, |engine| engine.view()?.read_vacuum_record()).await?;
     }
     if completed < record.rewritten {
-        compact_files(node, &record, completed).await?;
+        compact_files(node, compactor, &record, completed).await?;
     }
     Ok(())
 }
@@ -90,7 +92,7 @@ async fn run_pending(node: &Arc<RaftNode>) -> Result<(), VacuumError> {
 /// Runs the leader's phase: erases the values of dropped columns, expires history, and records that
 /// the nodes can compact.
 async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<(), VacuumError> {
-    snapshots::remove_unneeded(node).await;
+    snapshots::remove_unneeded(node, &snapshots::EvictionPacer::default()).await;
     let scope = record.find_scope_after(record.rewritten);
     let requested = record.requested;
     let collections: Vec<u32> = node
@@ -131,6 +133,7 @@ async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<
 /// the files without the deleted data.
 async fn compact_files(
     node: &Arc<RaftNode>,
+    compactor: &Compactor,
     record: &VacuumRecord,
     completed: u64,
 ) -> Result<(), VacuumError> {
@@ -139,56 +142,35 @@ async fn compact_files(
     let engine = node.storage.engine.clone();
     let views = run_in_background(spawner, "vacuum", move || engine.begin_vacuum()).await?;
     tracing::info!(request, "vacuum: waiting for earlier reads, such as dumps, to finish");
-    while !views.are_closed() {
+    while !node.storage.engine.are_closed(&views) {
         sleep(POLL_INTERVAL).await;
     }
-    let scope = record.find_scope_after(completed);
-    let missing_bytes = count_missing_disk_bytes(node, scope.clone()).await?;
-    if missing_bytes > 0 {
-        tracing::warn!(request, missing_bytes, "vacuum: postponed until more disk space is free");
-        sleep(DISK_CHECK_INTERVAL).await;
-        return Ok(());
-    }
     tracing::info!(request, "vacuum: compacting");
-    let engine = node.storage.engine.clone();
-    run_in_background(spawner, "vacuum", move || engine.compact(&scope)).await?;
-    replace_raft_snapshot(node).await?;
+    let mut cursor = VacuumCursor::new(&record.find_scope_after(completed));
+    let mut previous = CompactionResult::Compacted;
+    loop {
+        let step = move |engine: &Engine, spare_bytes| {
+            engine.vacuum_step(&mut cursor, spare_bytes).map(|result| (result, cursor))
+        };
+        let (result, rest) = compactor.run_step(node, step).await?;
+        cursor = rest;
+        if result == CompactionResult::Finished {
+            break;
+        }
+        compactor.release_replaced_files(node, RetentionLimit::after(result)).await;
+        // The first time, releasing those files may have been enough.
+        if result == CompactionResult::NeedsSpace && previous == result {
+            tracing::warn!(request, "vacuum: paused until more disk space is free");
+            sleep(DISK_CHECK_INTERVAL).await;
+        }
+        previous = result;
+    }
+    // The Raft snapshot links to the files from before the compaction.
+    let compacted_at = node.storage.applied.borrow().index;
+    while !compactor.await_snapshot_after(node, compacted_at).await {}
     let engine = node.storage.engine.clone();
     run_blocking(spawner, move || engine.finish_vacuum(request, &views)).await?;
     tracing::info!(request, "vacuum: finished");
-    Ok(())
-}
-
-/// The disk space that this node lacks to compact `scope`. The Raft snapshot keeps the old files
-/// until the end, and all nodes compact at once, so a full disk would stop the cluster.
-pub(crate) async fn count_missing_disk_bytes(
-    node: &RaftNode,
-    scope: VacuumScope,
-) -> Result<u64, QueryError> {
-    let bytes =
-        read_state(node, move |engine| Ok(engine.estimate_compaction_bytes(&scope)?)).await?;
-    Ok((bytes + DISK_RESERVE_BYTES).saturating_sub(node.upkeep.process.disk_free_bytes()))
-}
-
-/// Takes a new Raft snapshot, because the current one links to the files from before the
-/// compaction.
-async fn replace_raft_snapshot(node: &RaftNode) -> Result<(), VacuumError> {
-    let raft = &node.consensus.raft;
-    let compacted_at = node.storage.applied.borrow().index;
-    // Only a snapshot at a later index replaces the current one, so log an entry without effects.
-    while propose(node, Op::AdvanceWatermarks(proto::AdvanceWatermarks::default())).await.is_err() {
-        sleep(MAINTENANCE_INTERVAL).await;
-    }
-    let read_snapshot_index =
-        || raft.metrics().borrow_watched().snapshot.map_or(0, |it| it.index());
-    while read_snapshot_index() <= compacted_at {
-        // A new snapshot purges the log entries that the receiver of the current one needs next.
-        if node.network.transfers.running().is_empty() {
-            let triggered = raft.trigger().snapshot().await;
-            triggered.map_err(|fatal| Error::Fenced(fatal.to_string()))?;
-        }
-        sleep(POLL_INTERVAL).await;
-    }
     Ok(())
 }
 

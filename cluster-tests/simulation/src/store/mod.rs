@@ -207,9 +207,9 @@ impl KvStore for SimStore {
     }
 
     /// The checker recognizes this deletion by its empty start key.
-    fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
+    fn discard_files(&self, cf: Cf, first: &[u8], last: &[u8]) -> Result<()> {
         let mut batch = WriteBatch::new();
-        batch.delete_range(cf, Vec::<u8>::new(), [last, &[0]].concat());
+        batch.delete_range(cf, first, [last, &[0]].concat());
         self.write(batch, self.logging == WalMode::WriteAhead)
     }
 

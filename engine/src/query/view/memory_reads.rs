@@ -52,7 +52,6 @@ impl StateView {
             request_settings: self.request_settings.clone(),
             policy_session: self.policy_session.clone(),
             policy_messages: self.policy_messages.clone(),
-            _token: self._token.clone(),
             _generation: self._generation.clone(),
         }
     }

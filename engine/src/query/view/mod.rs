@@ -117,8 +117,6 @@ pub struct StateView {
     /// In such a copy, the request's session, and where its policies leave their messages.
     policy_session: PolicySession,
     policy_messages: Option<Arc<parking_lot::Mutex<PolicyMessages>>>,
-    /// Counts this view as open ([`EngineState::view_token`]).
-    _token: Arc<()>,
     /// Keeps the store's directory alive. It is declared after `snapshot`, so it is dropped later.
     _generation: Arc<SharedDir>,
 }
@@ -145,7 +143,6 @@ pub struct CollectionStats {
 
 impl StateView {
     pub(crate) fn new(current: &EngineState, limits: Limits) -> Result<Self, Error> {
-        let _token = current.view_token.load_full();
         let (snapshot, cached) = (current.store.snapshot(), &current.catalog);
         let meta = snapshot
             .get(META, keys::STATE)?
@@ -187,7 +184,6 @@ impl StateView {
             request_settings: None,
             policy_session: PolicySession::default(),
             policy_messages: None,
-            _token,
             _generation,
         })
     }

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{
-    Cf, Error, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, Result, StoreEnv, StoreErrorKind,
-    StoreOptions, UnflushedData, WriteBatch,
+    Cf, Error, FamilyFiles, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, Result, StoreEnv, StoreErrorKind,
+    StoreOptions, StoreSequences, UnflushedData, WriteBatch,
 };
 
 /// Called with an error before it is returned.
@@ -77,12 +77,24 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
         report_failure(self.inner.write(batch, sync), &self.on_error)
     }
 
-    fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
-        report_failure(self.inner.discard_through(cf, last), &self.on_error)
+    fn discard_files(&self, cf: Cf, first: &[u8], last: &[u8]) -> Result<()> {
+        report_failure(self.inner.discard_files(cf, first, last), &self.on_error)
     }
 
-    fn compact(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<()> {
-        report_failure(self.inner.compact(cf, from, to), &self.on_error)
+    fn compact(&self, cf: Cf, first: &[u8], last: &[u8]) -> Result<()> {
+        report_failure(self.inner.compact(cf, first, last), &self.on_error)
+    }
+
+    fn forget_deleted_files(&self) -> Result<()> {
+        report_failure(self.inner.forget_deleted_files(), &self.on_error)
+    }
+
+    fn list_files(&self) -> Vec<FamilyFiles> {
+        self.inner.list_files()
+    }
+
+    fn read_sequences(&self) -> StoreSequences {
+        self.inner.read_sequences()
     }
 
     fn adjust_cache_warming(&self, families: &[Cf]) -> Result<()> {

@@ -7,6 +7,7 @@
 mod batch;
 mod error;
 mod fail_stop;
+mod files;
 pub mod rocks;
 
 use std::path::Path;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 pub use batch::{StoreWrite, WriteBatch};
 pub use error::{Error, StoreErrorKind};
 pub use fail_stop::{ErrorReportingEnv, OnError};
+pub use files::{FamilyFiles, KeySpan, StoreFile, StoreSequences};
 
 /// The result of a storage call.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -27,7 +29,7 @@ const LOAD_BATCH_BYTES: usize = 4 << 20;
 pub struct Cf(pub u8);
 
 impl Cf {
-    fn index(self) -> usize {
+    pub(crate) fn index(self) -> usize {
         usize::from(self.0)
     }
 }
@@ -152,23 +154,41 @@ pub trait KvStore: Send + Sync + 'static {
         self.write(batch, false)
     }
 
-    /// Frees disk space of the keys of `cf` up to and including `last`, as far as that is possible
-    /// without rewriting data. The caller must never use these keys again, even after a crash: each
-    /// may stay, disappear or revert to an older value, also in existing snapshots.
+    /// Frees disk space of the keys `first..=last` of `cf`, as far as that is possible without
+    /// rewriting data. The caller must never use these keys again, even after a crash: each may
+    /// stay, disappear or revert to an older value, also in existing snapshots.
     ///
     /// # Errors
     /// As [`KvStore::write`].
-    fn discard_through(&self, _cf: Cf, _last: &[u8]) -> Result<()> {
+    fn discard_files(&self, _cf: Cf, _first: &[u8], _last: &[u8]) -> Result<()> {
         Ok(())
     }
 
-    /// Flushes the store and rewrites the files that hold `from..to` of `cf`, so that they contain
-    /// no deleted or overwritten value that an open snapshot does not need. Blocks until done.
+    /// Flushes the keys `first..=last` of `cf` and rewrites their files, so that those contain no
+    /// deleted or overwritten value that an open snapshot does not need. Blocks until done.
     ///
     /// # Errors
     /// As [`KvStore::write`].
-    fn compact(&self, _cf: Cf, _from: &[u8], _to: &[u8]) -> Result<()> {
+    fn compact(&self, _cf: Cf, _first: &[u8], _last: &[u8]) -> Result<()> {
         Ok(())
+    }
+
+    /// Erases the store's records of deleted files, which quote some of their keys.
+    ///
+    /// # Errors
+    /// As [`KvStore::write`].
+    fn forget_deleted_files(&self) -> Result<()> {
+        Ok(())
+    }
+
+    /// The files of each column family. Empty if the store does not use files.
+    fn list_files(&self) -> Vec<FamilyFiles> {
+        Vec::new()
+    }
+
+    /// How far the open snapshots are behind the writes. Zero if the store does not use files.
+    fn read_sequences(&self) -> StoreSequences {
+        StoreSequences::default()
     }
 
     /// Decides whether flushes and compactions cache the data that they write to `families`. The

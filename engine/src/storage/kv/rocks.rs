@@ -6,6 +6,7 @@
 
 mod cache_warming;
 mod empty_ranges;
+mod files;
 mod framing;
 mod integrity;
 mod manifest;
@@ -38,8 +39,8 @@ use self::scan::{RangeScan, ScanOrder};
 use self::skipped_keys::SkippedKeys;
 use self::synced_marker::SyncedMarker;
 use super::{
-    Cf, EmptyScan, Error, FailedScan, KeyRange, KvScan, KvSnapshot, KvStore, Result, StoreEnv,
-    StoreErrorKind, StoreOptions, StoreWrite, UnflushedData, WalMode, WriteBatch,
+    Cf, EmptyScan, Error, FailedScan, FamilyFiles, KeyRange, KvScan, KvSnapshot, KvStore, Result, StoreEnv,
+    StoreErrorKind, StoreOptions, StoreSequences, StoreWrite, UnflushedData, WalMode, WriteBatch,
 };
 
 /// The fraction of a memtable used for its Bloom filter: ten bits per key for index entries.
@@ -77,6 +78,12 @@ const LOOKUP_HINTS: &str = "memtable_batch_lookup_optimization=true";
 /// would compete with the log's fsync and with requests.
 const BACKGROUND_JOBS: (usize, usize) = (2, 8);
 
+/// The maximum size of a table below L0. On a small node, it is that of a memtable.
+const TABLE_BYTES_MAX: usize = 64 << 20;
+/// A compaction below L0 reads at most this many full tables, which bounds the free disk space that
+/// it needs. RocksDB's default is 25.
+const MERGED_TABLES_MAX: usize = 4;
+
 /// The size of the separate cache for read-only stores, so that scanning a copy does not evict the
 /// data that clients use.
 const COPIES_CACHE_BYTES: usize = 8 << 20;
@@ -109,6 +116,16 @@ impl UpperLevels {
             Self { flush_compression: DBCompressionType::Lz4, base_bytes: bytes * 4 }
         }
     }
+}
+
+/// The target size of the state's tables below L0.
+fn choose_table_bytes(spec: &StoreOptions) -> u64 {
+    spec.write_buffer_bytes.min(TABLE_BYTES_MAX) as u64
+}
+
+/// The maximum size of the input of a compaction below L0.
+fn choose_merge_bytes_max(spec: &StoreOptions) -> u64 {
+    choose_table_bytes(spec) * MERGED_TABLES_MAX as u64
 }
 
 /// Opens RocksDB stores that share one block cache.
@@ -188,6 +205,8 @@ impl RocksEnv {
                 options.set_compression_per_level(&[flush_compression, DBCompressionType::Lz4]);
                 options.set_bottommost_compression_type(DBCompressionType::Zstd);
                 options.set_max_bytes_for_level_base(base_bytes as u64);
+                options.set_target_file_size_base(choose_table_bytes(spec));
+                options.set_max_compaction_bytes(choose_merge_bytes_max(spec));
                 let window = TOMBSTONE_WINDOW_KEYS;
                 options.add_compact_on_deletion_collector_factory(window, window / 2, 0.0);
             }
@@ -235,7 +254,7 @@ impl StoreEnv for RocksEnv {
         let families = Self::build_descriptors(&sized, &self.cache);
         let db = DB::open_cf_descriptors(&options, dir, families)
             .map_err(|e| open_error("opening the store", &e))?;
-        let mut store = RocksStore::new(db, spec);
+        let mut store = RocksStore::new(db, &sized);
         if is_state {
             store.skipped_keys = skipped_keys;
             store.cache_warming = Some(CacheWarming::new(self.cache_bytes));
@@ -268,6 +287,8 @@ struct RocksStore {
     db: Arc<DB>,
     families: &'static [&'static str],
     logging: WalMode,
+    /// As [`FamilyFiles::merge_bytes_max`].
+    merge_bytes_max: u64,
     /// Present if the store has a write-ahead log and is writable.
     synced: Option<SyncedMarker>,
     /// Present in a writable state. The log deletes only by range.
@@ -284,6 +305,7 @@ impl RocksStore {
             db: Arc::new(db),
             families: spec.families,
             logging: spec.logging,
+            merge_bytes_max: choose_merge_bytes_max(spec),
             synced: None,
             empty_ranges: None,
             skipped_keys: None,
@@ -415,28 +437,50 @@ impl KvStore for RocksStore {
         })
     }
 
-    /// Deletes the tables whose keys are all at most `last`. RocksDB skips tables in level 0 and
-    /// those that are being compacted, which a later call deletes.
-    fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
-        self.change_files(|| {
-            self.db
-                .delete_file_in_range_cf(self.family(cf)?, b"".as_slice(), last)
-                .map_err(|e| error("deleting table files", &e))
-        })
+    /// Deletes the tables whose keys are all in the span. RocksDB skips tables in level 0 and those
+    /// that are being compacted.
+    fn discard_files(&self, cf: Cf, first: &[u8], last: &[u8]) -> Result<()> {
+        let deleted = self.db.delete_file_in_range_cf(self.family(cf)?, first, last);
+        // Deleting can take seconds, and affects no key that is in use, so writers do not wait.
+        self.change_files(|| deleted.map_err(|e| error("deleting table files", &e)))
     }
 
-    fn compact(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<()> {
-        self.flush()?;
+    fn compact(&self, cf: Cf, first: &[u8], last: &[u8]) -> Result<()> {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        self.db.compact_range_cf_opt(self.family(cf)?, Some(from), Some(to), &options);
+        self.db.compact_range_cf_opt(self.family(cf)?, Some(first), Some(last), &options);
         // The C API discards the status, but a failure also counts as a background error.
         if self.background_errors() > 0 {
             let detail = "RocksDB reported a background error; see the file LOG of the store";
             return Err(Error::new(StoreErrorKind::Io, "compacting", detail));
         }
+        Ok(())
+    }
+
+    fn forget_deleted_files(&self) -> Result<()> {
         manifest::replace_manifest(&self.db)
+    }
+
+    fn list_files(&self) -> Vec<FamilyFiles> {
+        let mut families = files::list_files(&self.db, self.families);
+        let active = self.of_families("rocksdb.num-deletes-active-mem-table");
+        for (family, deletions) in families.iter_mut().zip(active) {
+            family.unflushed_deletions = deletions;
+            family.merge_bytes_max = self.merge_bytes_max;
+        }
+        families
+    }
+
+    fn read_sequences(&self) -> StoreSequences {
+        let latest = self.db.latest_sequence_number();
+        let read = |name| self.db.property_int_value(name).ok().flatten();
+        // RocksDB also reports 0 if there is no snapshot.
+        let seen_by_all = match read("rocksdb.oldest-snapshot-sequence") {
+            Some(0) if read("rocksdb.num-snapshots") == Some(0) => latest,
+            oldest => oldest.unwrap_or(0),
+        };
+        StoreSequences { latest, seen_by_all }
     }
 
     fn adjust_cache_warming(&self, families: &[Cf]) -> Result<()> {

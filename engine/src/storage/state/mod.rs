@@ -31,6 +31,8 @@ pub(crate) const HISTORY: Cf = Cf(3);
 pub(crate) const INDEX_HISTORY: Cf = Cf(4);
 /// Counters, membership, catalog, sessions, idempotency.
 pub(crate) const META: Cf = Cf(5);
+/// The column families whose keys start with a collection.
+pub(crate) const COLLECTION_FAMILIES: [Cf; 5] = [DOC, HISTORY, CHANGE, INDEX, INDEX_HISTORY];
 
 /// The options of the state's store. The Raft log serves as its write-ahead log.
 pub(crate) const SPEC: StoreOptions = StoreOptions {

@@ -21,7 +21,7 @@ use super::shared::LogCore;
 pub(super) async fn run(shared: Arc<LogCore>, mut purged: watch::Receiver<u64>) {
     while purged.changed().await.is_ok() && shared.check().is_ok() {
         let last = entry_key(*purged.borrow_and_update());
-        if let Err(error) = shared.store.discard_through(ENTRY, &last) {
+        if let Err(error) = shared.store.discard_files(ENTRY, &[], &last) {
             shared.fail(Error::Storage(error));
             return;
         }

@@ -56,7 +56,7 @@ pub(super) struct StoreProbe {
     pub(super) before_scan: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// Called once, right before files are next deleted.
     pub(super) before_discard: Mutex<Option<Box<dyn FnOnce() + Send>>>,
-    /// Completed calls of [`KvStore::discard_through`].
+    /// Completed calls of [`KvStore::discard_files`].
     pub(super) discards: AtomicU64,
 }
 
@@ -117,7 +117,7 @@ impl KvStore for StoreProbe {
         Ok(())
     }
 
-    fn discard_through(&self, cf: Cf, last: &[u8]) -> kv::Result<()> {
+    fn discard_files(&self, cf: Cf, first: &[u8], last: &[u8]) -> kv::Result<()> {
         let before = self.before_discard.lock().take();
         if let Some(before) = before {
             before();
@@ -125,7 +125,7 @@ impl KvStore for StoreProbe {
         if self.broken.load(Ordering::SeqCst) {
             return Err(kv::Error::new(StoreErrorKind::Io, "deleting", "the disk is gone"));
         }
-        self.inner.discard_through(cf, last)?;
+        self.inner.discard_files(cf, first, last)?;
         self.discards.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }

@@ -242,11 +242,12 @@ fn a_vacuum_erases_only_the_dropped_values_that_no_snapshot_has() {
 
 #[test]
 fn a_vacuum_waits_only_for_earlier_views() {
-    let leader = TestLeader::new();
+    let mut leader = TestLeader::new();
     let earlier = leader.node.view();
+    leader.submit(&crate::testing::put("c", "a", "{}"));
     let views = leader.node.engine().begin_vacuum().unwrap();
     let _later = leader.node.view();
-    assert!(!views.are_closed());
+    assert!(!leader.node.engine().are_closed(&views));
     std::mem::drop(earlier);
-    assert!(views.are_closed());
+    assert!(leader.node.engine().are_closed(&views));
 }

@@ -438,15 +438,7 @@ fn compaction_backlog_counts_flushed_tables_beyond_the_usual() {
     let (env, spec) = (RocksEnv::new(1 << 20), spec(WalMode::None));
     let families = RocksEnv::build_descriptors(&spec, &env.cache);
     let db = rocksdb::DB::open_cf_descriptors(&env.options(&spec), dir.path(), families).unwrap();
-    let store = super::RocksStore {
-        db: Arc::new(db),
-        families: spec.families,
-        logging: spec.logging,
-        synced: None,
-        empty_ranges: None,
-        skipped_keys: None,
-        cache_warming: None,
-    };
+    let store = super::RocksStore::new(db, &spec);
     let set_paused = |paused| {
         let option = [("disable_auto_compactions", paused)];
         store.db.set_options_cf(store.family(B).unwrap(), &option).unwrap();
@@ -501,7 +493,7 @@ fn log_tables_are_deleted_whole_and_never_rewritten() {
     assert_eq!((created.len(), &list_tables(dir.path())), (12, &created));
 
     for (last, deleted, first) in [("00a", 0, "00a"), ("04y", 4, "04a"), ("04z", 5, "05a")] {
-        store.discard_through(A, last.as_bytes()).unwrap();
+        store.discard_files(A, b"", last.as_bytes()).unwrap();
         store.wait_for_compactions();
         let expected: BTreeSet<_> = created.iter().skip(deleted).cloned().collect();
         assert_eq!(list_tables(dir.path()), expected, "{last}");

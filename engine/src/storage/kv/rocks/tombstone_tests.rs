@@ -241,7 +241,7 @@ fn compact_removes_deleted_keys_from_all_files() {
 }
 
 #[test]
-fn compact_removes_deleted_keys_from_the_manifest() {
+fn deleted_keys_can_be_erased_from_the_manifest() {
     const SECRET: &str = "ann@example.com";
     let (store, dir) = store();
     let is_in_manifest = || {
@@ -254,6 +254,7 @@ fn compact_removes_deleted_keys_from_the_manifest() {
     assert!(is_in_manifest());
     write(&*store, &format!("-{SECRET}"));
     store.compact(A, b"a", b"b").unwrap();
+    store.forget_deleted_files().unwrap();
     assert!(!is_in_manifest());
 }
 

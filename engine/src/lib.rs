@@ -40,7 +40,8 @@ pub use document::date_time::InCollection;
 pub use document::matcher::FilterMatcher;
 pub use document::{audit_chain, filter, ids, index, json, order, patch, projection, update};
 pub use engine::{
-    CheckpointContents, CollectionVersion, CompactionResult, DeadData, Engine, OpenViews, PairVisitor, StateLoader, StateSpace, VacuumCursor,
+    CheckpointContents, CollectionVersion, CompactionResult, DeadData, Engine, OpenViews,
+    PairVisitor, StateLoader, StateSpace, VacuumCursor,
 };
 pub use query::scan_threads::{begin_helper_thread, is_helper_thread};
 pub use query::view::StateView;

@@ -46,6 +46,7 @@ pub use base::error::Error;
 pub use base::fence::Fence;
 pub use base::fence::{REMOVED, SUPERSEDED};
 pub use base::runtime::Random;
+pub use base::runtime::directory_meter::DirectoryMeter;
 pub use base::runtime::disk_space::{DiskPurpose, DiskSpace};
 pub use base::runtime::openraft_runtime::seed_this_thread;
 pub use base::runtime::process_stats::{ResourceMonitor, SystemResourceMonitor};

@@ -2,6 +2,7 @@
 //! administration and shutdown.
 
 mod applied_entries;
+mod disk_use;
 mod maintenance;
 mod membership;
 mod scrub;

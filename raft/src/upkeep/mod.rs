@@ -82,7 +82,9 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     let compactor = Arc::new(Compactor::default());
     reclaim::start(node, compactor.clone());
     vacuum::start(node, compactor.clone());
-    spawn_periodic(node, MAINTENANCE_INTERVAL, move |node| maintain_storage(node, compactor.clone()));
+    spawn_periodic(node, MAINTENANCE_INTERVAL, move |node| {
+        maintain_storage(node, compactor.clone())
+    });
     spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
     spawn_periodic(node, STATUS_POLL_INTERVAL, members::leader_fitness::yield_to_fitter_voter);
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);

@@ -1,4 +1,4 @@
-import { Stack, Table, Text, Title } from '@mantine/core';
+import { SimpleGrid, Stack, Table, Text, Title } from '@mantine/core';
 import { queryOptions, useQuery } from '@tanstack/react-query';
 import { read, type Schemas } from '../api/request';
 import { bytes, count } from '../ui/format';
@@ -10,15 +10,58 @@ const diskUse = queryOptions({
   refetchInterval: 30_000,
 });
 
-/** What collections and indexes take, and which indexes answer no query. */
+const PARTS: [keyof Schemas['DirectoryUse'], string][] = [
+  ['rows_bytes', 'Rows'],
+  ['indexes_bytes', 'Indexes'],
+  ['history_bytes', 'History'],
+  ['snapshots_bytes', 'Snapshots'],
+  ['dropped_bytes', 'Dropped tables'],
+  ['reclaimable_bytes', 'Awaiting compaction'],
+  ['log_bytes', 'Raft log'],
+  ['files_bytes', 'Files'],
+  ['copies_bytes', 'Backups and transfers'],
+  ['reserve_bytes', 'Reserve'],
+  ['other_bytes', 'Other'],
+  ['total_bytes', 'Total'],
+];
+
+/** What the node's data directory holds. */
+function DirectoryParts({ report }: { report: Schemas['DiskUse'] }) {
+  const dropped = report.dropped.map(
+    (table) => `${table.name} (${bytes(table.bytes + table.history_bytes)})`,
+  );
+  return (
+    <Stack gap="xs" px="sm" pb="sm">
+      <Text size="sm" c="dimmed">
+        The data directory of node {report.node}, after compression
+      </Text>
+      <SimpleGrid cols={{ base: 2, sm: 4, lg: 6 }}>
+        {PARTS.map(([part, label]) => (
+          <div key={part}>
+            <Text size="xs" c="dimmed">
+              {label}
+            </Text>
+            <Text>{bytes(report.directory[part])}</Text>
+          </div>
+        ))}
+      </SimpleGrid>
+      {dropped.length > 0 && (
+        <Text size="sm">Snapshots keep these dropped tables: {dropped.join(', ')}</Text>
+      )}
+    </Stack>
+  );
+}
+
+/** What takes the space on the node's disk, and which indexes answer no query. */
 export function DiskUse() {
   const { data } = useQuery(diskUse);
-  if (!data || data.items.length === 0) return null;
+  if (!data) return null;
   return (
     <Stack className="card" gap={0} component="section" aria-label="Disk usage">
       <Title order={2} p="sm">
         Disk usage
       </Title>
+      <DirectoryParts report={data} />
       <Table.ScrollContainer minWidth={640}>
         <Table>
           <Table.Thead>

@@ -1,39 +1,51 @@
-//! `/admin/disk-use`: what all collections and indexes take, and which indexes nobody uses.
+//! `/admin/disk-use`: what takes the space on a node's disk, and which indexes nobody uses.
 
 use std::collections::BTreeMap;
 
 use aerodb_engine::StateView;
+use aerodb_proto::Collection;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::directory_use::{DirectoryUse, measure_data_directory};
 use super::{TelemetryMessage, ask, nodes};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
+use aerodb_api_http::panics;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-/// The disk usage of all collections on the responding node.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct DiskUse {
+/// The disk usage of the responding node.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct DiskUse {
+    /// The node's ID.
+    pub node: u64,
+    /// What its data directory holds.
+    pub directory: DirectoryUse,
     /// The collections, largest first.
-    items: Vec<CollectionDiskUse>,
+    pub items: Vec<CollectionDiskUse>,
+    /// The dropped collections that snapshots keep, largest first, under their former names.
+    pub dropped: Vec<CollectionDiskUse>,
     /// Nodes that did not respond. Their index usage is not counted.
-    unanswered: Vec<u64>,
+    pub unanswered: Vec<u64>,
 }
 
 /// The disk usage of a collection.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct CollectionDiskUse {
-    name: String,
-    documents: u64,
-    bytes: u64,
+pub struct CollectionDiskUse {
+    /// The collection's name.
+    pub name: String,
+    /// The number of rows or documents.
+    pub documents: u64,
+    /// Their size before compression.
+    pub bytes: u64,
     /// The size of retained earlier versions and change events, in bytes.
-    history_bytes: u64,
+    pub history_bytes: u64,
     indexes: Vec<IndexDiskUse>,
 }
 
@@ -49,18 +61,18 @@ pub(crate) struct IndexDiskUse {
 }
 
 impl CollectionDiskUse {
-    fn total(&self) -> u64 {
-        let indexes: u64 = self.indexes.iter().map(|index| index.bytes).sum();
-        self.bytes + self.history_bytes + indexes
+    /// The size of all its indexes.
+    pub fn count_index_bytes(&self) -> u64 {
+        self.indexes.iter().map(|index| index.bytes).sum()
     }
-}
 
-/// What this node's collections take.
-pub(super) fn of_node(view: &StateView) -> Result<Vec<CollectionDiskUse>, Problem> {
-    let mut found = Vec::new();
-    for collection in view.collections() {
-        let stats = view.stats(&collection)?;
-        let indexes = view.indexes(&collection)?.into_iter().map(|index| IndexDiskUse {
+    fn total(&self) -> u64 {
+        self.bytes + self.history_bytes + self.count_index_bytes()
+    }
+
+    fn measure(view: &StateView, collection: &Collection) -> Result<Self, Problem> {
+        let stats = view.stats(collection)?;
+        let indexes = view.indexes(collection)?.into_iter().map(|index| IndexDiskUse {
             is_constraint: index.definition.unique
                 || index.definition.ttl_seconds.is_some()
                 || index.definition.reference.is_some(),
@@ -68,18 +80,38 @@ pub(super) fn of_node(view: &StateView) -> Result<Vec<CollectionDiskUse>, Proble
             bytes: index.bytes,
             uses: index.uses,
         });
-        found.push(CollectionDiskUse {
-            name: collection.name.clone(),
+        Ok(Self {
+            name: collection.dropped().map_or(&collection.name, |dropped| &dropped.name).clone(),
             documents: stats.documents,
             bytes: stats.bytes,
             history_bytes: stats.history_bytes,
             indexes: indexes.collect(),
-        });
+        })
     }
-    Ok(found)
 }
 
-/// Returns the disk usage of collections and indexes on a node, and how often each index is used.
+/// What this node's collections take.
+pub(super) fn of_node(view: &StateView) -> Result<Vec<CollectionDiskUse>, Problem> {
+    view.collections().iter().map(|it| CollectionDiskUse::measure(view, it)).collect()
+}
+
+/// Measures this node's data directory and the dropped collections in it.
+async fn measure_locally(
+    state: &ApiState,
+) -> Result<(DirectoryUse, Vec<CollectionDiskUse>), Problem> {
+    let space = state.handle().measure_state_space().await?;
+    let data_dir = state.handle().data_dir().to_owned();
+    let view = state.local()?;
+    let measure = move || -> Result<_, Problem> {
+        let dropped = view.list_dropped_collections();
+        let dropped = dropped.iter().map(|it| CollectionDiskUse::measure(&view, it));
+        let dropped = dropped.collect::<Result<Vec<_>, _>>()?;
+        Ok((measure_data_directory(&data_dir, space), dropped))
+    };
+    panics::spawn_blocking(measure).await.map_err(Problem::from_join_error)?
+}
+
+/// Returns what takes the space in a node's data directory, and how often each index is used.
 #[utoipa::path(
     get, path = "/admin/disk-use", tag = "operations", operation_id = "readDiskUse",
     responses((status = 200, body = DiskUse), ProblemResponses)
@@ -107,6 +139,11 @@ pub(crate) async fn read(
             index.uses += others.copied().unwrap_or(0);
         }
     }
-    items.sort_by_key(|collection| std::cmp::Reverse(collection.total()));
-    serialized(StatusCode::OK, &DiskUse { items, unanswered: found.unanswered })
+    let (directory, mut dropped) = measure_locally(&state).await?;
+    for collections in [&mut items, &mut dropped] {
+        collections.sort_by_key(|collection| std::cmp::Reverse(collection.total()));
+    }
+    let unanswered = found.unanswered;
+    let report = DiskUse { node: state.node_id(), directory, items, dropped, unanswered };
+    serialized(StatusCode::OK, &report)
 }

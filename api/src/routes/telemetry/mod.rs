@@ -4,7 +4,8 @@
 
 mod advisors;
 mod app_metrics;
-mod disk_use;
+pub(crate) mod directory_use;
+pub(crate) mod disk_use;
 mod log_level;
 mod log_stream;
 mod logs;

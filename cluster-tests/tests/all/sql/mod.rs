@@ -8,6 +8,7 @@ mod api_writes;
 mod column_grants;
 mod deliveries;
 mod deployments;
+mod disk_space;
 mod execution;
 mod exposed_schemas;
 mod extensions;

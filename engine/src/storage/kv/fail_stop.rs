@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{
-    Cf, Error, FamilyFiles, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, Result, StoreEnv, StoreErrorKind,
-    StoreOptions, StoreSequences, UnflushedData, WriteBatch,
+    Cf, Error, FamilyFiles, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, Result, StoreEnv,
+    StoreErrorKind, StoreOptions, StoreSequences, UnflushedData, WriteBatch,
 };
 
 /// Called with an error before it is returned.

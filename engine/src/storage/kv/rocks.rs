@@ -39,8 +39,9 @@ use self::scan::{RangeScan, ScanOrder};
 use self::skipped_keys::SkippedKeys;
 use self::synced_marker::SyncedMarker;
 use super::{
-    Cf, EmptyScan, Error, FailedScan, FamilyFiles, KeyRange, KvScan, KvSnapshot, KvStore, Result, StoreEnv,
-    StoreErrorKind, StoreOptions, StoreSequences, StoreWrite, UnflushedData, WalMode, WriteBatch,
+    Cf, EmptyScan, Error, FailedScan, FamilyFiles, KeyRange, KvScan, KvSnapshot, KvStore, Result,
+    StoreEnv, StoreErrorKind, StoreOptions, StoreSequences, StoreWrite, UnflushedData, WalMode,
+    WriteBatch,
 };
 
 /// The fraction of a memtable used for its Bloom filter: ten bits per key for index entries.

@@ -1,5 +1,6 @@
 //! The node's execution environment: threads, openraft's async runtime, and machine resources.
 
+pub(crate) mod directory_meter;
 pub(crate) mod disk_space;
 pub(crate) mod openraft_runtime;
 pub(crate) mod process_stats;

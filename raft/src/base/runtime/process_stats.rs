@@ -9,6 +9,7 @@ use aerodb_engine::disk_budget::DiskHeadroom;
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 
+use super::directory_meter::DirectoryMeter;
 use super::disk_space::DiskSpace;
 
 /// The resource usage of this process. Unavailable values are 0.
@@ -58,7 +59,7 @@ impl ResourceMonitor for SystemResourceMonitor {
     }
 
     fn disk_used_bytes(&self, dir: &Path) -> u64 {
-        measure_directory(dir)
+        DirectoryMeter::default().measure(dir)
     }
 }
 
@@ -139,16 +140,6 @@ impl ProcessStats {
     pub(crate) fn measure(&self, dir: &Path) {
         self.disk_used_bytes.store(self.machine.disk_used_bytes(dir), Ordering::Relaxed);
     }
-}
-
-fn measure_directory(dir: &Path) -> u64 {
-    let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
-    let sizes = entries.filter_map(Result::ok).map(|entry| match entry.metadata() {
-        Ok(found) if found.is_dir() => measure_directory(&entry.path()),
-        Ok(found) => found.len(),
-        Err(_) => 0,
-    });
-    sizes.sum()
 }
 
 #[cfg(test)]

@@ -177,6 +177,11 @@ impl StateView {
         self.catalog.by_id(collection.id).is_some_and(|found| found.dropped().is_some())
     }
 
+    /// The dropped collections that are still kept for snapshots.
+    pub fn list_dropped_collections(&self) -> Vec<Arc<Collection>> {
+        self.catalog.iter().filter(|found| found.dropped().is_some()).cloned().collect()
+    }
+
     /// A dropped collection that no snapshot needs any more.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! `aerodb db`: commands about the database as a whole.
 
 mod activity;
+mod disk_use;
 mod dump;
 mod inspect;
 
@@ -23,6 +24,8 @@ pub(crate) enum DbCommand {
     Advisors(inspect::AdvisorsCommand),
     /// List the queries that took the most time, with plans and suggested indexes
     SlowQueries(inspect::SlowQueriesCommand),
+    /// Show what takes the space on a node's disk
+    DiskUse(disk_use::DiskUseCommand),
     /// List the PostgreSQL connections and running scripts of all nodes, with their progress
     Activity(activity::ActivityCommand),
     /// Close a connection or stop a script, and roll its transaction back
@@ -37,6 +40,7 @@ pub(crate) async fn run(command: DbCommand, output: CommandOutput) -> anyhow::Re
         DbCommand::Diff(command) => diff_database(command, output).await,
         DbCommand::Advisors(command) => inspect::list_findings(command, output).await,
         DbCommand::SlowQueries(command) => inspect::list_slow_queries(command, output).await,
+        DbCommand::DiskUse(command) => disk_use::show_disk_use(command, output).await,
         DbCommand::Activity(command) => activity::list_activity(command, output).await,
         DbCommand::Terminate(command) => activity::terminate_connection(command, output).await,
     }

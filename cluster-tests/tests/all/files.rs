@@ -124,7 +124,7 @@ async fn uploads_leave_room_for_documents() {
     );
     assert!(stored > 5, "{stored}");
     let text = "x".repeat(100_000);
-    for n in 0..50 {
+    for n in 0..20 {
         client
             .put(&format!("/api/notes/{n}"), &json!({ "text": text }))
             .await

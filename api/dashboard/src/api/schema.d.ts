@@ -6457,7 +6457,7 @@ export interface components {
             cpu_seconds?: number | null;
             /** Format: int64 */
             disk_free_bytes?: number | null;
-            /** @description Whether less than 256 MiB is free, or less than a tenth of a small disk. */
+            /** @description Whether only the reserve of its disk is left, so that it has no space for growth. */
             disk_full?: boolean;
             /** Format: int64 */
             disk_used_bytes?: number | null;

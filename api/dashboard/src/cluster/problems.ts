@@ -122,7 +122,7 @@ function ofNode(node: Node): Problem[] {
     found.push({
       severity: 'critical',
       title: `The disk of node ${node.id} is nearly full: ${bytes(node.disk_free_bytes)} left`,
-      advice: 'Free space or enlarge the disk. A node stops serving when its disk is full.',
+      advice: 'Free space or enlarge the disk. Nearly full disks refuse new data.',
     });
   }
   const left = (node.certificate_expires_ms ?? Number.POSITIVE_INFINITY) - Date.now();

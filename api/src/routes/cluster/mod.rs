@@ -134,7 +134,7 @@ pub struct ClusterNode {
     pub memory_bytes: Option<u64>,
     pub disk_used_bytes: Option<u64>,
     pub disk_free_bytes: Option<u64>,
-    /// Whether less than 256 MiB is free, or less than a tenth of a small disk.
+    /// Whether only the reserve of its disk is left, so that it has no space for growth.
     #[serde(default)]
     pub disk_full: bool,
     /// The time since the node last responded.

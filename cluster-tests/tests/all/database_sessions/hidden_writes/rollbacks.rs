@@ -12,7 +12,7 @@ use tokio_postgres::Client;
 use super::readers::{VisibleChanges, check_readers};
 use super::{CHANGES, OK, SOON, SpillFixture, TOTALS, TOTALS_BEFORE, expect, wait_for_waiter};
 use crate::backups::check;
-use crate::disk_full::TmpfsDisk;
+use crate::disk_full::{TmpfsDisk, move_to_small_disks};
 
 pub(super) const NO_TIMEOUTS: &str =
     "set idle_in_transaction_session_timeout = 0; set transaction_timeout = 0";
@@ -88,46 +88,42 @@ async fn a_cancel_reverts_spilled_rows() -> Result<()> {
     check_freed(&fixture, &digest).await
 }
 
-/// Fills the disk of node 3 during a transaction, with node `leader` as the leader.
+/// Fills the disks of nodes 2 and 3 during a transaction, with node `leader` as the leader.
 async fn check_full_disk(leader: u64) -> Result<()> {
     const DISK_BYTES: u64 = 320 << 20;
     let fixture = SpillFixture::start(3).await?;
     let cluster = &fixture.cluster;
     cluster.promote(1, SOON).await?;
-    let node = cluster.node(3);
-    node.kill()?;
-    node.wipe()?;
-    let Some(disk) = TmpfsDisk::mount(node.data_dir(), DISK_BYTES) else { return Ok(()) };
-    node.start()?;
-    cluster.wait_ready(SOON).await?;
+    let Some(disks) = move_to_small_disks(cluster, &[2, 3], DISK_BYTES).await? else {
+        return Ok(());
+    };
     cluster.promote(leader, SOON).await?;
     let digest = read_digest(&fixture).await?;
     let since = fixture.read_revision().await?;
 
     let owner = fixture.begin_with(&CHANGES).await?;
-    // This leaves enough space for the node to run, but less than a large transaction requires.
-    disk.fill_except(DISK_BYTES / 5);
+    // This leaves enough space for the nodes to run, but none for growth.
+    disks.iter().for_each(|disk| disk.fill_except(DISK_BYTES / 5));
     let grow = "insert into items (id)
         select (select max(id) from items) + n from generate_series(1, 9) n";
     cluster.wait_until(SOON, "a refusal", || expect(&owner, grow, "53100")).await?;
     expect(&owner, "commit", OK).await?;
     check_reverted(&fixture, since).await?;
 
-    disk.empty();
+    disks.iter().for_each(TmpfsDisk::empty);
     let retry = format!("rollback; begin; {grow}; rollback");
     cluster.wait_until(SOON, "free space", || expect(&owner, &retry, OK)).await?;
     check_reverted(&fixture, since).await?;
-    check_freed(&fixture, &digest).await?;
-    node.kill()
+    check_freed(&fixture, &digest).await
 }
 
 #[tokio::test]
-async fn a_full_disk_of_the_leader_reverts_spilled_rows() -> Result<()> {
+async fn full_disks_of_the_leader_and_a_follower_revert_spilled_rows() -> Result<()> {
     check_full_disk(3).await
 }
 
 #[tokio::test]
-async fn a_full_disk_of_a_follower_reverts_spilled_rows() -> Result<()> {
+async fn full_disks_of_the_followers_revert_spilled_rows() -> Result<()> {
     check_full_disk(1).await
 }
 

@@ -4,6 +4,7 @@
 mod advisory_locks;
 mod append;
 mod command;
+mod disk_space;
 mod freshness;
 mod hidden_writes;
 mod indexes;
@@ -17,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::disk_budget::STORAGE_FULL;
 use aerodb_proto as proto;
 use aerodb_raft::{Error, ReadConsistency};
 use rand::rngs::SmallRng;
@@ -161,6 +163,7 @@ impl SimClient {
             SimWorkload::Advisory => self.contend_for_advisory_locks().await,
             SimWorkload::Deposed => self.probe_freshness().await,
             SimWorkload::Hidden => self.spill_transactions().await,
+            SimWorkload::Disk => self.fill_disks().await,
             SimWorkload::Large => self.write_families().await,
         }
     }
@@ -751,6 +754,11 @@ impl SimClient {
 /// Outcome of a write according to the answer to one attempt.
 fn attempt(reply: Option<SimReply>) -> ObservedWriteEnd {
     match reply {
+        // The model has no disks. The oracle checks that such a write has had no effect.
+        Some(SimReply::Outcome(proto::Outcome {
+            result: Some(proto::outcome::Result::Refusal(refusal)),
+            ..
+        })) if refusal.code == STORAGE_FULL => ObservedWriteEnd::Nothing,
         Some(SimReply::Outcome(outcome)) => ObservedWriteEnd::Answered(outcome),
         Some(SimReply::Failed(
             Error::NoLeader

@@ -20,6 +20,7 @@ use self::retention::ScenarioRun;
 use self::snapshot_transfer::count_refused_transfer;
 use self::stale_copy::MovePhase;
 use crate::call::SimRequest;
+use crate::check::disk_space::choose_final_capacity;
 use crate::clocks;
 use crate::cramped_disk::DISCARDS_STATE;
 use crate::network::SimNetwork;
@@ -209,6 +210,7 @@ impl Nemesis {
         for id in nodes {
             let place = &self.world.places[&id];
             place.disk.set_faults(healthy(&self.world.plan));
+            place.disk.set_capacity(choose_final_capacity(&self.world.plan, id));
             place.disk.set_damages_snapshots(false);
             *place.slowness.lock() = self.world.plan.slowness;
             place.skew_ms.store(0, Ordering::Relaxed);

@@ -114,7 +114,7 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
         connector: Arc::new(SimConnector),
         spawner: Arc::new(SimThreads::new(seed ^ 0x5eed, plan.workload, place.slowness.clone())),
         machine: Arc::new(CrampedMachine {
-            machine: SimMachine,
+            machine: SimMachine(place.disk.clone()),
             is_cramped: place.is_cramped.clone(),
         }),
         registry: prometheus::Registry::new(),

@@ -64,6 +64,8 @@ pub enum SimWorkload {
     Hidden,
     /// The leader is isolated in the middle of transactions. It also runs only on request.
     Deposed,
+    /// Inserts and deletions fill bounded disks. It also runs only on request.
+    Disk,
     /// Followers fall behind, in a scenario that the seed selects. It also runs only on request.
     Retention,
 }
@@ -108,6 +110,7 @@ impl SimWorkload {
             | Self::Advisory
             | Self::Hidden
             | Self::Deposed
+            | Self::Disk
             | Self::Retention => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
@@ -129,6 +132,7 @@ impl SimWorkload {
             | Self::Advisory
             | Self::Hidden
             | Self::Deposed
+            | Self::Disk
             | Self::Retention => Vec::new(),
             Self::Append => {
                 let empty = || {

@@ -14,7 +14,7 @@ use turmoil::Sim;
 
 use crate::call;
 use crate::check::oracle::{self, OracleReport};
-use crate::check::{SimCoverage, hidden_writes};
+use crate::check::{SimCoverage, disk_space, hidden_writes};
 use crate::client::SimClient;
 use crate::echo;
 use crate::finale;
@@ -151,6 +151,7 @@ fn play(world: &Arc<SimWorld>) -> Duration {
             compared = now;
             compare(world);
             verify_indexes(world);
+            disk_space::check_free_space(world);
         }
         nemesis.step(&mut sim, now);
     }

@@ -20,6 +20,7 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use crate::lockstep;
 use crate::plan::SimWorkload;
+use crate::store::SimDisk;
 
 /// When the simulated world begins: 2026-01-01, milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_767_225_600_000;
@@ -95,9 +96,8 @@ fn split(addr: &str) -> io::Result<(&str, u16)> {
     })
 }
 
-/// Every node is the same machine.
-#[derive(Clone, Copy, Debug)]
-pub struct SimMachine;
+/// Every node is the same machine, except for its disk.
+pub struct SimMachine(pub SimDisk);
 
 impl ResourceMonitor for SimMachine {
     fn cpu_micros(&self) -> u64 {
@@ -109,7 +109,11 @@ impl ResourceMonitor for SimMachine {
     }
 
     fn disk_free_bytes(&self, _dir: &Path) -> u64 {
-        1 << 40
+        self.0.free_bytes().unwrap_or(1 << 40)
+    }
+
+    fn disk_size_bytes(&self, _dir: &Path) -> u64 {
+        self.0.size_bytes()
     }
 
     fn disk_used_bytes(&self, _dir: &Path) -> u64 {

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::call::{SimReply, SimRequest};
 use crate::check::advisory_locks::AdvisoryLedger;
 use crate::check::observed_history::ObservedHistory;
-use crate::check::{DiskChecker, InvariantChecker};
+use crate::check::{DiskChecker, InvariantChecker, disk_space};
 use crate::plan::SimPlan;
 use crate::run::DEADLINE;
 use crate::seams::Slowness;
@@ -86,6 +86,7 @@ impl SimWorld {
             let disk =
                 SimDisk::new(plan.seed.wrapping_mul(1_000_003).wrapping_add(id), Arc::new(eye));
             disk.set_faults(healthy(&plan));
+            disk.set_capacity(disk_space::choose_capacity(&plan, id));
             let place = SimHost {
                 id,
                 dir: root.join(crate::plan::name(id)),

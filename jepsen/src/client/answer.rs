@@ -108,7 +108,8 @@ impl JepsenAnswer {
     ) -> Self {
         let known = !op.is_write()
             || (400..500).contains(&status)
-            || (status == 503 && NO_EFFECT.contains(&code));
+            || (status == 503 && NO_EFFECT.contains(&code))
+            || (status == 507 && code == "storage_full");
         let kind = if known { JepsenEventKind::Fail } else { JepsenEventKind::Info };
         let error = Some(code.to_owned());
         Self { kind, error, node, revision, body: Value::Null, cursor: None, reached: status < 500 }
@@ -161,6 +162,7 @@ mod tests {
         };
         assert_eq!(kind(&write, 412, "precondition_failed"), JepsenEventKind::Fail);
         assert_eq!(kind(&write, 503, "no_leader"), JepsenEventKind::Fail);
+        assert_eq!(kind(&write, 507, "storage_full"), JepsenEventKind::Fail);
         assert_eq!(kind(&write, 503, "storage_error"), JepsenEventKind::Info);
         assert_eq!(kind(&write, 503, "a_word_of_tomorrow"), JepsenEventKind::Info);
         assert_eq!(kind(&write, 504, "outcome_unknown"), JepsenEventKind::Info);

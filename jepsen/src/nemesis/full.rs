@@ -1,9 +1,10 @@
-//! Disks without room. A node may refuse writes or end and say why; with room again it must go on
-//! with all it had.
+//! Full disks. If they fill gradually, the cluster must refuse growth and no node may stop. If one
+//! is full at once, its node may stop and say why, and must resume with all its data.
 
 use std::time::Duration;
 
 use anyhow::Result;
+use reqwest::Method;
 use serde_json::json;
 
 use super::stage::{StrikeContext, StrikeTarget};
@@ -17,7 +18,60 @@ const FULL_BYTES: u64 = 64 << 10;
 /// How long it may take until all are ready again.
 const WELL_WITHIN: Duration = Duration::from_secs(60);
 
+/// Gradual filling takes this much at a time, and ends with less than deletions must leave free.
+const STEP_BYTES: u64 = 100 << 20;
+const STEP_PAUSE: Duration = Duration::from_millis(150);
+/// How long the disks stay that full.
+const STAYS_FULL: Duration = Duration::from_secs(3);
+/// The collection in which the nemesis tries to add a document.
+const COLLECTION: &str = "disk_probe";
+/// What a node logs before it restarts its process, which keeps its ID.
+const STOP_MESSAGE: &str = "the disk is full";
+
 pub(super) async fn strike(stage: &mut StrikeContext<'_>) -> Result<()> {
+    fill_gradually(stage).await?;
+    fill_at_once(stage).await
+}
+
+/// No node has an excuse here, so an exit fails the run.
+async fn fill_gradually(stage: &mut StrikeContext<'_>) -> Result<()> {
+    let world = stage.world;
+    let count_stops = || world.nodes().iter().map(|it| it.log_count(STOP_MESSAGE)).sum::<u64>();
+    let earlier_stops = count_stops();
+    let nodes = stage.victims(StrikeTarget::All).await?;
+    let Some(&first) = nodes.first() else { return Ok(()) };
+    stage.record_fault_begin("disks-fill", json!({ "nodes": nodes }));
+    for steps in (1..=world.disk_free_bytes(first)? / STEP_BYTES).rev() {
+        for node in &nodes {
+            world.fill_disk(*node, steps * STEP_BYTES).await?;
+        }
+        stage.hold(STEP_PAUSE).await;
+    }
+    stage.hold(STAYS_FULL).await;
+
+    // Other faults can make these requests fail, so only the expected responses are counted.
+    let collection = json!({ "name": COLLECTION });
+    drop(world.ask(first, Method::POST, "/admin/collections", Some(collection)).await);
+    let path = format!("/api/{COLLECTION}");
+    for node in &nodes {
+        let written = world.ask(*node, Method::POST, &path, Some(json!({}))).await;
+        stage.count("growth_refused", u64::from(matches!(written, Ok((507, _)))));
+        let read = world.ask(*node, Method::GET, &path, None).await;
+        stage.count("reads_on_full_disks", u64::from(matches!(read, Ok((200, _)))));
+    }
+    if count_stops() > earlier_stops {
+        stage.violation("a node stopped although its disk filled gradually".to_owned());
+    }
+    for node in &nodes {
+        world.unfill_disk(*node).await?;
+    }
+    stage.record_fault_end("disks-fill", json!({ "nodes": nodes }));
+    // The sudden fault is to meet a cluster that writes again.
+    stage.hold(STAYS_FULL).await;
+    Ok(())
+}
+
+async fn fill_at_once(stage: &mut StrikeContext<'_>) -> Result<()> {
     let whom = stage
         .pick(&[
             StrikeTarget::One,

@@ -318,9 +318,9 @@ const PLANS: &[NemesisPlan] = &[
     ),
     plan(
         "disk-full",
-        "no room on the disk of one, the leader, all",
+        "all disks fill gradually; then no space on the disk of one, the leader, all",
         &[DiskFull],
-        &["disks_without_room"],
+        &["disks_without_room", "growth_refused", "reads_on_full_disks"],
     ),
     plan(
         "fsync-fails",

@@ -51,6 +51,24 @@ const fn tested(name: &'static str, models: &'static str, test: &'static str) ->
     PlantedBug { name, models, caught_by: BugTrap::Test { name: test }, within_s: 300 }
 }
 
+const fn bounded(name: &'static str, models: &'static str) -> PlantedBug {
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("disk") },
+        within_s: 300,
+    }
+}
+
+const fn lagging(name: &'static str, models: &'static str) -> PlantedBug {
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("retention") },
+        within_s: 300,
+    }
+}
+
 const fn run(
     name: &'static str,
     models: &'static str,
@@ -170,6 +188,17 @@ pub const BUGS: &[PlantedBug] = &[
     deposed("empty-commit-without-round", "a deposed leader commits a stale UPDATE of no rows"),
     deposed("advisory-lock-without-round", "a deposed leader grants an advisory lock to a writer"),
     deposed("step-before-applied", "a statement misses a commit that a follower has shown"),
+    bounded("disk-of-leader-decides", "a leader with free space lets the majority's disks fill"),
+    bounded("fullest-disk-decides", "one nearly full follower stops the writes of all nodes"),
+    bounded("disk-writes-uncounted", "writes fill the disks before the next report of free space"),
+    bounded("deletion-without-reserve", "deletions fill the disks with the history that they add"),
+    lagging("needed-log-purged", "a member within the log's budget needs a snapshot"),
+    lagging("log-after-transfer-purged", "a member needs one snapshot after another"),
+    lagging("slow-stream-kept", "a slow member's stream keeps the leader from purging its log"),
+    lagging("quorum-stream-ended", "the log is purged for a slow voter that the quorum needs"),
+    lagging("discard-without-all-voters", "a node discards its state while another voter is down"),
+    lagging("discards-overlap", "two voters discard their states at the same time"),
+    lagging("discard-forgets-vote", "a node discards its log and its vote with its state"),
     hidden("mark-unlocked", "a command writes a marked table without waiting for the mark"),
     hidden("hidden-write-counts-as-read", "validation uses a step's revision, not the commit's"),
     hidden("hidden-rows-visible", "readers see the rows of an open transaction"),

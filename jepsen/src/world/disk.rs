@@ -122,12 +122,12 @@ impl DiskImages {
         tool::run_args(args).map(drop)
     }
 
-    /// Fills the node's disk until about `left_bytes` are free.
+    /// Fills the node's disk further, until about `left_bytes` are free.
     pub(crate) fn fill(&self, node: u64, left_bytes: u64) -> Result<u64> {
         let point = self.point(node)?;
         let ballast =
-            File::options().create(true).write(true).truncate(true).open(point.join(BALLAST))?;
-        let (mut filled, mut step) = (0, DISK_BYTES);
+            File::options().create(true).write(true).truncate(false).open(point.join(BALLAST))?;
+        let (mut filled, mut step) = (ballast.metadata()?.len(), DISK_BYTES);
         // The file system needs some room for itself, so the last part is found by trying.
         while step >= 4_096 {
             let stat = rustix::fs::statvfs(&point)?;

@@ -8,6 +8,7 @@ pub mod advisory_locks;
 pub mod append;
 pub mod canon;
 mod commit;
+pub mod disk_space;
 pub(crate) mod hidden_log;
 pub mod hidden_writes;
 pub mod large_writes;
@@ -183,6 +184,10 @@ pub struct SimCoverage {
     pub reads_in_hidden_ranges: u64,
     /// Writes of the `hidden` workload that passed the validation of their read revision.
     pub validated_increments: u64,
+    /// Writes of the `disk` workload on nearly full disks.
+    pub growth_refused: u64,
+    pub deletions_from_reserve: u64,
+    pub deletions_refused: u64,
 }
 
 /// Committed entry at an index.

@@ -19,7 +19,7 @@ use super::observed_history::{
     ObservedFeedPage, ObservedHistory, ObservedKeyUse, ObservedRead, ObservedReadSubject,
     ObservedRefusal, ObservedWrite, ObservedWriteEnd,
 };
-use super::{append, hidden_writes, large_writes, locks, seats};
+use super::{append, disk_space, hidden_writes, large_writes, locks, seats};
 use crate::call::SimRefusalReason;
 use crate::clocks::{self, EXPIRING};
 use crate::freshness::PROBES;
@@ -90,6 +90,7 @@ struct LoggedEffects {
 fn is_unmodeled(collection: &str) -> bool {
     collection.starts_with('_')
         || collection == PROBES
+        || collection == disk_space::FILLER
         || locks::COLLECTIONS.contains(&collection)
         || hidden_writes::COLLECTIONS.contains(&collection)
         || seats::COLLECTIONS.contains(&collection)

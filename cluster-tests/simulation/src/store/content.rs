@@ -17,14 +17,20 @@ pub struct SimStoreContent {
     families: Vec<SimFamily>,
     /// A sum over everything that replicas must agree on; see [`SimDigestFilter`].
     digest: u128,
+    /// The disk space that it takes. A replaced or deleted document keeps its space, as in RocksDB
+    /// before a compaction.
+    disk_bytes: u64,
 }
+
+/// The family of documents, in the state.
+const DOCUMENTS: Cf = Cf(0);
 
 /// Which keys of which family count for the digest.
 pub(crate) type SimDigestFilter = fn(Cf, &[u8]) -> bool;
 
 impl SimStoreContent {
     pub(crate) fn new(families: usize) -> Self {
-        Self { families: vec![SimFamily::new_sync(); families], digest: 0 }
+        Self { families: vec![SimFamily::new_sync(); families], digest: 0, disk_bytes: 0 }
     }
 
     pub(crate) fn families(&self) -> &[SimFamily] {
@@ -51,6 +57,10 @@ impl SimStoreContent {
         self.digest
     }
 
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.disk_bytes
+    }
+
     /// Carries out one write.
     pub(crate) fn apply(&mut self, write: &StoreWrite, digested: SimDigestFilter) {
         match write {
@@ -71,6 +81,7 @@ impl SimStoreContent {
 
     pub(crate) fn put(&mut self, cf: Cf, key: Bytes, value: Bytes, digested: SimDigestFilter) {
         self.uncount(cf, &key, digested);
+        self.disk_bytes += (key.len() + value.len()) as u64;
         if digested(cf, &key) {
             self.digest = self.digest.wrapping_add(weigh(cf, &key, &value));
         }
@@ -87,9 +98,14 @@ impl SimStoreContent {
     }
 
     fn uncount(&mut self, cf: Cf, key: &[u8], digested: SimDigestFilter) {
-        let former = if digested(cf, key) { self.get(cf, key) } else { None };
-        if let Some(former) = former {
-            self.digest = self.digest.wrapping_sub(weigh(cf, key, former));
+        let Some(former) = self.get(cf, key).cloned() else { return };
+        let is_digested = digested(cf, key);
+        if is_digested {
+            self.digest = self.digest.wrapping_sub(weigh(cf, key, &former));
+        }
+        // The log has a family with the same number, which is not digested.
+        if !(is_digested && cf == DOCUMENTS) {
+            self.disk_bytes -= (key.len() + former.len()) as u64;
         }
     }
 }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use super::capacity::{SimDiskCapacity, SimDiskSpace};
 use super::content::{SimDigestFilter, SimStoreContent};
 use super::damage::SimWalTail;
 use super::faults::DiskFaultRates;
@@ -106,6 +107,7 @@ pub(super) struct SimDiskState {
     /// Counts the lives of the node: what an earlier one opened is gone.
     pub(super) life: u64,
     pub(super) faults: DiskFaultRates,
+    space: SimDiskSpace,
     /// Each new Raft snapshot has a damaged block.
     pub(super) damages_snapshots: bool,
     /// Something has failed in this life.
@@ -223,6 +225,7 @@ impl SimDisk {
             next: 1,
             life: 0,
             faults: DiskFaultRates::none(),
+            space: SimDiskSpace::default(),
             damages_snapshots: false,
             failed: false,
             rng: SmallRng::seed_from_u64(seed),
@@ -238,6 +241,21 @@ impl SimDisk {
     /// The faults that happen now.
     pub fn faults(&self) -> DiskFaultRates {
         self.inner.lock().faults.clone()
+    }
+
+    /// From now on the disk holds this much.
+    pub fn set_capacity(&self, capacity: SimDiskCapacity) {
+        self.inner.lock().space.capacity = capacity;
+    }
+
+    /// Its size, or 0 if it is unbounded.
+    pub fn size_bytes(&self) -> u64 {
+        self.inner.lock().space.size_bytes()
+    }
+
+    /// Its free space, or `None` if it is unbounded.
+    pub fn free_bytes(&self) -> Option<u64> {
+        self.inner.lock().space.free_bytes()
     }
 
     /// Whether a read or a write has failed in this life of the node, other than on what a bit flip
@@ -273,6 +291,7 @@ impl SimDisk {
         let mut inner = self.inner.lock();
         inner.life += 1;
         inner.volumes.clear();
+        inner.space.clear();
         inner.damages_snapshots = false;
     }
 
@@ -353,6 +372,7 @@ impl SimDiskState {
         batch: &WriteBatch,
         sync: bool,
     ) -> Result<Option<SimStoreContent>> {
+        let is_exhausted = self.space.free_bytes() == Some(0);
         let SimStoreCall { volume, rng, faults, failed } = self.open(id, life)?;
         if sync && volume.logging == WalMode::None {
             return Err(Error::new(
@@ -364,7 +384,7 @@ impl SimDiskState {
         if volume.failed {
             return Err(Error::new(StoreErrorKind::Io, "writing", "an earlier write has failed"));
         }
-        if faults.full {
+        if faults.full || is_exhausted {
             (volume.failed, *failed) = (true, true);
             return Err(Error::new(StoreErrorKind::NoSpace, "writing", "no space left on device"));
         }
@@ -406,6 +426,8 @@ impl SimDiskState {
         if sync && !lies {
             volume.sync();
         }
+        let (role, bytes) = (volume.role(), volume.now.disk_bytes());
+        self.space.record(role, bytes);
         Ok(flushed)
     }
 

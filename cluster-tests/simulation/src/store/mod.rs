@@ -6,6 +6,7 @@
 //! files: checkpoints, and the folder that says which state is in force. They count as durable when
 //! they are written; that is a limit of this model.
 
+mod capacity;
 mod content;
 mod damage;
 mod disk;
@@ -22,6 +23,7 @@ use aerodb_engine::kv::{
 use bytes::Bytes;
 use rand::RngExt;
 
+pub use capacity::{DISK_BYTES, SimDiskCapacity};
 pub use content::SimStoreContent;
 pub use damage::SimStoreDamage;
 pub use disk::{DiskObserver, NoDiskObserver, SimDisk, SimStoreRole};

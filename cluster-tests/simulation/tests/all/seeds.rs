@@ -226,6 +226,15 @@ fn hidden_writes_are_atomic() {
     assert!(is_reached, "no seed reached {missing:?}");
 }
 
+#[test]
+fn bounded_disks_refuse_growth_in_time() {
+    let summary = run(1, 6, &["--workload=disk"]);
+    assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), (&summary.failed, &summary.unknown));
+    for counter in ["growth_refused", "deletions_from_reserve", "deletions_refused"] {
+        assert!(summary.seen[counter] > 0, "no {counter}: {}", summary.text());
+    }
+}
+
 /// Nodes are replaced for good, in the midst of all other faults.
 #[test]
 fn members_are_replaced_amid_other_faults() {

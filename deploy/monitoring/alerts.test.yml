@@ -329,3 +329,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: 'A query, function or trigger has used more than half of a limit. Run `aerodb db advisors`.'}
+
+  - name: a replica that cannot catch up
+    interval: 1m
+    input_series:
+      - {series: 'aerodb_peer_falling_behind{instance="a", peer="2"}', values: '0x20'}
+      - {series: 'aerodb_peer_falling_behind{instance="c", peer="2"}', values: '1x20'}
+      - {series: 'aerodb_peer_falling_behind{instance="a", peer="3"}', values: '0x9 1x10'}
+      - {series: 'aerodb_peer_falling_behind{instance="c", peer="3"}', values: '0x9 1x10'}
+      - {series: 'aerodb_snapshot_transfers_outrun_total{instance="a"}', values: '0x14 1x5'}
+    alert_rule_test:
+      - {eval_time: 13m, alertname: AerodbReplicaFallsBehind}
+      - {eval_time: 13m, alertname: AerodbSnapshotOutrun}
+      - eval_time: 18m
+        alertname: AerodbReplicaFallsBehind
+        exp_alerts:
+          - exp_labels: {severity: critical, peer: "3"}
+            exp_annotations: {summary: "Node 3 is falling further behind, and cannot catch up."}
+      - eval_time: 18m
+        alertname: AerodbSnapshotOutrun
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a had to send a snapshot again, because writes exceeded the log's budget."}

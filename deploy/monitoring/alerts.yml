@@ -33,6 +33,20 @@ groups:
         annotations:
           summary: "Node {{ $labels.peer }} is {{ $value | humanizeDuration }} behind the leader."
 
+      - alert: AerodbReplicaFallsBehind
+        # Only the leader sees that a snapshot transfer is making progress, so all nodes must agree.
+        expr: min by (peer) (aerodb_peer_falling_behind) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.peer }} is falling further behind, and cannot catch up."
+
+      - alert: AerodbSnapshotOutrun
+        expr: increase(aerodb_snapshot_transfers_outrun_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} had to send a snapshot again, because writes exceeded the log's budget."
+
       - alert: AerodbNodeRecovering
         expr: max by (peer) (aerodb_peer_recovering) == 1
         for: 15m

@@ -11,8 +11,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::evaluate::AlertLabels;
 use super::message::{ALERT, AlertEvent, AlertMessage};
+use super::peer_states::PeerStates;
 use super::records::{self, AlertReceiver, AlertRecord, RECEIVERS};
-use super::recovering_peers::RecoveringPeers;
 use super::rule::{AlertRule, AlertSeverity};
 use super::unreachable_peers::UnreachablePeers;
 use aerodb_api_core::outbox::{JobOutcome, enqueue_with_id};
@@ -45,14 +45,14 @@ pub(super) async fn run(state: ApiState) {
     // The last term in which there was a leader: all nodes have known it.
     let (mut led_in, mut outage) = (0, None::<LeaderOutage>);
     let mut peers = UnreachablePeers::new(Instant::now());
-    let recovering = RecoveringPeers::register(state.front().registry()).inspect_err(|error| {
+    let peer_states = PeerStates::register(state.front().registry()).inspect_err(|error| {
         tracing::error!(target: LOG_TARGET, %error, "failed to register a metric");
     });
     while stopped.run_until_cancelled(looks.tick()).await.is_some() {
         let topology = of_cluster(state.handle().topology()).await;
         peers.log_changes(&topology.nodes, Instant::now());
-        if let Ok(recovering) = &recovering {
-            recovering.update(&topology.nodes);
+        if let Ok(peer_states) = &peer_states {
+            peer_states.update(&topology.nodes, state.handle().is_leader());
         }
         // The topology names a leader only while it has a quorum.
         if topology.leader.is_some() {

@@ -25,10 +25,10 @@ use crate::base::error::Error;
 use crate::base::fence::Fence;
 use crate::base::time::clock::Clock;
 use crate::members::promotion::{EligibilityCheck, LeaderPromotion, PromoteError, Promotion};
-use crate::members::reports;
 use crate::members::topology::{
     FileStatus, ForeignProcess, Lag, LagSample, NodeStatus, Quorum, Topology,
 };
+use crate::members::{health, reports};
 use crate::messages::Messages;
 use crate::node::RaftNode;
 use crate::propose::{CommandObserver, LeaderStages};
@@ -384,7 +384,6 @@ impl Handle {
         let own = node.status();
         let voters = node.network.peers.voters();
         let now = node.upkeep.clock.monotonic();
-        let sending = node.network.transfers.running();
         let diverged = crate::integrity::diverged_members(node);
         let settings = node.compare_settings();
         let mut nodes = Vec::new();
@@ -407,7 +406,13 @@ impl Handle {
             let reachable =
                 foreign.is_none() && contact.is_some_and(|age| age <= reports::SILENCE_MAX);
             let status = status.unwrap_or_default();
-            let lag = self.measure_lag(&status).await;
+            let lag = self.measure_lag(id, &status).await;
+            let state = if reachable {
+                health::classify(&status, &lag, node.options.promotion_lag_max)
+            } else {
+                "unreachable"
+            };
+            let is_behind = matches!(state, "lagging" | "recovering");
             let learner = !voters.contains(&id);
             nodes.push(NodeStatus {
                 id,
@@ -416,17 +421,8 @@ impl Handle {
                     (false, true) => "learner",
                     (false, false) => "follower",
                 },
-                state: match (reachable, status.recovering) {
-                    (false, _) => "unreachable",
-                    (true, true) => "recovering",
-                    (true, false) if status.paused => "paused",
-                    (true, false)
-                        if lag.entries > node.options.promotion_lag_max && lag.seconds > 1.0 =>
-                    {
-                        "lagging"
-                    }
-                    (true, false) => "healthy",
-                },
+                state,
+
                 unreachable_reason: foreign.map(ForeignProcess::describe),
                 http_addr: if status.http_addr.is_empty() {
                     peer.http_addr
@@ -458,6 +454,7 @@ impl Handle {
                 applied_index: status.applied.map_or(0, |applied| applied.index),
                 durable_index: status.durable.map_or(0, |durable| durable.index),
                 revision: status.revision,
+                catch_up_seconds: if is_behind { node.estimate_catch_up(id, &lag) } else { None },
                 lag,
                 files: FileStatus {
                     fetching: status.fetches_files,
@@ -468,11 +465,7 @@ impl Handle {
                 has_vault_key: !status.vault_key_fingerprint.is_empty(),
                 is_diverged: diverged.contains(&id),
                 integrity: status.integrity.unwrap_or_default(),
-                snapshot_transfer: if is_self {
-                    node.network.incoming.progress()
-                } else {
-                    sending.iter().find(|(to, ..)| *to == id).map(|&(_, done, all)| (done, all))
-                },
+                snapshot_transfer: node.find_snapshot_progress(id),
             });
         }
         let healthy = nodes
@@ -490,7 +483,7 @@ impl Handle {
         }
     }
 
-    async fn measure_lag(&self, status: &proto::StatusResponse) -> Lag {
+    async fn measure_lag(&self, id: u64, status: &proto::StatusResponse) -> Lag {
         let node = &self.node;
         let applied = status.applied.map_or(0, |applied| applied.index);
         let committed = node.consensus.committed_index();
@@ -503,7 +496,8 @@ impl Handle {
             .bytes_between(applied + 1, committed + 1)
             .await
             .unwrap_or(estimated_bytes);
-        Lag { entries, bytes, seconds: if entries == 0 { 0.0 } else { behind.as_secs_f64() } }
+        let seconds = if entries == 0 { 0.0 } else { behind.as_secs_f64() };
+        Lag { entries, bytes, seconds, snapshot_bytes: node.count_missing_snapshot_bytes(id) }
     }
 
     /// The replication lag samples of the last hour.

@@ -10,6 +10,7 @@
 //!
 //! Node IDs are never reused, because the documents of removed nodes are kept.
 
+pub(crate) mod health;
 mod join;
 pub(crate) mod leader_fitness;
 pub(crate) mod leader_zone;

@@ -43,7 +43,7 @@ pub struct NodeStatus {
     pub id: u64,
     /// `leader`, `follower` or `learner`.
     pub role: &'static str,
-    /// `healthy`, `lagging`, `recovering`, `paused`, `unreachable`.
+    /// `healthy`, `lagging`, `recovering`, `paused`, `drained`, `unreachable`.
     pub state: &'static str,
     /// Why the process that responds at its address does not count as this member.
     pub unreachable_reason: Option<&'static str>,
@@ -94,9 +94,12 @@ pub struct NodeStatus {
     pub revision: u64,
     /// How far it is behind the leader.
     pub lag: Lag,
+    /// While it is not healthy, the estimated seconds until it has its snapshot or has caught up.
+    /// Absent if its lag is not decreasing.
+    pub catch_up_seconds: Option<f64>,
     /// Status of its files.
     pub files: FileStatus,
-    /// The sent and total bytes of a snapshot being transferred to it; only on the leader.
+    /// The sent and total bytes of a snapshot being transferred to it.
     pub snapshot_transfer: Option<(u64, u64)>,
     /// Why it is recovering and which nodes it waits for; empty otherwise.
     pub recovery: String,
@@ -128,6 +131,8 @@ pub struct Lag {
     pub bytes: u64,
     /// For how long it has been behind.
     pub seconds: f64,
+    /// What it still lacks of the snapshot that it is receiving.
+    pub snapshot_bytes: u64,
 }
 
 /// The lag of all members at one point in time.

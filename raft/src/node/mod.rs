@@ -277,6 +277,8 @@ impl RaftNode {
         let is_relearning = *self.consensus.relearning.borrow();
         let recovering = is_relearning || self.storage.integrity.is_discarding_state();
         let headroom = self.upkeep.process.disk_headroom();
+        let (snapshot_received_bytes, snapshot_total_bytes) =
+            self.network.incoming.progress().unwrap_or_default();
         aerodb_proto::StatusResponse {
             group: crate::network::GROUP,
             node_id: self.options.node_id,
@@ -337,6 +339,10 @@ impl RaftNode {
             takes_requests: self.upkeep.plans.is_serving(),
             can_pause: true,
             paused: self.upkeep.plans.is_paused(),
+            is_catching_up: !*self.upkeep.recovered.borrow(),
+            is_drained: self.upkeep.plans.is_leaving(),
+            snapshot_total_bytes,
+            snapshot_received_bytes,
             log_loss: self.storage.integrity.log_loss().into(),
             recovery: if recovering {
                 self.options.starting.text().to_string()

@@ -14,7 +14,7 @@ mod build;
 mod compactor;
 mod disk_budget;
 mod expire;
-pub(crate) mod levels;
+mod levels;
 mod log;
 mod log_budget;
 mod log_demands;
@@ -88,9 +88,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
     spawn_periodic(node, STATUS_POLL_INTERVAL, members::leader_fitness::yield_to_fitter_voter);
     spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
-    spawn_periodic(node, GC_INTERVAL, vectors::train_index);
     disk_budget::start(node);
-    tombstones::start(node);
     tokio::spawn(initialize_cluster(node.clone()));
     tokio::spawn(levels::raise_feature_level(node.clone()));
     tokio::spawn(oversized_entries::purge_oversized_entries(node.clone()));
@@ -106,7 +104,6 @@ pub(crate) fn start_data_tasks(node: &Arc<RaftNode>) {
     spawn_periodic(node, GC_INTERVAL, collect_garbage);
     spawn_periodic(node, GC_INTERVAL, vectors::train_index);
     tombstones::start(node);
-    vacuum::start(node);
     tokio::spawn(build::build_indexes(node.clone()));
     tokio::spawn(expire::expire_documents(node.clone()));
     tokio::spawn(snapshots::restore_collections(node.clone()));
@@ -287,12 +284,13 @@ fn compute_lags(node: &RaftNode) -> BTreeMap<u64, Lag> {
         .collect();
     applied.insert(node.options.node_id, node.storage.applied.borrow().index);
     let clock = node.upkeep.lag_clock.lock();
-    let lag = |applied: u64| {
+    let lag = |id: u64, applied: u64| {
         let entries = committed.saturating_sub(applied);
         let seconds = if entries == 0 { 0.0 } else { clock.behind(now, applied).as_secs_f64() };
-        Lag { entries, bytes: entries * node.average_entry_bytes(), seconds }
+        let snapshot_bytes = node.count_missing_snapshot_bytes(id);
+        Lag { entries, bytes: entries * node.average_entry_bytes(), seconds, snapshot_bytes }
     };
-    applied.into_iter().map(|(id, applied)| (id, lag(applied))).collect()
+    applied.into_iter().map(|(id, applied)| (id, lag(id, applied))).collect()
 }
 
 /// Measures disk usage, and adds a sample to the lag history that the dashboard shows.

@@ -570,7 +570,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Returns the disk usage of collections and indexes on a node, and how often each index is used. */
+        /** Returns what takes the space in a node's data directory, and how often each index is used. */
         get: operations["readDiskUse"];
         put?: never;
         post?: never;
@@ -4938,9 +4938,15 @@ export interface components {
         };
         /** @description The disk usage of a collection. */
         CollectionDiskUse: {
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description Their size before compression.
+             */
             bytes: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The number of rows or documents.
+             */
             documents: number;
             /**
              * Format: int64
@@ -4948,6 +4954,7 @@ export interface components {
              */
             history_bytes: number;
             indexes: components["schemas"]["IndexDiskUse"][];
+            /** @description The collection's name. */
             name: string;
         };
         /** @description All collections, sorted by name. */
@@ -5114,14 +5121,89 @@ export interface components {
             /** @description The last ID in the range, or null for no upper bound. */
             to?: string | null;
         };
+        /**
+         * @description The bytes on disk, after compression. The parts add up to the total. Those of the database are
+         *     estimates, and recent writes count only as log until they are flushed.
+         */
+        DirectoryUse: {
+            /**
+             * Format: int64
+             * @description What running backups, scrubs and incoming snapshots take beyond the database.
+             */
+            copies_bytes: number;
+            /**
+             * Format: int64
+             * @description Dropped tables and collections that a snapshot or a running read keeps.
+             */
+            dropped_bytes: number;
+            /**
+             * Format: int64
+             * @description The content of stored files.
+             */
+            files_bytes: number;
+            /**
+             * Format: int64
+             * @description Earlier versions and change events within their retention.
+             */
+            history_bytes: number;
+            /**
+             * Format: int64
+             * @description Current index entries.
+             */
+            indexes_bytes: number;
+            /**
+             * Format: int64
+             * @description The Raft log.
+             */
+            log_bytes: number;
+            /**
+             * Format: int64
+             * @description Everything else, such as the catalog, logs, metrics, compiled functions and the quarantine.
+             */
+            other_bytes: number;
+            /**
+             * Format: int64
+             * @description What awaits compaction, and the replaced files that the Raft snapshot still has.
+             */
+            reclaimable_bytes: number;
+            /**
+             * Format: int64
+             * @description The file that is deleted to start the node on a full disk.
+             */
+            reserve_bytes: number;
+            /**
+             * Format: int64
+             * @description Current rows and documents, including users and other system data.
+             */
+            rows_bytes: number;
+            /**
+             * Format: int64
+             * @description Earlier versions that only named and automatic snapshots keep.
+             */
+            snapshots_bytes: number;
+            /**
+             * Format: int64
+             * @description The whole data directory.
+             */
+            total_bytes: number;
+        };
         /** @description The number of failed requests that were discarded. */
         DiscardedSqlRequests: {
             discarded: number;
         };
-        /** @description The disk usage of all collections on the responding node. */
+        /** @description The disk usage of the responding node. */
         DiskUse: {
+            /** @description What its data directory holds. */
+            directory: components["schemas"]["DirectoryUse"];
+            /** @description The dropped collections that snapshots keep, largest first, under their former names. */
+            dropped: components["schemas"]["CollectionDiskUse"][];
             /** @description The collections, largest first. */
             items: components["schemas"]["CollectionDiskUse"][];
+            /**
+             * Format: int64
+             * @description The node's ID.
+             */
+            node: number;
             /** @description Nodes that did not respond. Their index usage is not counted. */
             unanswered: number[];
         };
@@ -6522,7 +6604,8 @@ export interface components {
             /** @description `leader`, `follower` or `learner`. */
             role: string;
             snapshot_transfer?: null | components["schemas"]["Transfer"];
-            /** @description `healthy`, `lagging`, `recovering`, `paused` or `unreachable`. */
+            catch_up_seconds?: number | null;
+            /** @description `healthy`, `lagging`, `recovering`, `paused`, `drained` or `unreachable`. */
             state: string;
             /** @description Why the process that responds at the node's address does not count as this member. */
             unreachable_reason?: string | null;
@@ -7344,7 +7427,7 @@ export interface components {
         };
         /** @description The state of the quorum. */
         Quorum: {
-            /** @description The number of voters that are reachable and able to vote. Recovering nodes do not count. */
+            /** @description The number of voters whose state is `healthy`. */
             healthy: number;
             /** @description Whether a majority of the voters follows a leader or is able to elect one. */
             ok: boolean;

@@ -13,6 +13,7 @@ const STATES: Record<string, string> = {
   lagging: 'orange',
   recovering: 'blue',
   paused: 'gray',
+  drained: 'gray',
   unreachable: 'red',
 };
 
@@ -55,7 +56,7 @@ export function NodeCards({ topology, isKnown }: { topology: Topology; isKnown: 
   );
 }
 
-const isFit = ({ state }: Node) => state !== 'unreachable' && state !== 'paused';
+const isFit = ({ state }: Node) => !['unreachable', 'paused', 'drained'].includes(state);
 
 /** What is known of a node; one that does not answer has no figures of now. */
 function rows(node: Node, cpu: number | undefined): [string, string][] {
@@ -91,6 +92,7 @@ function rows(node: Node, cpu: number | undefined): [string, string][] {
       'Snapshot',
       transfer ? `${bytes(transfer.sent_bytes)} of ${bytes(transfer.total_bytes)}` : undefined,
     ],
+    ['Time left', node.catch_up_seconds ? duration(node.catch_up_seconds * 1000) : undefined],
   ];
   return found.filter((row): row is [string, string] => row[1] !== undefined);
 }

@@ -23,6 +23,9 @@ export function problems(topology: Topology): Problem[] {
   const found: Problem[] = [];
   const away = topology.nodes.filter((node) => node.state === 'unreachable');
   const { quorum } = topology;
+  const voting = topology.nodes.filter(
+    ({ role, state }) => role !== 'learner' && !['unreachable', 'recovering'].includes(state),
+  ).length;
   if (!quorum.ok) {
     const recovering = topology.nodes.filter((node) => node.state === 'recovering');
     const advice = ['Writes are rejected, and only stale reads are served.'];
@@ -30,7 +33,7 @@ export function problems(topology: Topology): Problem[] {
     if (recovering.length > 0) advice.push(`Still recovering: ${names(recovering)}.`);
     found.push({
       severity: 'critical',
-      title: `Quorum lost: ${quorum.healthy} of ${quorum.size} nodes can vote`,
+      title: `Quorum lost: ${voting} of ${quorum.size} nodes can vote`,
       advice: advice.join(' '),
     });
   } else if (topology.leader == null) {
@@ -41,7 +44,7 @@ export function problems(topology: Topology): Problem[] {
     });
   }
   if (quorum.ok && away.length > 0) {
-    const spare = quorum.healthy - (Math.floor(quorum.size / 2) + 1);
+    const spare = voting - (Math.floor(quorum.size / 2) + 1);
     found.push({
       severity: spare > 0 ? 'warning' : 'critical',
       title: `${away.length === 1 ? 'A node is' : `${away.length} nodes are`} unreachable: ${names(away)}`,
@@ -108,6 +111,13 @@ function ofNode(node: Node): Problem[] {
       severity: 'notice',
       title: `Node ${node.id} is paused`,
       advice: 'It rejects application requests. Resume it from its menu on the Cluster page.',
+    });
+  }
+  if (node.state === 'drained') {
+    found.push({
+      severity: 'notice',
+      title: `Node ${node.id} is drained`,
+      advice: 'It reports that it is not ready until it is restarted.',
     });
   }
   // A node that has just started has yet to read what it had applied before.

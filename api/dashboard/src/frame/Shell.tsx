@@ -218,11 +218,11 @@ function Health() {
       ? ['gray', 'connecting']
       : worst?.severity === 'critical'
         ? ['red', data.quorum.ok ? 'at risk' : 'no quorum']
-        : worst?.severity === 'warning'
+        : worst?.severity === 'warning' || data.quorum.healthy < data.quorum.size
           ? ['orange', 'needs attention']
           : ['green', `${data.quorum.healthy} of ${data.quorum.size} nodes`];
   return (
-    <Tooltip label={worst?.title ?? 'All nodes are healthy'}>
+    <Tooltip label={worst?.title ?? (color === 'green' ? 'All nodes are healthy' : text)}>
       <Badge
         component={Link}
         to="/cluster"

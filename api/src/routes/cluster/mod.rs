@@ -90,7 +90,7 @@ pub struct UpgradeProgress {
 pub struct QuorumStatus {
     /// The number of voters.
     pub size: usize,
-    /// The number of voters that are reachable and able to vote. Recovering nodes do not count.
+    /// The number of voters whose state is `healthy`.
     pub healthy: usize,
     /// Whether a majority of the voters follows a leader or is able to elect one.
     pub ok: bool,
@@ -103,7 +103,7 @@ pub struct ClusterNode {
     pub id: u64,
     /// `leader`, `follower` or `learner`.
     pub role: String,
-    /// `healthy`, `lagging`, `recovering`, `paused` or `unreachable`.
+    /// `healthy`, `lagging`, `recovering`, `paused`, `drained` or `unreachable`.
     pub state: String,
     /// Why the process that responds at the node's address does not count as this member.
     pub unreachable_reason: Option<String>,
@@ -151,11 +151,14 @@ pub struct ClusterNode {
     /// The last applied revision.
     pub revision: Option<u64>,
     pub lag: ReplicationLag,
+    /// While the node is lagging or recovering, the estimated seconds until it has its snapshot or
+    /// has caught up. Null if its lag is not decreasing.
+    pub catch_up_seconds: Option<f64>,
     /// Whether the node is still checking for or fetching missing file chunks.
     pub fetches_files: bool,
     /// The number of file chunks that the node could not fetch from any other node.
     pub chunks_missing: u64,
-    /// The Raft snapshot that is being sent to the node. Reported by the leader and the receiver.
+    /// The Raft snapshot that is being sent to the node.
     pub snapshot_transfer: Option<SnapshotProgress>,
     /// Why the node is recovering, and which node it is waiting for.
     pub recovery: Option<String>,
@@ -496,8 +499,9 @@ mod shapes {
     ) -> QuorumStatus {
         let reachable =
             nodes.iter().filter(|node| node.role != "learner" && node.state != "unreachable");
-        let healthy = reachable.clone().filter(|node| node.state != "recovering").count();
-        let available = if leader.is_some() { reachable.count() } else { healthy };
+        let healthy = reachable.clone().filter(|node| node.state == "healthy").count();
+        let available =
+            reachable.filter(|node| leader.is_some() || node.state != "recovering").count();
         QuorumStatus { size, healthy, ok: available > size / 2 }
     }
 
@@ -542,6 +546,7 @@ mod shapes {
             durable_index: figure(node.durable_index),
             revision: figure(node.revision),
             lag: lag(&node.lag),
+            catch_up_seconds: node.catch_up_seconds,
             fetches_files: node.files.fetching,
             chunks_missing: node.files.missing,
             snapshot_transfer: node
@@ -592,7 +597,7 @@ mod tests {
             let quorum = shapes::quorum_status(3, leader, &nodes);
             assert_eq!((quorum.healthy, quorum.ok), expected, "{leader:?} {states:?}");
         };
-        check(Some(1), ["healthy", "lagging", "paused"], (3, true));
+        check(Some(1), ["healthy", "lagging", "paused"], (1, true));
         check(None, ["healthy", "healthy", "recovering"], (2, true));
         check(None, ["healthy", "recovering", "recovering"], (1, false));
         check(Some(1), ["healthy", "recovering", "unreachable"], (1, true));

@@ -194,7 +194,8 @@ fn unwell(cluster: &Topology, restarted: Option<(u64, Duration)>) -> Option<Stri
     }
     nodes.iter().find_map(|node| {
         let id = node.id;
-        if node.state != "healthy" {
+        // A drained node replicates and votes, and only a restart ends the drain.
+        if !matches!(node.state.as_str(), "healthy" | "drained") {
             return Some(format!("node {id} is {}", node.state));
         }
         let older =

@@ -245,12 +245,32 @@ fn describe_repairs(node: &ClusterNode) -> Vec<String> {
     if let Some(reason) = node.recovery.as_ref().filter(|_| node.state == "recovering") {
         lines.push(format!("node {id} is recovering: {reason}"));
     }
+    lines.extend(describe_catch_up(node));
     if let Some(repair_ms) = integrity.last_repair_ms {
         let repairs = units::plural(integrity.repairs, "repair");
         let (age, what) = (format_age(repair_ms), integrity.last_repair.as_deref().unwrap_or(""));
         lines.push(format!("node {id} has had {repairs}, most recently {age}: {what}"));
     }
     lines
+}
+
+/// Describes what a node that is behind still lacks, and how long that will take.
+fn describe_catch_up(node: &ClusterNode) -> Option<String> {
+    let missing = match &node.snapshot_transfer {
+        Some(transfer) => {
+            let sent = units::bytes(transfer.sent_bytes);
+            format!("has received {sent} of a snapshot of {}", units::bytes(transfer.total_bytes))
+        }
+        None if node.state == "lagging" && node.lag.entries > 0 => {
+            format!("lacks {} of the log", units::bytes(node.lag.bytes))
+        }
+        None => return None,
+    };
+    let remaining = match node.catch_up_seconds {
+        Some(seconds) => format!("about {} left", format_duration((seconds * 1e3) as u64)),
+        None => "no progress measured yet".to_owned(),
+    };
+    Some(format!("node {} {missing}; {remaining}", node.id))
 }
 
 fn describe_last_scrub(node: &ClusterNode) -> String {

@@ -59,7 +59,7 @@ async fn run_job(state: &ApiState, job: &CronJob, now_ms: u64) -> Result<(), Pro
 
 /// Whether the job itself failed, as opposed to the cluster being busy or unavailable.
 fn is_final(problem: &Problem) -> bool {
-    problem.code() == Code::SqlError
+    matches!(problem.code(), Code::SqlError | Code::StorageFull)
         || problem.code() != Code::RateLimited && problem.status().is_client_error()
 }
 

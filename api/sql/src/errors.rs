@@ -119,7 +119,7 @@ impl ScriptFailure {
     pub(super) fn into_problem(self, statements: &[OwnedStatement]) -> Problem {
         let Self { problem, statement, committed, is_relative } = self;
         // Clients retry these errors, which is safe only if nothing was committed.
-        let is_transient = problem.status().is_server_error() || problem.status() == 429;
+        let is_transient = problem.is_cluster_failure() || problem.status() == 429;
         let is_about_request = is_transient || problem.status() == 401;
         if is_about_request && committed == 0 {
             return problem;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use cluster_tests::{Cluster, NodeId, Options, TestClient, skip_test};
 use serde_json::json;
+use tokio_postgres::error::SqlState;
 
 const SOON: Duration = Duration::from_secs(10);
 const LATER: Duration = Duration::from_secs(60);
@@ -87,7 +88,7 @@ async fn wait_for_write_status(cluster: &Cluster, client: &TestClient, status: u
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nearly_full_disks_refuse_growth_and_nothing_else() -> Result<()> {
-    let cluster = Cluster::start(3, Options::unproxied()).await?;
+    let cluster = Cluster::start(3, Options { postgres: true, ..Options::unproxied() }).await?;
     let Some(disks) = move_to_small_disks(&cluster, &[2, 3], LARGER_DISK_BYTES).await? else {
         return Ok(());
     };
@@ -96,8 +97,10 @@ async fn nearly_full_disks_refuse_growth_and_nothing_else() -> Result<()> {
     let schema = "create table kept (id int primary key); insert into kept values (1), (2);
         create table large as select n, repeat('x', 100000) from generate_series(1, 20) n";
     cluster.define_sql(schema).await?;
+    let login = cluster.create_login("app", "service").await?;
     let ada = json!({"email": "ada@example.com", "password": "correct horse"});
     anonymous.post("/auth/v1/signup", &ada).await?.ok()?;
+    admin.post("/storage/v1/bucket", &json!({"name": "files"})).await?.ok()?;
     let named = json!({"name": "named", "collections": ["kept"]});
     admin.post("/admin/snapshots", &named).await?.ok()?;
 
@@ -113,13 +116,23 @@ async fn nearly_full_disks_refuse_growth_and_nothing_else() -> Result<()> {
 
     disks[1].fill_except(LARGER_DISK_BYTES / 5);
     wait_for_write_status(&cluster, &admin, 507).await?;
-    for sql in ["insert into kept values (3)", "create index on large (n)"] {
+    let connection = login.connect(cluster.node(1)).await?;
+    for sql in [
+        "insert into kept values (3)",
+        "create index on large (n)",
+        "create index concurrently on large (n)",
+    ] {
+        // The connection stays open, because the outcome is known.
+        let error = connection.simple_query(sql).await.unwrap_err();
+        ensure!(error.code() == Some(&SqlState::DISK_FULL), "{sql}: {error:?}");
         let refused = admin.post("/admin/sql", &json!({"sql": sql})).await?;
         let body = refused.body.to_string();
         ensure!(body.contains("53100") && body.contains("aerodb snapshot delete"), "{body}");
     }
     let grace = json!({"email": "grace@example.com", "password": "correct horse"});
     anonymous.post("/auth/v1/signup", &grace).await?.expect_status(507)?;
+    let refused = admin.post("/storage/v1/object/files/a", &json!({})).await?.expect_status(507)?;
+    ensure!(refused.body.to_string().contains("aerodb snapshot delete"), "{}", refused.body);
     anonymous.post("/auth/v1/token?grant_type=password", &ada).await?.ok()?;
     admin.get("/api/notes/a").await?.ok()?;
     admin.delete("/api/notes/a").await?.ok()?;

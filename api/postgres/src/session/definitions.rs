@@ -127,7 +127,7 @@ impl DatabaseSession {
         drop(running);
         // The statement takes several commands, and the cluster can fail after any of them.
         if let Err(problem) = &result
-            && problem.status().is_server_error()
+            && problem.is_cluster_failure()
         {
             let mut error = report_unknown_outcome();
             error.detail = Some(self.report_problem(problem).message.clone());

@@ -449,6 +449,12 @@ impl Problem {
         self
     }
 
+    /// Whether the cluster has failed, so that a write may or may not have happened. Nearly full
+    /// disks also have a 5xx status, but are an ordinary refusal.
+    pub fn is_cluster_failure(&self) -> bool {
+        self.status().is_server_error() && self.code() != Code::StorageFull
+    }
+
     /// The status of the response.
     pub fn status(&self) -> StatusCode {
         let status = self.0.status.or_else(|| self.find_sql_status());

@@ -11,7 +11,7 @@ tests:
       - {series: 'aerodb_raft_is_leader{instance="a"}', values: '1x2015'}
       - {series: 'aerodb_replication_lag_seconds{instance="a", peer="2"}', values: '0x2015'}
       - {series: 'aerodb_disk_size_bytes{instance="a"}', values: '100000x2015'}
-      - {series: 'aerodb_disk_free_bytes{instance="a"}', values: '50000-1x2015'}
+      - {series: 'aerodb_disk_headroom_bytes{instance="a"}', values: '50000-1x2015'}
       - {series: 'aerodb_certificate_days_left{instance="a", for="nodes"}', values: '723x2015'}
       - series: 'aerodb_last_backup_timestamp_seconds{instance="a"}'
         values: '3600x287 90000x287 176400x287 262800x287 349200x287 435600x287 522000x287'

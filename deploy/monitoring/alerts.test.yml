@@ -11,7 +11,7 @@ tests:
       - {series: 'aerodb_raft_is_leader{instance="b"}', values: '0x80'}
       - {series: 'aerodb_replication_lag_seconds{instance="a", peer="2"}', values: '0.2x80'}
       - {series: 'aerodb_disk_size_bytes{instance="a"}', values: '0 100x79'}
-      - {series: 'aerodb_disk_free_bytes{instance="a"}', values: '0 50x79'}
+      - {series: 'aerodb_disk_headroom_bytes{instance="a"}', values: '0 50x79'}
       - {series: 'aerodb_clock_ahead_seconds{instance="a"}', values: '0.1x80'}
       - {series: 'aerodb_last_backup_timestamp_seconds{instance="a"}', values: '0x80'}
       - {series: 'aerodb_backup_intervals_missed{instance="a"}', values: '0x80'}
@@ -201,11 +201,23 @@ tests:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations: {summary: "b has settings that do not match the cluster's."}
 
+  - name: a disk stays at its reserve
+    interval: 15s
+    input_series:
+      - {series: 'aerodb_disk_size_bytes{instance="a"}', values: '1000x100'}
+      - {series: 'aerodb_disk_headroom_bytes{instance="a"}', values: '0x100'}
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: AerodbDiskFullSoon
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "a is out of disk space, or will be within four hours."}
+
   - name: a disk fills and is slow
     interval: 15s
     input_series:
       - {series: 'aerodb_disk_size_bytes{instance="a"}', values: '1000x100'}
-      - {series: 'aerodb_disk_free_bytes{instance="a"}', values: '300-2x100'}
+      - {series: 'aerodb_disk_headroom_bytes{instance="a"}', values: '300-2x100'}
       - {series: 'aerodb_log_fsync_duration_seconds_bucket{instance="a", le="0.1"}', values: '0+90x100'}
       - {series: 'aerodb_log_fsync_duration_seconds_bucket{instance="a", le="0.5"}', values: '0+100x100'}
       - {series: 'aerodb_log_fsync_duration_seconds_bucket{instance="a", le="+Inf"}', values: '0+100x100'}
@@ -214,12 +226,12 @@ tests:
         alertname: AerodbDiskAlmostFull
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: a has 10% of its disk free.}
+            exp_annotations: {summary: a has 10% of its disk left.}
       - eval_time: 25m
         alertname: AerodbDiskFullSoon
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: a will run out of disk space within four hours.}
+            exp_annotations: {summary: "a is out of disk space, or will be within four hours."}
       - eval_time: 25m
         alertname: AerodbSlowFsync
         exp_alerts:
@@ -334,8 +346,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'aerodb_peer_falling_behind{instance="a", peer="2"}', values: '0x20'}
-      - {series: 'aerodb_peer_falling_behind{instance="c", peer="2"}', values: '1x20'}
-      - {series: 'aerodb_peer_falling_behind{instance="a", peer="3"}', values: '0x9 1x10'}
+      - {series: 'aerodb_peer_falling_behind{instance="c", peer="2"}', values: '1x2 0x17'}
+      - {series: 'aerodb_peer_falling_behind{instance="a", peer="3"}', values: '0x20'}
       - {series: 'aerodb_peer_falling_behind{instance="c", peer="3"}', values: '0x9 1x10'}
       - {series: 'aerodb_snapshot_transfers_outrun_total{instance="a"}', values: '0x14 1x5'}
     alert_rule_test:

@@ -34,8 +34,7 @@ groups:
           summary: "Node {{ $labels.peer }} is {{ $value | humanizeDuration }} behind the leader."
 
       - alert: AerodbReplicaFallsBehind
-        # Only the leader sees that a snapshot transfer is making progress, so all nodes must agree.
-        expr: min by (peer) (aerodb_peer_falling_behind) == 1
+        expr: max by (peer) (aerodb_peer_falling_behind) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -81,20 +80,20 @@ groups:
           summary: "{{ $labels.instance }} has settings that do not match the cluster's."
 
       - alert: AerodbDiskAlmostFull
-        expr: aerodb_disk_free_bytes / (aerodb_disk_size_bytes > 0) < 0.15
+        expr: aerodb_disk_headroom_bytes / (aerodb_disk_size_bytes > 0) < 0.15
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk free."
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left."
 
       - alert: AerodbDiskFullSoon
         expr: >
-          predict_linear(aerodb_disk_free_bytes[1h], 4 * 3600) < 0
-          and aerodb_disk_free_bytes / (aerodb_disk_size_bytes > 0) < 0.4
+          predict_linear(aerodb_disk_headroom_bytes[1h], 4 * 3600) < 1
+          and aerodb_disk_headroom_bytes / (aerodb_disk_size_bytes > 0) < 0.4
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} will run out of disk space within four hours."
+          summary: "{{ $labels.instance }} is out of disk space, or will be within four hours."
 
       - alert: AerodbSlowFsync
         # Of fewer writes than a hundred, a single slow one would count.

@@ -13,7 +13,7 @@ const SOON: Duration = Duration::from_secs(10);
 const SERIES_MAX: usize = 400;
 
 /// Names and types that alerts and dashboards depend on.
-const NAMES: [(&str, &str); 14] = [
+const NAMES: [(&str, &str); 15] = [
     ("aerodb_raft_term", "gauge"),
     ("aerodb_raft_is_leader", "gauge"),
     ("aerodb_raft_commit_index", "gauge"),
@@ -27,6 +27,7 @@ const NAMES: [(&str, &str); 14] = [
     ("aerodb_log_fsync_duration_seconds", "histogram"),
     ("aerodb_disk_size_bytes", "gauge"),
     ("aerodb_disk_free_bytes", "gauge"),
+    ("aerodb_disk_headroom_bytes", "gauge"),
     ("process_resident_memory_bytes", "gauge"),
 ];
 /// Parts of names: batch sizes, queue depths, the storage's size and stalls, figures of the
@@ -132,6 +133,7 @@ fn check(found: &Exposition, cluster: &Cluster, id: NodeId, leads: bool) -> Resu
     let (disk, free) =
         (found.value("aerodb_disk_size_bytes")?, found.value("aerodb_disk_free_bytes")?);
     ensure!(disk >= free && free > 0.0, "{free} of {disk} bytes are free");
+    ensure!(found.value("aerodb_disk_headroom_bytes")? < free, "the reserve counts as headroom");
     for name in ["aerodb_apply_duration_seconds_count", "aerodb_log_fsync_duration_seconds_count"] {
         ensure!(found.value(name)? > 0.0, "{name} is 0");
     }

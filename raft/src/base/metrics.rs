@@ -35,6 +35,7 @@ pub(crate) struct Metrics {
     pub(crate) clock_ahead_seconds: Gauge,
     pub(crate) disk_size_bytes: IntGauge,
     pub(crate) disk_free_bytes: IntGauge,
+    pub(crate) disk_headroom_bytes: IntGauge,
     pub(crate) backup_time: Gauge,
     pub(crate) messages_dropped: IntCounter,
     pub(crate) lease_reads: IntCounter,
@@ -236,6 +237,10 @@ impl Metrics {
                 "Size of the data disk, excluding space reserved for root, or 0 if unknown.",
             )?,
             disk_free_bytes: gauge("aerodb_disk_free_bytes", "Free space on the data disk.")?,
+            disk_headroom_bytes: gauge(
+                "aerodb_disk_headroom_bytes",
+                "Free space that writes can still take before only the disk's reserve is left.",
+            )?,
         })
     }
 }

@@ -301,7 +301,11 @@ async fn sample_lag_and_disk(node: Arc<RaftNode>) {
     })
     .await;
     node.upkeep.metrics.disk_size_bytes.set(node.upkeep.process.disk_size_bytes() as i64);
-    node.upkeep.metrics.disk_free_bytes.set(node.upkeep.process.disk_free_bytes() as i64);
+    let free_bytes = node.upkeep.process.disk_free_bytes();
+    node.upkeep.metrics.disk_free_bytes.set(free_bytes as i64);
+    // The headroom of a disk of unknown size is unlimited.
+    let headroom_bytes = node.upkeep.process.disk_headroom().growth_bytes.min(free_bytes);
+    node.upkeep.metrics.disk_headroom_bytes.set(headroom_bytes as i64);
     let sample = LagSample { time_ms: node.upkeep.clock.now_ms(), nodes: compute_lags(&node) };
     let mut samples = node.upkeep.lag_samples.lock();
     samples.push_back(sample);

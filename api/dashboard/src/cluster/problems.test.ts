@@ -55,6 +55,8 @@ test('problems come worst first, each with its nodes', () => {
     'warning: Node 1 ',
     'warning: The clo',
   ]);
+  const reserveOnly = { disk_free_bytes: 3e9, disk_full: true };
+  expect(titles(topology([up, up, up], {}, reserveOnly))[0]).toMatch(/^critical: The disk/);
   const restarted = { uptime_ms: 0, lag: { entries: 9, bytes: 9, seconds: 1_140 } };
   expect(titles(topology([up, up, up], {}, restarted))).toEqual([]);
 });

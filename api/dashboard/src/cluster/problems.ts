@@ -128,7 +128,8 @@ function ofNode(node: Node): Problem[] {
       advice: 'It catches up automatically. If the lag grows, its disk or network is too slow.',
     });
   }
-  if (node.disk_free_bytes != null && node.disk_free_bytes < DISK_FREE_BYTES) {
+  // The reserve of a large disk exceeds the threshold.
+  if (node.disk_free_bytes != null && (node.disk_full || node.disk_free_bytes < DISK_FREE_BYTES)) {
     found.push({
       severity: 'critical',
       title: `The disk of node ${node.id} is nearly full: ${bytes(node.disk_free_bytes)} left`,

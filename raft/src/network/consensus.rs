@@ -42,6 +42,9 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     /// The highest vote that this node has seen.
     fn known_vote(&self) -> Vote;
 
+    /// The last entry that this node has applied.
+    fn applied_index(&self) -> Option<u64>;
+
     /// Installs a fully received snapshot and returns this node's vote. If that is higher than
     /// `vote`, nothing was installed.
     fn install(&self, vote: Vote, snapshot: Snapshot) -> BoxFuture<'_, Result<Vote, RaftStopped>>;
@@ -91,6 +94,10 @@ where
 
     fn known_vote(&self) -> Vote {
         self.metrics().borrow_watched().vote
+    }
+
+    fn applied_index(&self) -> Option<u64> {
+        self.metrics().borrow_watched().last_applied.map(|id| id.index())
     }
 
     fn install(&self, vote: Vote, snapshot: Snapshot) -> BoxFuture<'_, Result<Vote, RaftStopped>> {

@@ -428,11 +428,15 @@ impl Peer for PeerService {
             .ok_or_else(|| Status::invalid_argument("the snapshot offer has no manifest"))?;
         self.identity.check_cluster(&manifest.cluster_id)?;
         let known = self.consensus.known_vote();
-        if known > vote {
-            let higher_vote = Some(convert::vote_proto(&known));
+        // The leader repeats its offer if it missed the response, or if this node has requested the
+        // snapshot itself. A second copy might not fit, and Raft would ignore it.
+        let is_applied = manifest.last_log_id.is_some_and(|last| {
+            self.consensus.applied_index().is_some_and(|applied| applied >= last.index)
+        });
+        if known > vote || (known == vote && is_applied) {
             return Ok(Response::new(proto::OfferSnapshotResponse {
                 group: GROUP,
-                higher_vote,
+                declined_with_vote: Some(convert::vote_proto(&known)),
                 ..Default::default()
             }));
         }
@@ -441,7 +445,7 @@ impl Peer for PeerService {
             group: GROUP,
             have_bytes,
             transfer,
-            higher_vote: None,
+            declined_with_vote: None,
         }))
     }
 

@@ -42,7 +42,7 @@ pub(super) async fn send(
     install_timeout: Duration,
 ) -> Result<Vote, SnapshotStreamError> {
     let offer = match offer(link, vote, snapshot).await? {
-        OfferResponse::Refused(higher) => return Ok(higher),
+        OfferResponse::Declined(known) => return Ok(known),
         OfferResponse::Accepted(offer) => offer,
     };
     let total = snapshot.manifest.files.iter().map(|file| file.size_bytes).sum();
@@ -85,8 +85,8 @@ pub(super) async fn send(
 /// The receiver's response to an offer.
 enum OfferResponse {
     Accepted(proto::OfferSnapshotResponse),
-    /// It knows a higher vote.
-    Refused(Vote),
+    /// It knows a higher vote, or it has the sender's vote and the snapshot's entries.
+    Declined(Vote),
 }
 
 async fn offer(
@@ -103,8 +103,8 @@ async fn offer(
     let limit = link.options().snapshot_idle_timeout;
     let response =
         link.with_timeout(RPCTypes::InstallSnapshot, limit, client.offer_snapshot(request)).await?;
-    Ok(match &response.higher_vote {
-        Some(higher) => OfferResponse::Refused(convert::vote(higher)),
+    Ok(match &response.declined_with_vote {
+        Some(known) => OfferResponse::Declined(convert::vote(known)),
         None => OfferResponse::Accepted(response),
     })
 }

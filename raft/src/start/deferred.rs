@@ -79,6 +79,10 @@ impl Consensus for DeferredConsensus {
         self.get().map_or_else(|_| Vote::new(0, 0), Consensus::known_vote)
     }
 
+    fn applied_index(&self) -> Option<u64> {
+        self.get().ok().and_then(Consensus::applied_index)
+    }
+
     fn install(&self, vote: Vote, snapshot: Snapshot) -> BoxFuture<'_, Result<Vote, RaftStopped>> {
         Box::pin(async move {
             if let Some(sink) = &*self.repair.lock().await {

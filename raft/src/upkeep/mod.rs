@@ -40,6 +40,7 @@ use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
 use self::compactor::Compactor;
+use self::snapshots::EvictionPacer;
 use crate::base::applied_position::AppliedPosition;
 use crate::base::metrics::Metrics;
 use crate::base::runtime::spawn::run_blocking;
@@ -101,7 +102,8 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
 
 /// Starts the background tasks that change data, which needs a supported feature level.
 pub(crate) fn start_data_tasks(node: &Arc<RaftNode>) {
-    spawn_periodic(node, GC_INTERVAL, collect_garbage);
+    let pacer = Arc::new(EvictionPacer::default());
+    spawn_periodic(node, GC_INTERVAL, move |node| collect_garbage(node, pacer.clone()));
     spawn_periodic(node, GC_INTERVAL, vectors::train_index);
     tombstones::start(node);
     tokio::spawn(build::build_indexes(node.clone()));
@@ -325,6 +327,8 @@ async fn maintain_storage(node: Arc<RaftNode>, compactor: Arc<Compactor>) {
         return;
     }
     log::maintain_log(&node, &compactor).await;
+    let applied = node.storage.applied.borrow().index;
+    node.network.incoming.remove_outdated(applied).await;
 }
 
 /// Checks the state's store for errors, exports its statistics, and deletes expired history. Blocks
@@ -373,11 +377,11 @@ fn export_build_progress(engine: &Engine, metrics: &Metrics) {
 }
 
 /// On the leader, proposes deleting expired history and idempotency keys.
-async fn collect_garbage(node: Arc<RaftNode>) {
+async fn collect_garbage(node: Arc<RaftNode>, pacer: Arc<EvictionPacer>) {
     if !node.consensus.is_leader() || !node.upkeep.time.is_agreed() {
         return;
     }
-    snapshots::remove_unneeded(&node).await;
+    snapshots::remove_unneeded(&node, &pacer).await;
     let now_ms = node.upkeep.time.now_ms();
     let Ok(view) = node.storage.engine.view() else { return };
     let deadline = Instant::now() + COMMAND_TIMEOUT;

@@ -75,6 +75,7 @@ pub(crate) struct FakeRaft {
     pub(super) grants: bool,
     pub(super) transferred: Mutex<LeaderTransferResult>,
     pub(super) known_vote: Mutex<Vote>,
+    pub(super) applied_index: Option<u64>,
     pub(super) installed: Mutex<Vec<SnapshotDir>>,
     pub(super) home: TempDir,
 }
@@ -92,6 +93,7 @@ impl Default for FakeRaft {
             grants: false,
             transferred: Mutex::new(Ok(())),
             known_vote: Mutex::new(Vote::new(0, 0)),
+            applied_index: None,
             installed: Mutex::default(),
             home: tempfile::tempdir().unwrap(),
         }
@@ -173,6 +175,10 @@ impl Consensus for FakeConsensus {
 
     fn known_vote(&self) -> Vote {
         *self.0.known_vote.lock()
+    }
+
+    fn applied_index(&self) -> Option<u64> {
+        self.0.applied_index
     }
 
     fn install(&self, vote: Vote, snapshot: Snapshot) -> BoxFuture<'_, Result<Vote, RaftStopped>> {

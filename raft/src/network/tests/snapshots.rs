@@ -104,6 +104,21 @@ async fn a_snapshot_of_which_nothing_is_missing_is_installed_too() {
 }
 
 #[tokio::test]
+async fn a_snapshot_is_not_sent_to_a_follower_that_has_applied_its_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let sent = snapshot(dir.path());
+    for (known, applied, installs) in
+        [(leader(), 50, 0), (leader(), 49, 1), (Vote::new(0, 0), 50, 1)]
+    {
+        let raft = FakeRaft { applied_index: Some(applied), ..FakeRaft::default() };
+        *raft.known_vote.lock() = known;
+        let server = TestPeerServer::start(raft).await;
+        assert_eq!(send(&mut client(&server).await, &sent).await.unwrap(), leader());
+        assert_eq!(server.raft.installed.lock().len(), installs, "{known} {applied}");
+    }
+}
+
+#[tokio::test]
 async fn snapshot_offer_is_refused_by_a_node_with_a_higher_vote() {
     let dir = tempfile::tempdir().unwrap();
     let (server, sent) = (TestPeerServer::start(FakeRaft::default()).await, snapshot(dir.path()));

@@ -202,6 +202,25 @@ impl SnapshotReceiver {
         }
     }
 
+    /// Deletes a partly received snapshot whose entries this node has applied by now. Its sender
+    /// has failed, and the next leader still had the log.
+    pub(crate) async fn remove_outdated(&self, applied: u64) {
+        if !self.store.try_lock().is_some_and(|store| store.is_outdated(applied)) {
+            return;
+        }
+        let progress = self.progress.clone();
+        let removed = self.with_store(move |store| {
+            if store.is_outdated(applied) {
+                *progress.lock() = None;
+                store.clear()?;
+            }
+            Ok(())
+        });
+        if let Err(error) = removed.await {
+            tracing::warn!(%error, "cannot delete a partly received snapshot");
+        }
+    }
+
     /// The received and total bytes of the current transfer.
     pub(crate) fn progress(&self) -> Option<(u64, u64)> {
         self.progress.lock().as_ref().map(|progress| progress.bytes())
@@ -224,6 +243,8 @@ struct TransferDir {
     /// The number of accepted offers, which makes transfer names unique.
     offers: u64,
     current: Option<IncomingTransfer>,
+    /// The last log index of the snapshot whose files are here. They outlast a restart.
+    stored_index: Option<u64>,
 }
 
 /// The transfer in progress.
@@ -261,7 +282,19 @@ impl TransferDir {
         for path in directories.iter().filter(|path| Some(*path) != kept.as_ref()) {
             remove(path)?;
         }
-        Ok(Self { root, offers: 0, current: None })
+        let stored = kept.and_then(|path| manifest::read(&path).ok()?.last_log_id);
+        Ok(Self { root, offers: 0, current: None, stored_index: stored.map(|id| id.index) })
+    }
+
+    fn is_outdated(&self, applied: u64) -> bool {
+        self.stored_index.is_some_and(|index| index <= applied)
+            && !self.current.as_ref().is_some_and(|transfer| transfer.installing)
+    }
+
+    fn clear(&mut self) -> io::Result<()> {
+        self.current = None;
+        self.stored_index = None;
+        list_entries(&self.root)?.iter().try_for_each(|path| remove(path))
     }
 
     fn offer(
@@ -294,6 +327,7 @@ impl TransferDir {
         for other in list_entries(&self.root)?.iter().filter(|path| **path != dir) {
             remove(other)?;
         }
+        self.stored_index = offered.last_log_id.map(|id| id.index);
         let files = match manifest::read(&dir) {
             Ok(found) if found == *offered => resume(&dir, offered)?,
             _ => self.begin(&dir, offered)?,
@@ -357,6 +391,7 @@ impl TransferDir {
         if self.current.as_ref().is_some_and(|transfer| transfer.name == name) {
             let transfer = self.current.take();
             if let Some(transfer) = transfer.filter(|_| done) {
+                self.stored_index = None;
                 remove(&transfer.dir)?;
             }
         }

@@ -288,6 +288,25 @@ async fn another_snapshot_replaces_the_one_that_was_coming() {
 }
 
 #[tokio::test]
+async fn a_partial_snapshot_is_deleted_once_its_entries_are_applied() {
+    for is_restarted in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let sent = snapshot(dir.path(), 10);
+        let mut receiver = ReceiverFixture::open(dir.path()).await;
+        let offered = receiver.offer(&sent).await;
+        assert!(!receiver.send(&sent, &offered, 1).await);
+        if is_restarted {
+            receiver.restart().await;
+        }
+        receiver.incoming.remove_outdated(9).await;
+        assert_eq!(receiver.folders().len(), 1);
+        receiver.incoming.remove_outdated(10).await;
+        assert_eq!(receiver.folders(), Vec::<String>::new());
+        assert_eq!(receiver.incoming.progress(), None);
+    }
+}
+
+#[tokio::test]
 async fn an_incomplete_transfer_is_not_installed() {
     let dir = tempfile::tempdir().unwrap();
     let sent = snapshot(dir.path(), 10);

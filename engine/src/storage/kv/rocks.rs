@@ -170,7 +170,8 @@ impl RocksEnv {
         options.set_bytes_per_sync(1 << 20);
         options.set_max_open_files(512);
         options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
-        options.set_max_total_wal_size(256 << 20);
+        // A family with few writes keeps every write-ahead log until this limit flushes it.
+        options.set_max_total_wal_size(2 * spec.write_buffer_bytes as u64);
         // Detects an older write-ahead log that is missing or truncated. The newest is checked
         // against the file `SYNCED`, which records the last synced write (see `synced_marker`).
         options.set_track_and_verify_wals_in_manifest(spec.logging == WalMode::WriteAhead);

@@ -500,3 +500,18 @@ fn log_tables_are_deleted_whole_and_never_rewritten() {
         assert!(all(&*store, A).starts_with(first), "{last}");
     }
 }
+
+#[test]
+fn a_quiet_family_does_not_keep_flushed_write_ahead_logs() {
+    let dir = TempDir::new().unwrap();
+    let store = open(dir.path(), WalMode::WriteAhead);
+    let value = "x".repeat(64 << 10);
+    for key in 0..320 {
+        write(&*store, &format!("{key:03}={value} B:position={key}"));
+    }
+    drop(store);
+    let files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
+    let logs = files.filter(|path| path.extension().is_some_and(|it| it == "log"));
+    let bytes: u64 = logs.map(|path| path.metadata().unwrap().len()).sum();
+    assert!(bytes < 10 << 20, "{bytes} bytes remain of 20 MiB");
+}

@@ -191,9 +191,13 @@ impl RocksEnv {
         let parsed = Options::default().get_options_from_string(settings.join(";"));
         let mut options = parsed.expect("the column family options must be valid");
         match spec.logging {
-            // Log tables are short-lived and are only searched for keys that exist, so neither
-            // compression nor Bloom filters pay off.
-            WalMode::WriteAhead => options.set_compression_type(DBCompressionType::None),
+            WalMode::WriteAhead => {
+                // Log tables are short-lived and are only searched for keys that exist, so neither
+                // compression nor Bloom filters pay off.
+                options.set_compression_type(DBCompressionType::None);
+                // Tables in L0 cannot be discarded. They do not overlap, so moving them is free.
+                options.set_level_zero_file_num_compaction_trigger(1);
+            }
             WalMode::None => {
                 block.set_block_size(BLOCK_BYTES);
                 block.set_bloom_filter(10.0, false);

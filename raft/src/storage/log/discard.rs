@@ -106,6 +106,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_newest_table_is_deleted_too() {
+        let mut rig = LogFixture::new();
+        rig.append(entries(1, 0..10)).await;
+        rig.probe.flush().unwrap();
+        wait_until(|| rig.probe.list_files().iter().all(|it| it.flushed.is_empty())).await;
+        rig.log.purge(id(1, 9)).await.unwrap();
+        wait_until(|| !is_stored(&*rig.probe, 0)).await;
+    }
+
+    #[tokio::test]
     async fn no_file_is_deleted_unless_the_purge_is_durable() {
         let mut rig = fill_tables().await;
         rig.probe.broken.store(true, Ordering::SeqCst);

@@ -142,6 +142,10 @@ impl KvStore for StoreProbe {
         self.inner.flush()
     }
 
+    fn list_files(&self) -> Vec<kv::FamilyFiles> {
+        self.inner.list_files()
+    }
+
     fn checkpoint(&self, dir: &std::path::Path) -> kv::Result<()> {
         self.inner.checkpoint(dir)
     }

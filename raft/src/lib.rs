@@ -56,8 +56,7 @@ pub use base::startup_status::StartupStatus;
 pub use base::time::clock::{Clock, SystemClock};
 pub use checkpoint::Checkpoint;
 pub use connections::{
-    LeaderConnection, LockWatch, SpoolDirectory, StatementControl, TRANSACTION_IDLE_MAX,
-    TRANSACTION_TIME_MAX, TransactionError, UNLIMITED_TIME,
+    LeaderConnection, LockWatch, SpoolDirectory, StatementControl, TransactionError, UNLIMITED_TIME,
 };
 pub use handle::{Handle, Readiness};
 pub use integrity::ScrubExtension;

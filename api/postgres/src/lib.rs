@@ -21,6 +21,7 @@ mod quota;
 mod routes;
 mod service;
 pub mod session;
+mod shares;
 mod startup;
 mod wire;
 

@@ -2,18 +2,11 @@
 
 use std::time::Duration;
 
-/// The rights of a login. Part of each node's capacity is reserved for logins with full rights, so
-/// that a reporting tool cannot lock the application out.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LoginRights {
-    Full,
-    ReadOnly,
-}
+use crate::shares::NodeCapacity;
 
-/// The maximum number of authenticated connections on one node. `max_connections` repeats it.
-pub(crate) const CONNECTIONS_MAX: usize = 1_000;
-/// The last connections of a node, which read-only logins cannot take.
-pub(crate) const RESERVED_CONNECTIONS: usize = 100;
+/// The authenticated connections on one node. `max_connections` repeats the total.
+pub(crate) const NODE_CONNECTIONS: NodeCapacity =
+    NodeCapacity { name: "connections_max", total: 1_000, reserve: 100 };
 /// The maximum time that a client can take to authenticate.
 pub(crate) const STARTUP_TIME_MAX: Duration = Duration::from_secs(15);
 /// The part of [`STARTUP_TIME_MAX`] in which a new connection retries to reach a leader.
@@ -24,20 +17,21 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) const STARTUP_MESSAGE_BYTES_MAX: usize = 10_000;
 /// The maximum size of a message, and of a row of `COPY FROM`.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 8 << 20;
-/// The maximum time that a client can pause while it reads a response or sends a message.
-pub(crate) const STALL_TIME_MAX: Duration = Duration::from_secs(60);
+/// How long an idle transaction can keep HTTP requests, or definitions of other roles, waiting.
+pub(crate) const OBSTRUCTION_TIME_MAX: Duration = Duration::from_secs(30);
+/// How long a transaction can keep a snapshot, and with it the space of overwritten data.
+pub(crate) const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(86_400);
 /// The maximum size of a result in memory. A larger result goes to a temporary file.
 pub(crate) const SPOOL_MEMORY_BYTES_MAX: usize = 1 << 20;
-/// The maximum total size of the temporary files of all connections.
-pub(crate) const NODE_SPOOL_BYTES_MAX: usize = 4 << 30;
+/// The bytes in the temporary files of all connections.
+pub(crate) const NODE_SPOOL_BYTES: NodeCapacity =
+    NodeCapacity { name: "node_spool_bytes_max", total: 4 << 30, reserve: 1 << 30 };
 /// The maximum total size of the temporary files of one connection.
 pub(crate) const CONNECTION_SPOOL_BYTES_MAX: usize = 2 << 30;
-/// The maximum memory for the messages, prepared statements, portals and unread results of all
-/// connections.
-pub(crate) const NODE_MEMORY_BYTES_MAX: usize = 512 << 20;
-/// The last part of [`NODE_MEMORY_BYTES_MAX`], which read-only logins cannot use.
-pub(crate) const RESERVED_MEMORY_BYTES: usize = 128 << 20;
-/// The maximum share of [`NODE_MEMORY_BYTES_MAX`] that one connection can use.
+/// The memory for the messages, prepared statements, portals and unread results of all connections.
+pub(crate) const NODE_MEMORY_BYTES: NodeCapacity =
+    NodeCapacity { name: "node_memory_bytes_max", total: 512 << 20, reserve: 128 << 20 };
+/// The maximum share of [`NODE_MEMORY_BYTES`] that one connection can use.
 pub(crate) const CONNECTION_MEMORY_BYTES_MAX: usize = 128 << 20;
 /// The maximum length of a query in `pg_stat_activity`. Longer queries are truncated.
 pub(crate) const ACTIVITY_QUERY_BYTES_MAX: usize = 1_024;

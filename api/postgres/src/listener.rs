@@ -12,7 +12,6 @@ use aerodb_api_http::panics;
 use aerodb_sql::SqlError;
 use aerodb_sql::base::sqlstate;
 use futures::future::BoxFuture;
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -26,15 +25,11 @@ use crate::limits::STARTUP_TIME_MAX;
 use crate::service::{PostgresService, drain_connections};
 use crate::startup::{ClientOrigin, ClientStartup};
 use crate::wire::errors::{ConnectionError, ConnectionResult};
+use crate::wire::socket::ClientSocket;
 use crate::wire::transport::ClientTransport;
 
 /// The pause after a failure to accept, as when file descriptors run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Keepalive probes find clients whose host has vanished, which ends their transactions and locks.
-const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
-    .with_time(Duration::from_secs(30))
-    .with_interval(Duration::from_secs(10))
-    .with_retries(3);
 
 /// The PostgreSQL port of a node.
 pub struct PostgresListener {
@@ -94,34 +89,22 @@ async fn accept_clients(listener: PostgresListener, state: ApiState, drain: Dura
     let _ = timeout(drain, async { while tasks.join_next().await.is_some() {} }).await;
 }
 
-/// Makes the socket fail about a minute after the client's host has stopped responding.
-fn enable_dead_peer_detection(socket: &TcpStream) -> std::io::Result<()> {
-    let socket = SockRef::from(socket);
-    socket.set_tcp_keepalive(&KEEPALIVE)?;
-    // No keepalive probe is sent while data is unacknowledged.
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(crate::limits::STALL_TIME_MAX))?;
-    Ok(())
-}
-
 async fn serve_socket(
     state: ApiState,
     socket: TcpStream,
     address: SocketAddr,
     tls: Option<TlsAcceptor>,
 ) {
-    // The connection works without these options too.
-    let _ = socket.set_nodelay(true);
-    if let Err(error) = enable_dead_peer_detection(&socket) {
-        tracing::warn!(%error, "cannot enable TCP keepalive for a PostgreSQL connection");
-    }
     let mut first = [0];
     if !matches!(timeout(STARTUP_TIME_MAX, socket.peek(&mut first)).await, Ok(Ok(1))) {
         return;
     }
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     let origin = ClientOrigin::Network { address, tls, starts_with_tls: first[0] == TLS_FIRST };
-    serve_client(state, ClientTransport::new(socket), origin).await;
+    match ClientSocket::new(socket) {
+        Ok(socket) => serve_client(state, ClientTransport::new(socket), origin).await,
+        Err(error) => tracing::warn!(%error, "cannot configure the socket of a PostgreSQL client"),
+    }
 }
 
 /// Serves a stream within this process as `caller`, without TLS or a password. Its transaction is
@@ -192,22 +175,4 @@ async fn open_connection<'a>(
         SqlError::new(sqlstate::QUERY_CANCELED, "canceling authentication due to timeout")
     })??;
     Ok(ClientConnection::open(state, service, transport, client).await?)
-}
-
-#[cfg(test)]
-#[cfg(target_os = "linux")]
-mod tests {
-    use super::*;
-    use crate::limits::STALL_TIME_MAX;
-
-    #[tokio::test]
-    async fn a_silent_peer_is_probed_before_the_user_timeout() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        enable_dead_peer_detection(&stream).unwrap();
-        let socket = SockRef::from(&stream);
-        assert!(socket.keepalive().unwrap());
-        assert!(socket.tcp_keepalive_time().unwrap() < STALL_TIME_MAX);
-        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(STALL_TIME_MAX));
-    }
 }

@@ -101,6 +101,14 @@ pub(crate) fn can_connect(state: &ApiState, role: &str) -> bool {
     access.is_some_and(|access| access.roles.iter().any(|it| it.name == role && it.can_connect))
 }
 
+/// The `CONNECTION LIMIT` of a login role, if it has one.
+pub(crate) fn find_connection_limit(state: &ApiState, role: &str) -> Option<usize> {
+    let catalog = state.catalog();
+    let limit =
+        list_login_roles(catalog.sql_definitions()).find(|it| it.name == role)?.connection_limit;
+    limit.map(|count| count as usize)
+}
+
 /// An event that a leaky bucket rate-limits. Buckets are measured in milliseconds: each event adds
 /// a fixed duration, which drains as time passes.
 #[derive(Clone, PartialEq, Eq, Hash)]

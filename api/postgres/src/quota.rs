@@ -1,7 +1,7 @@
 //! Accounts for the memory and disk space of connections.
 //!
 //! A [`QuotaLease`] reserves bytes in a connection's [`ByteQuota`] until the lease is dropped. Each
-//! reservation is checked against both the connection's limit and the node's.
+//! reservation is checked against both the connection's limit and its login's share of the node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
 use prometheus::IntGauge;
+
+use crate::shares::{LoginRights, LoginUsage, NodeCapacity};
 
 /// The name and value of a limit.
 #[derive(Clone, Copy)]
@@ -37,10 +39,18 @@ pub(crate) struct ByteQuota {
     pub(crate) used: AtomicUsize,
     pub(crate) limit: ByteLimit,
     pub(crate) used_on_node: IntGauge,
-    pub(crate) node_limit: ByteLimit,
+    pub(crate) capacity: NodeCapacity,
+    pub(crate) rights: LoginRights,
+    pub(crate) login: Arc<LoginUsage>,
+    /// Selects this resource in `login`.
+    pub(crate) select: fn(&LoginUsage) -> &AtomicUsize,
 }
 
 impl ByteQuota {
+    fn used_by_login(&self) -> &AtomicUsize {
+        (self.select)(&self.login)
+    }
+
     /// Creates an empty lease, which can grow later.
     pub(crate) fn open_lease(self: &Arc<Self>) -> QuotaLease {
         QuotaLease { quota: self.clone(), bytes: 0 }
@@ -79,14 +89,17 @@ impl QuotaLease {
         let quota = &self.quota;
         self.bytes += bytes;
         quota.used_on_node.add(bytes as i64);
+        let of_login = quota.used_by_login().fetch_add(bytes, Ordering::Relaxed) + bytes;
         quota.limit.check(quota.used.fetch_add(bytes, Ordering::Relaxed) + bytes)?;
-        quota.node_limit.check(quota.used_on_node.get() as usize)
+        let bytes = quota.capacity.find_limit(quota.rights, of_login);
+        ByteLimit { name: quota.capacity.name, bytes }.check(quota.used_on_node.get() as usize)
     }
 }
 
 impl Drop for QuotaLease {
     fn drop(&mut self) {
         self.quota.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.quota.used_by_login().fetch_sub(self.bytes, Ordering::Relaxed);
         self.quota.used_on_node.sub(self.bytes as i64);
     }
 }

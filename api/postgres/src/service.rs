@@ -4,19 +4,21 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_api_core::sql::definitions::DefinitionService;
-use aerodb_api_core::sql::{CatalogExtensionCell, ScriptRegistrarCell};
+use aerodb_api_core::sql::{CatalogExtensionCell, RoleDisconnectorCell, ScriptRegistrarCell};
 use aerodb_api_core::state::ApiState;
 use aerodb_raft::{SpoolDirectory, SystemResourceMonitor};
 use prometheus::Registry;
 
-use crate::activity::{ActivityExtension, ActivityRegistry, register_script, serve_peer_requests};
+use crate::activity::{
+    ActivityExtension, ActivityRegistry, disconnect_roles, register_script, serve_peer_requests,
+};
 use crate::limits::{
-    CONNECTION_MEMORY_BYTES_MAX, CONNECTION_SPOOL_BYTES_MAX, LoginRights, NODE_MEMORY_BYTES_MAX,
-    NODE_SPOOL_BYTES_MAX, RESERVED_MEMORY_BYTES,
+    CONNECTION_MEMORY_BYTES_MAX, CONNECTION_SPOOL_BYTES_MAX, NODE_MEMORY_BYTES, NODE_SPOOL_BYTES,
 };
 use crate::logins::LoginGuard;
 use crate::metrics::ConnectionMetrics;
 use crate::quota::{ByteLimit, ByteQuota};
+use crate::shares::{LoginRights, LoginUsages};
 use crate::wire::spool::ConnectionStorage;
 
 /// The services that every connection of a node uses.
@@ -24,6 +26,7 @@ pub(crate) struct PostgresService {
     pub(crate) definitions: Arc<dyn DefinitionService>,
     pub(crate) metrics: ConnectionMetrics,
     pub(crate) logins: LoginGuard,
+    usages: LoginUsages,
 }
 
 type ServiceCell = OnceLock<Arc<PostgresService>>;
@@ -38,8 +41,14 @@ pub fn start(state: &ApiState, definitions: Arc<dyn DefinitionService>) {
         let extension = ActivityExtension(tokio::runtime::Handle::current());
         state.service::<CatalogExtensionCell>().get_or_init(|| Box::new(extension));
         state.service::<ScriptRegistrarCell>().get_or_init(|| register_script);
+        state.service::<RoleDisconnectorCell>().get_or_init(|| disconnect_roles);
         tokio::spawn(serve_peer_requests(state.clone()));
-        Arc::new(PostgresService { definitions, metrics, logins: LoginGuard::default() })
+        Arc::new(PostgresService {
+            definitions,
+            metrics,
+            logins: LoginGuard::default(),
+            usages: LoginUsages::default(),
+        })
     });
 }
 
@@ -63,12 +72,10 @@ impl PostgresService {
     pub(crate) fn open_storage(
         &self,
         state: &ApiState,
+        user: &str,
         rights: LoginRights,
     ) -> Arc<ConnectionStorage> {
-        let node_memory_bytes = match rights {
-            LoginRights::Full => NODE_MEMORY_BYTES_MAX,
-            LoginRights::ReadOnly => NODE_MEMORY_BYTES_MAX - RESERVED_MEMORY_BYTES,
-        };
+        let login = self.usages.find(user);
         let memory = ByteQuota {
             used: AtomicUsize::new(0),
             limit: ByteLimit {
@@ -76,7 +83,10 @@ impl PostgresService {
                 bytes: CONNECTION_MEMORY_BYTES_MAX,
             },
             used_on_node: self.metrics.memory_bytes.clone(),
-            node_limit: ByteLimit { name: "node_memory_bytes_max", bytes: node_memory_bytes },
+            capacity: NODE_MEMORY_BYTES,
+            rights,
+            login: login.clone(),
+            select: |login| &login.memory_bytes,
         };
         let disk = ByteQuota {
             used: AtomicUsize::new(0),
@@ -85,9 +95,12 @@ impl PostgresService {
                 bytes: CONNECTION_SPOOL_BYTES_MAX,
             },
             used_on_node: self.metrics.spool_bytes.clone(),
-            node_limit: ByteLimit { name: "node_spool_bytes_max", bytes: NODE_SPOOL_BYTES_MAX },
+            capacity: NODE_SPOOL_BYTES,
+            rights,
+            login,
+            select: |login| &login.spool_bytes,
         };
-        let copy_directory = (rights == LoginRights::Full).then(|| {
+        let copy_directory = (rights != LoginRights::ReadOnly).then(|| {
             let path = state.options().spool_dir.clone();
             Arc::new(SpoolDirectory::new(path, Arc::new(SystemResourceMonitor)))
         });

@@ -51,8 +51,7 @@ pub(super) async fn commit_steps(
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let mut leader = state.handle().open_connection(listed.process_id);
-        leader.lift_time_limits();
+        let mut leader = state.handle().open_script_connection(listed.process_id);
         let result = run_attempt(state, caller, &mut leader, transaction, &record, &listed).await;
         // Release the locks and roll back anything uncommitted before responding, so that the
         // caller's next request does not wait for them.

@@ -47,6 +47,7 @@ mod vacuum_requests;
 
 use std::sync::Arc;
 
+use aerodb_ddl::list_suspended_roles;
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::SqlInspection;
@@ -72,7 +73,7 @@ use aerodb_api_core::request::described::IdempotencyParam;
 use aerodb_api_core::request::negotiate::require_json;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::{body, idempotency};
-use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
+use aerodb_api_core::sql::{RoleSuspension, SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::Reservation;
 use aerodb_api_http::error::{Code, Problem};
@@ -383,6 +384,10 @@ impl ScriptRunner<'_> {
         sets: &mut [proto::SqlResultSet],
         response: &mut SqlScriptResults,
     ) -> Result<(), ScriptFailure> {
+        let statements = self.script.statements[transaction.statements.clone()].iter();
+        let suspended =
+            statements.flat_map(|it| list_suspended_roles(&it.command, &it.text)).collect();
+        let _suspension = RoleSuspension::begin(self.state, self.caller, suspended);
         match &transaction.kind {
             TransactionKind::Definitions => {
                 return match self.apply_definitions(transaction, response).await {

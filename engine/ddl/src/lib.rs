@@ -38,6 +38,7 @@ pub use aerodb_sql::FullName;
 pub use commands::blocks::{BlockContext, RowSampler};
 pub use commands::buckets::MigrationBucket;
 pub use commands::ownership::DefinitionAuthor;
+pub use commands::passwords::list_suspended_roles;
 pub use commands::role_scripts::{adapt_role_script, list_created_roles};
 pub use commands::script::{
     ScriptStatement, StatementKind, classify_script, split_mixed_statement,

@@ -28,6 +28,7 @@
 mod admission;
 mod deadlocks;
 mod hidden_steps;
+mod obstructions;
 mod queues;
 mod requests;
 mod sequences;

@@ -30,7 +30,7 @@ use super::claims::{LockClaim, LockWatch};
 use super::error::TransactionError;
 use super::hosted::LeaderReply;
 use super::lease::{ConnectionLease, IdleLease, LeaderLink, build_request};
-use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY, TimeLimits};
+use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY};
 use crate::base::error::Error;
 use crate::base::time::sleep_until_deadline;
 use crate::handle::Handle;
@@ -103,6 +103,14 @@ enum TransactionStage {
     Aborted,
 }
 
+/// On whose behalf a connection runs transactions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ConnectionUser {
+    DatabaseClient,
+    /// The script of an HTTP request, which must not wait for an idle client indefinitely.
+    Script,
+}
+
 /// How a commit reaches the leader.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CommitRoute {
@@ -119,6 +127,7 @@ enum CommitRoute {
 pub struct LeaderConnection {
     handle: Handle,
     process_id: u32,
+    user: ConnectionUser,
     /// Present while the leader has state for this connection.
     lease: Option<ConnectionLease>,
     /// The lease of the previous transaction, if the next one can reuse it.
@@ -129,8 +138,6 @@ pub struct LeaderConnection {
     /// When that response arrived.
     responded_at: Instant,
     stage: TransactionStage,
-    /// The limits of the next transaction.
-    time_limits: TimeLimits,
     /// The scope of the longest-lived advisory lock, as of the leader's last response.
     lock_scope: Option<LockScope>,
     /// Present while the client relies on advisory locks, even if the lease is lost.
@@ -146,17 +153,22 @@ impl Handle {
         LeaderConnection {
             handle: self.clone(),
             process_id,
+            user: ConnectionUser::DatabaseClient,
             lease: None,
             idle_lease: None,
             offered_ticket: None,
             catalog_revision: None,
             responded_at: Instant::now(),
             stage: TransactionStage::Idle,
-            time_limits: TimeLimits::DEFAULT,
             lock_scope: None,
             claim: watch::Sender::default(),
             drawn_serials: BTreeMap::new(),
         }
+    }
+
+    /// Like [`Self::open_connection`], for the script of an HTTP request.
+    pub fn open_script_connection(&self, process_id: u32) -> LeaderConnection {
+        LeaderConnection { user: ConnectionUser::Script, ..self.open_connection(process_id) }
     }
 
     /// Lists the locks that are held or awaited in the whole cluster.
@@ -205,10 +217,13 @@ impl Handle {
 }
 
 impl LeaderConnection {
-    /// Switches off the leader's limits on the idle and total time of later transactions. They are
-    /// still rolled back if this connection is dropped or its node fails.
-    pub fn lift_time_limits(&mut self) {
-        self.time_limits = TimeLimits::LIFTED;
+    /// Waits until the leader reports that an HTTP request, or a definition of another role, waits
+    /// for the open transaction. Returns the part of that wait which the report stands for.
+    pub async fn sample_obstruction(&self) -> Duration {
+        match &self.lease {
+            Some(lease) if self.is_in_transaction() => lease.sample_obstruction().await,
+            _ => std::future::pending().await,
+        }
     }
 
     /// Whether a transaction is open on the leader, as of its last response.
@@ -299,7 +314,8 @@ impl LeaderConnection {
         let mut request = build_request(Action::Step(step));
         let result = if self.stage == TransactionStage::Idle {
             request.begin = Some(isolation.into());
-            request.lifts_time_limits = self.time_limits == TimeLimits::LIFTED;
+            request.lifts_time_limits = true;
+            request.is_script = self.user == ConnectionUser::Script;
             self.begin(&mut Arc::new(request), &interrupt).await
         } else {
             self.send_step(&mut Arc::new(request), &interrupt).await

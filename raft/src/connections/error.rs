@@ -4,7 +4,7 @@ use aerodb_engine::sql::interpreter::SqlState;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto::ConnectionFailure;
 
-use super::limits::{STEP_INTERVAL_MAX, TRANSACTION_TIME_MAX, TRANSACTIONS_MAX};
+use super::limits::LEASES_MAX;
 use crate::base::error::Error;
 
 /// Why a step or a commit failed. Only [`TransactionError::OutcomeUnknown`] may have committed.
@@ -37,17 +37,9 @@ pub enum TransactionError {
          its effects before you retry it"
     )]
     OutcomeUnknown,
-    /// The leader has rolled the transaction back.
-    #[error(
-        "the transaction was rolled back because it was open for {} seconds, or ran no statement \
-         for {} seconds: use shorter transactions",
-        TRANSACTION_TIME_MAX.as_secs(),
-        STEP_INTERVAL_MAX.as_secs()
-    )]
-    TimeLimit,
     /// The leader has no capacity for another transaction.
     #[error(
-        "the cluster has reached its limit of {TRANSACTIONS_MAX} open transactions that write or \
+        "the cluster has reached its limit of {LEASES_MAX} open transactions that write or \
          lock: retry later, or use fewer connections"
     )]
     TooManyTransactions,
@@ -67,10 +59,9 @@ impl TransactionError {
             Self::OutcomeUnknown | Self::Unavailable(Error::OutcomeUnknown) => {
                 sqlstate::STATEMENT_COMPLETION_UNKNOWN
             }
-            Self::TimeLimit | Self::Unavailable(Error::TooLarge(_)) => {
-                sqlstate::PROGRAM_LIMIT_EXCEEDED
-            }
+            Self::Unavailable(Error::TooLarge(_)) => sqlstate::PROGRAM_LIMIT_EXCEEDED,
             Self::TooManyTransactions => sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
+            Self::Unavailable(Error::Overloaded) => sqlstate::INSUFFICIENT_RESOURCES,
             Self::Unavailable(_) => sqlstate::CANNOT_CONNECT_NOW,
         }
     }
@@ -89,8 +80,8 @@ impl TransactionError {
             Ok(ConnectionFailure::None) => None,
             Ok(ConnectionFailure::Cancelled) => Some(Self::Cancelled),
             Ok(ConnectionFailure::LockTimeout) => Some(Self::LockTimeout),
-            Ok(ConnectionFailure::TimeLimit) => Some(Self::TimeLimit),
             Ok(ConnectionFailure::TooManyTransactions) => Some(Self::TooManyTransactions),
+            Ok(ConnectionFailure::RoleBusy) => Some(Self::Unavailable(Error::Overloaded)),
             Ok(ConnectionFailure::Lost) | Err(_) => Some(Self::Lost),
         }
     }

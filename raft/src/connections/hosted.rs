@@ -3,7 +3,7 @@
 //!
 //! A *step* is a request that runs a statement. It alternates between an attempt and a wait for a
 //! lock, until it has an outcome. Another node receives a large outcome in pages. Each open
-//! transaction occupies a *slot*, which limits their number.
+//! transaction occupies a *slot*, for which a promotion waits.
 //!
 //! A *round* confirms with a quorum that this node still leads. A commit in the same term proves
 //! that too, so steps need no round from the transaction's first write on. One remains for each
@@ -26,11 +26,11 @@ use aerodb_proto::{
 };
 use bytes::Bytes;
 use prost::Message;
-use tokio::sync::{Mutex, OwnedSemaphorePermit};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::limits::{PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, TimeLimits};
+use super::limits::{APPLY_WAIT_MAX, PAGE_BYTES_MAX, RETRY_DELAY};
 use super::registry::{ConnectionRegistry, LeaseKey};
 use super::spool_directory::SpoolDirectory;
 use crate::base::time::clock::Clock;
@@ -82,7 +82,7 @@ impl LeaseContext {
         if self.node.storage.applied.borrow().index >= index {
             return Ok(());
         }
-        let deadline = Instant::now() + STEP_INTERVAL_MAX;
+        let deadline = Instant::now() + APPLY_WAIT_MAX;
         let applying = self.node.storage.wait_for_applied(deadline, |now| now.index >= index);
         let applied = self.ended.run_until_cancelled(applying).await;
         applied.and_then(Result::ok).ok_or(ConnectionFailure::Lost)
@@ -101,14 +101,10 @@ struct RequestInterrupt {
     lock_timeout: Option<Duration>,
 }
 
-impl RequestInterrupt {
-    /// Waits for a cancellation, or for the transaction's `deadline`.
-    async fn wait(&self, deadline: Instant) -> ConnectionFailure {
-        match self.cancel.run_until_cancelled(sleep_until(deadline)).await {
-            Some(()) => ConnectionFailure::TimeLimit,
-            None => ConnectionFailure::Cancelled,
-        }
-    }
+/// An open or prepared transaction's entry in the leader's metric and slots.
+struct TransactionSlot {
+    /// Absent if the holder of session-level locks has begun during a promotion.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// The leader's state of one connection.
@@ -118,57 +114,40 @@ pub(super) struct HostedConnection {
     owner: u64,
     /// Absent between transactions, while a thread has it, and once it is prepared.
     transaction: Option<Box<OpenTransaction>>,
-    /// The time limit of the open or prepared transaction.
-    deadline: Option<Instant>,
-    /// The limits that the latest transaction began with.
-    time_limits: TimeLimits,
-    slot: Option<OwnedSemaphorePermit>,
+    slot: Option<TransactionSlot>,
+    /// The share of the running steps that the connection's login role has.
+    role_steps: Option<Arc<Semaphore>>,
     /// The ticket of the prepared transaction.
     ticket: Option<u64>,
     /// The ticket with which the node can commit the transaction without having it prepared.
     offered_ticket: Option<u64>,
-    /// When the latest request ended.
-    idle_since: Instant,
     /// The part of the last outcome that the node has not fetched yet.
     unsent: Bytes,
 }
 
 impl HostedConnection {
-    pub(super) fn new(context: LeaseContext, owner: u64) -> Self {
+    pub(super) fn new(
+        context: LeaseContext,
+        owner: u64,
+        role_steps: Option<Arc<Semaphore>>,
+    ) -> Self {
         let unsent = Bytes::new();
         Self {
             context,
             owner,
             transaction: None,
-            deadline: None,
-            time_limits: TimeLimits::DEFAULT,
             slot: None,
+            role_steps,
             ticket: None,
             offered_ticket: None,
-            idle_since: Instant::now(),
             unsent,
         }
     }
 
-    /// Enforces the time limits between requests until the lease ends, and then releases all
-    /// locks. A running statement is awaited first, because it could still acquire one.
-    pub(super) async fn supervise(shared: &Mutex<Self>, ended: &CancellationToken) {
-        // No request sets a deadline that is nearer than this, so none has to wake this task.
-        let mut next_check = Instant::now() + STEP_INTERVAL_MAX;
-        while ended.run_until_cancelled(sleep_until(next_check)).await.is_some() {
-            let mut connection = shared.lock().await;
-            let now = Instant::now();
-            next_check = now + STEP_INTERVAL_MAX;
-            let idle_end = connection.idle_since + connection.time_limits.step_interval;
-            match connection.deadline.map(|end| end.min(idle_end)) {
-                Some(end) if end <= now => connection.expire_transaction().await,
-                Some(end) => next_check = next_check.min(end),
-                None => {}
-            }
-        }
-        let mut connection = shared.lock().await;
-        connection.end_transaction();
-        connection.context.registry.locks.release_session(connection.owner);
+    /// Rolls back, and releases all locks. The lease must have ended.
+    pub(super) fn release_all(&mut self) {
+        self.end_transaction();
+        self.context.registry.locks.release_session(self.owner);
     }
 
     /// Runs a request of this node.
@@ -207,17 +186,6 @@ impl HostedConnection {
         self.transaction.as_ref().is_some_and(|transaction| transaction.has_writes())
     }
 
-    /// Rolls back a transaction that has exceeded a time limit between two steps. If it has
-    /// advisory locks, the lease ends first, which disconnects the client.
-    async fn expire_transaction(&mut self) {
-        let LeaseContext { registry, key, ended, .. } = &self.context;
-        if registry.locks.holds_transaction_locks(self.owner) {
-            registry.leases.lock().entry(*key).and_modify(|lease| lease.is_renewable = false);
-            ended.cancelled().await;
-        }
-        self.end_transaction();
-    }
-
     /// Runs one request, and returns its outcome if it has one.
     async fn handle(
         &mut self,
@@ -232,8 +200,6 @@ impl HostedConnection {
         let interrupt = RequestInterrupt { cancel, lock_timeout };
         if request.begin.is_some() {
             self.end_transaction();
-            self.time_limits =
-                if request.lifts_time_limits { TimeLimits::LIFTED } else { TimeLimits::DEFAULT };
         }
         match &request.action {
             Some(Action::Step(step)) => self.run_step(request, step, &interrupt).await.map(Some),
@@ -262,10 +228,6 @@ impl HostedConnection {
             Ok(()) => ConnectionFailure::None,
             Err(failure) => failure,
         };
-        if failure == ConnectionFailure::TimeLimit {
-            self.end_transaction();
-        }
-        self.idle_since = Instant::now();
         let page = self.unsent.split_to(self.unsent.len().min(PAGE_BYTES_MAX));
         ConnectionResponse {
             failure: failure.into(),
@@ -292,7 +254,7 @@ impl HostedConnection {
     ) -> RequestResult<Result<(), Refusal>> {
         let isolation = IsolationLevel::try_from(isolation).map_err(|_| ConnectionFailure::Lost)?;
         let LeaseContext { node, registry, .. } = &self.context;
-        let slot = take_slot(registry, self.owner, &interrupt.cancel).await?;
+        let permit = take_slot(registry, self.owner, &interrupt.cancel).await?;
         // The secret seeds the random values of SQL.
         let mut secret = [0; 32];
         (node.upkeep.random)(&mut secret);
@@ -309,8 +271,7 @@ impl HostedConnection {
             Err(error) => return Err(self.context.fence(&error)),
         }
         node.upkeep.metrics.transactions.open.inc();
-        self.deadline = Some(Instant::now() + self.time_limits.total);
-        self.slot = slot;
+        self.slot = Some(TransactionSlot { _permit: permit });
         Ok(Ok(()))
     }
 
@@ -321,8 +282,7 @@ impl HostedConnection {
             drop(self.context.registry.take_commit(ticket));
         }
         self.withdraw_offer();
-        self.slot = None;
-        if self.deadline.take().is_some() {
+        if self.slot.take().is_some() {
             self.context.node.upkeep.metrics.transactions.open.dec();
         }
     }
@@ -372,8 +332,8 @@ impl HostedConnection {
     }
 }
 
-/// Waits for a slot. The holder of session-level locks can do without one, because all slots may
-/// belong to transactions that wait for its locks.
+/// Waits for a slot, which takes time only during a promotion. The holder of session-level locks
+/// can do without one, because the promotion may be waiting for transactions that need its locks.
 async fn take_slot(
     registry: &ConnectionRegistry,
     owner: u64,
@@ -387,7 +347,6 @@ async fn take_slot(
         biased;
         () = cancel.cancelled() => Err(ConnectionFailure::Cancelled),
         slot = slots.acquire_owned() => Ok(slot.ok()),
-        () = sleep(SLOT_WAIT_MAX) => Err(ConnectionFailure::TooManyTransactions),
     }
 }
 

@@ -6,12 +6,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use aerodb_engine::sql::interpreter::LockScope;
 use aerodb_proto::connection_request::Action;
-use aerodb_proto::{ConnectionRequest, ConnectionResponse};
+use aerodb_proto::{ConnectionFailure, ConnectionRequest, ConnectionResponse};
 use bytes::Bytes;
 use prost::Message;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -98,19 +100,23 @@ impl LeaderLink {
         loop {
             match messages.ask(self.leader, topic, body.clone(), UNLIMITED_TIME).await {
                 Ok(response) => {
-                    return ConnectionResponse::decode(response)
-                        .map_err(|_| TransactionError::Lost);
+                    let response =
+                        ConnectionResponse::decode(response).map_err(|_| TransactionError::Lost)?;
+                    if response.failure() != ConnectionFailure::RoleBusy {
+                        return Ok(response);
+                    }
                 }
-                Err(MessageError::Busy(_)) if began.elapsed() < LEADER_WAIT_MAX => {
-                    sleep(RETRY_DELAY).await;
-                }
-                Err(MessageError::Busy(_)) => return Err(Error::Overloaded.into()),
+                Err(MessageError::Busy(_)) => {}
                 Err(error @ MessageError::TooLarge) => {
                     let detail = format!("the statement is too large for a transaction: {error}");
                     return Err(Error::TooLarge(detail).into());
                 }
                 Err(_) => return Err(TransactionError::Lost),
             }
+            if began.elapsed() >= LEADER_WAIT_MAX {
+                return Err(Error::Overloaded.into());
+            }
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -140,6 +146,9 @@ impl LeaderLink {
             sent = Instant::now();
             let body = self.encode(&mut build_request(Action::RenewLease(true)));
             if let Ok(response) = self.ask(body).await {
+                if response.is_obstructing {
+                    usage.obstructed.notify_waiters();
+                }
                 return TransactionError::from_wire(response.failure).is_none().then_some(sent);
             }
         }
@@ -157,6 +166,8 @@ struct LeaseUsage {
     is_idle: AtomicBool,
     /// Cancelled once the leader may release everything.
     released: CancellationToken,
+    /// Notified at each renewal at which the transaction obstructs others.
+    obstructed: Notify,
 }
 
 impl LeaseUsage {
@@ -199,7 +210,8 @@ impl ConnectionLease {
         let began = Instant::now();
         let released = link.node.upkeep.stop.child_token();
         let ended = released.child_token();
-        let usage = Arc::new(LeaseUsage { is_idle: AtomicBool::new(false), released });
+        let is_idle = AtomicBool::new(false);
+        let usage = Arc::new(LeaseUsage { is_idle, released, obstructed: Notify::new() });
         let lease = Self {
             link: link.clone(),
             number: 0,
@@ -220,6 +232,13 @@ impl ConnectionLease {
             link.tell(build_request(Action::EndLease(true)));
         });
         lease
+    }
+
+    /// Waits for a renewal at which the transaction obstructs others. Returns the time that this
+    /// sample stands for.
+    pub(super) async fn sample_obstruction(&self) -> Duration {
+        self.usage.obstructed.notified().await;
+        RENEWAL_INTERVAL
     }
 
     /// Claims the advisory locks of this lease, unless it is lost.

@@ -2,27 +2,26 @@
 
 use std::time::Duration;
 
-/// How long a client may leave its transaction idle by default. Its connection enforces this.
-pub const TRANSACTION_IDLE_MAX: Duration = Duration::from_secs(30);
-/// How long a transaction may be open on the leader, unless its node lifts the limits.
-pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(300);
-/// How long the leader waits for the next step. This includes sending results to the client.
-pub(super) const STEP_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// How long a step waits for the leader to apply the entries that it must see.
+pub(super) const APPLY_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Stands for a limit that is switched off. Unlike `Duration::MAX`, it can be added to an instant.
 pub const UNLIMITED_TIME: Duration = Duration::from_secs(365 * 86_400);
 
-/// The maximum number of open transactions on the leader. Further ones wait for a slot.
-pub(super) const TRANSACTIONS_MAX: u32 = 256;
-/// How long a transaction waits for a slot.
-pub(super) const SLOT_WAIT_MAX: Duration = Duration::from_secs(30);
-/// The maximum number of connections that have or await a transaction, or hold session-level locks.
-pub(super) const LEASES_MAX: usize = 4_096;
-/// The maximum number of threads that run steps.
+/// The maximum number of connections that have a transaction or hold session-level locks.
+pub(super) const LEASES_MAX: u32 = 8_000;
+/// The maximum number of steps that run on threads at once. Further ones wait, as for a lock.
+pub(super) const RUNNING_STEPS_MAX: usize = 256;
+/// How many of those can belong to one login role.
+pub(super) const ROLE_STEPS_MAX: usize = 64;
+/// How much of the leader's inbox the large requests of one login role can take. They stay there
+/// while they wait for locks.
+pub(super) const ROLE_REQUEST_BYTES_MAX: usize = 32 << 20;
+/// The maximum number of threads that have recently started a step.
 pub(super) const STEP_THREADS_MAX: usize = 16;
 /// The maximum number of separate threads for commits, which must not wait for slow statements.
 pub(super) const COMMIT_THREADS_MAX: usize = 4;
 /// After this time, a thread no longer counts against those two limits, so that long statements
-/// cannot block all others. [`TRANSACTIONS_MAX`] bounds their number.
+/// cannot block all others. [`RUNNING_STEPS_MAX`] bounds their number.
 pub(super) const THREAD_SLOT_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// How long a node relies on its locks after it has sent a successful renewal.
@@ -31,6 +30,8 @@ pub(super) const LEASE_DURATION: Duration = Duration::from_secs(5);
 pub(super) const LEASE_EXPIRY: Duration = Duration::from_secs(6);
 /// The interval between renewals.
 pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the leader reuses its list of the transactions that obstruct others.
+pub(super) const OBSTRUCTIONS_AGE_MAX: Duration = Duration::from_millis(500);
 /// How long try-locks wait while a new leader revokes the locks of its predecessors.
 pub(super) const REVOCATION_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The delay before a node that has not responded to a revocation is asked again.
@@ -51,16 +52,3 @@ pub(super) const SMALL_REQUEST_BYTES_MAX: usize = 8 << 10;
 pub(super) const PAGE_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of listed locks. Waiters come first.
 pub(super) const LISTED_LOCKS_MAX: usize = 10_000;
-
-/// The time limits that the leader applies to one transaction.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct TimeLimits {
-    pub(super) total: Duration,
-    pub(super) step_interval: Duration,
-}
-
-impl TimeLimits {
-    pub(super) const DEFAULT: Self =
-        Self { total: TRANSACTION_TIME_MAX, step_interval: STEP_INTERVAL_MAX };
-    pub(super) const LIFTED: Self = Self { total: UNLIMITED_TIME, step_interval: UNLIMITED_TIME };
-}

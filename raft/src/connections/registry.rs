@@ -5,7 +5,7 @@
 //! number by which a commit command names its prepared transaction.
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -23,7 +23,8 @@ use tokio_util::sync::CancellationToken;
 use super::claims::LockClaims;
 use super::hosted::HostedConnection;
 use super::limits::{
-    COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LISTED_LOCKS_MAX, STEP_THREADS_MAX, TRANSACTIONS_MAX,
+    COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LEASES_MAX, LISTED_LOCKS_MAX, OBSTRUCTIONS_AGE_MAX,
+    ROLE_REQUEST_BYTES_MAX, ROLE_STEPS_MAX, RUNNING_STEPS_MAX, STEP_THREADS_MAX,
 };
 
 /// The low bits of a ticket are a counter, and the others are the term. A term has one leader
@@ -45,6 +46,7 @@ pub(crate) struct ConnectionHost {
     /// The advisory locks of this node's own clients.
     pub(super) claims: LockClaims,
     last_id: AtomicU64,
+    pub(super) running_steps: Arc<Semaphore>,
     pub(super) step_threads: Semaphore,
     pub(super) commit_threads: Semaphore,
     /// Provides the tasks and worker threads of all requests, wherever those arrive.
@@ -58,6 +60,7 @@ impl ConnectionHost {
             last_epoch: Mutex::default(),
             claims: LockClaims::default(),
             last_id: AtomicU64::new(0),
+            running_steps: Arc::new(Semaphore::new(RUNNING_STEPS_MAX)),
             step_threads: Semaphore::new(STEP_THREADS_MAX),
             commit_threads: Semaphore::new(COMMIT_THREADS_MAX),
             runtime: Handle::current(),
@@ -80,10 +83,12 @@ impl ConnectionHost {
         let registry = Arc::new(ConnectionRegistry {
             term: decider.term(),
             locks,
-            slots: Arc::new(Semaphore::new(TRANSACTIONS_MAX as usize)),
+            slots: Arc::new(Semaphore::new(LEASES_MAX as usize)),
             leases: Mutex::default(),
             commits: Mutex::default(),
             offers: Mutex::default(),
+            role_shares: Mutex::default(),
+            obstructions: Mutex::default(),
             ended: CancellationToken::new(),
         });
         self.current.send_replace(Some(registry.clone()));
@@ -119,7 +124,7 @@ impl ConnectionHost {
     pub(crate) async fn drain(&self, term: u64) -> Option<Box<dyn Send>> {
         let slots = self.find_registry(term)?.slots.clone();
         // The semaphore is fair, so this request blocks later ones even while it is pending.
-        let mut all_slots = Box::pin(maybe_done(slots.acquire_many_owned(TRANSACTIONS_MAX)));
+        let mut all_slots = Box::pin(maybe_done(slots.acquire_many_owned(LEASES_MAX)));
         if timeout(DRAIN_TIME_MAX, &mut all_slots).await.is_err() {
             tracing::warn!("transactions are still open; the leader change will roll them back");
         }
@@ -139,6 +144,9 @@ pub(super) struct GrantedLease {
     /// Identifies the connection in the lock table.
     pub(super) owner: u64,
     pub(super) process_id: u32,
+    /// The ID of the login role's password, which is empty for an API key. It is absent if the
+    /// connection runs the script of an HTTP request.
+    pub(super) role: Option<String>,
     /// The task that supervises the lease owns it. Its type is erased, or every check that a node
     /// is `Send` would recurse through a whole transaction and back to the node.
     pub(super) connection: Weak<dyn Any + Send + Sync>,
@@ -147,8 +155,6 @@ pub(super) struct GrantedLease {
     /// Cancels that request.
     pub(super) cancel: CancellationToken,
     pub(super) expires: Instant,
-    /// Cleared to make the node give the lease up.
-    pub(super) is_renewable: bool,
     /// Ends the lease.
     pub(super) ended: CancellationToken,
 }
@@ -159,17 +165,34 @@ impl GrantedLease {
     }
 }
 
+/// What one login role can use of the leader at once.
+#[derive(Clone)]
+pub(super) struct RoleShare {
+    pub(super) steps: Arc<Semaphore>,
+    pub(super) request_bytes: Arc<Semaphore>,
+}
+
+/// The lock owners that obstructed others at some time.
+struct ObstructionList {
+    owners: BTreeSet<u64>,
+    made_at: Instant,
+}
+
 /// The state of one epoch.
 pub(crate) struct ConnectionRegistry {
     pub(super) term: u64,
     pub(super) locks: LockTable,
-    /// Limits the number of open transactions. Each holds a permit until its node has the outcome.
+    /// An open transaction holds a permit until its node has the outcome, so that a promotion can
+    /// wait for them all. There is one for each lease.
     pub(super) slots: Arc<Semaphore>,
     pub(super) leases: Mutex<BTreeMap<LeaseKey, GrantedLease>>,
     /// The prepared commits, by ticket.
     pub(super) commits: Mutex<BTreeMap<u64, PreparedCommit>>,
     /// The tickets that were offered for open transactions.
     pub(super) offers: Mutex<BTreeMap<u64, LeaseKey>>,
+    /// By the ID of the role's password.
+    role_shares: Mutex<BTreeMap<String, RoleShare>>,
+    obstructions: Mutex<Option<ObstructionList>>,
     /// Cancelled with the epoch.
     pub(super) ended: CancellationToken,
 }
@@ -195,6 +218,31 @@ impl ConnectionRegistry {
     ) -> Option<Arc<AsyncMutex<HostedConnection>>> {
         let key = *self.offers.lock().get(&ticket)?;
         self.leases.lock().get(&key)?.find_connection()
+    }
+
+    /// The share of the login role with this password. An API key has no password, and no share.
+    pub(super) fn find_role_share(&self, password_id: &str) -> Option<RoleShare> {
+        if password_id.is_empty() {
+            return None;
+        }
+        let create = || RoleShare {
+            steps: Arc::new(Semaphore::new(ROLE_STEPS_MAX)),
+            request_bytes: Arc::new(Semaphore::new(ROLE_REQUEST_BYTES_MAX)),
+        };
+        Some(self.role_shares.lock().entry(password_id.to_owned()).or_insert_with(create).clone())
+    }
+
+    /// Whether an HTTP request, or a definition of another role, waits for the transaction of
+    /// `owner`. Every renewal asks this, so they share one search of the lock table.
+    pub(super) fn is_obstructing(&self, owner: u64) -> bool {
+        let mut cached = self.obstructions.lock();
+        cached.take_if(|list| list.made_at.elapsed() > OBSTRUCTIONS_AGE_MAX);
+        let search = || {
+            let read_role = |lease: &GrantedLease| Some((lease.owner, lease.role.clone()?));
+            let roles = self.leases.lock().values().filter_map(read_role).collect();
+            ObstructionList { owners: self.locks.list_obstructing(&roles), made_at: Instant::now() }
+        };
+        cached.get_or_insert_with(search).owners.contains(&owner)
     }
 
     /// Reports the locks and the progress of all connections.

@@ -7,7 +7,8 @@ mod scripts;
 
 pub(crate) use catalog::{ActivityExtension, ActivityViewer};
 pub(crate) use peers::{
-    ConnectionList, describe_transactions, list_connections, serve_peer_requests, signal_connection,
+    ConnectionList, describe_transactions, disconnect_roles, list_connections, serve_peer_requests,
+    signal_connection,
 };
 pub(crate) use registry::{
     ActivityEntry, ActivityRegistry, ActivityState, ConnectionActivity, ConnectionSignal, ListedRow,

@@ -1,10 +1,12 @@
 //! Lists and signals the connections of other nodes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_proto as proto;
+use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -132,6 +134,23 @@ pub(crate) async fn describe_transactions(
     state: &ApiState,
 ) -> Result<proto::ConnectionResponse, Problem> {
     Ok(state.handle().describe_transactions(state.options().read_timeout).await?)
+}
+
+/// Closes the connections of `roles` that keep anyone else waiting for a lock, on all nodes.
+pub(crate) fn disconnect_roles(state: ApiState, roles: Vec<String>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // The caller repeats this for as long as it has to wait, so failures can be ignored.
+        let Ok(transactions) = describe_transactions(&state).await else { return };
+        let connections = list_connections(&state).await.connections;
+        let of_roles = connections.iter().filter(|it| roles.contains(&it.user));
+        let pids: BTreeSet<u32> = of_roles.map(|it| it.pid.cast_unsigned()).collect();
+        let of_others = transactions.locks.iter().filter(|it| !pids.contains(&it.process_id));
+        let blockers: BTreeSet<u32> =
+            of_others.flat_map(|it| &it.blocking_process_ids).copied().collect();
+        for pid in &pids & &blockers {
+            let _ = signal_connection(&state, pid.cast_signed(), ConnectionSignal::Terminate).await;
+        }
+    })
 }
 
 /// Sends `signal` to a connection on any node. Returns whether the connection exists.

@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
 
-use crate::limits::{ACTIVITY_QUERY_BYTES_MAX, CONNECTIONS_MAX, LoginRights, RESERVED_CONNECTIONS};
+use crate::limits::{ACTIVITY_QUERY_BYTES_MAX, NODE_CONNECTIONS};
+use crate::shares::LoginRights;
 
 /// A process ID is the node's ID, followed by six random digits.
 const PROCESS_IDS_PER_NODE: i32 = 1_000_000;
@@ -168,13 +169,15 @@ impl ActivityRegistry {
     }
 }
 
-/// Fails if a node with `open_count` connections cannot accept another one with these `rights`.
-fn check_capacity(open_count: usize, rights: LoginRights) -> SqlResult<()> {
-    let free_count = CONNECTIONS_MAX.saturating_sub(open_count);
-    let reason = if free_count == 0 {
-        format!("this node has connections_max ({CONNECTIONS_MAX})")
-    } else if rights == LoginRights::ReadOnly && free_count <= RESERVED_CONNECTIONS {
-        format!("this node reserves its last {RESERVED_CONNECTIONS} connections for service keys")
+/// Fails if a node with `open_count` connections cannot accept another one of a login that has
+/// `own_count` of them.
+fn check_capacity(open_count: usize, own_count: usize, rights: LoginRights) -> SqlResult<()> {
+    let total = NODE_CONNECTIONS.total;
+    let limit = NODE_CONNECTIONS.find_limit(rights, own_count + 1);
+    let reason = if open_count >= total {
+        format!("this node has {} ({total})", NODE_CONNECTIONS.name)
+    } else if open_count >= limit {
+        format!("this node reserves its last {} connections for other logins", total - limit)
     } else {
         return Ok(());
     };
@@ -237,12 +240,14 @@ pub(crate) struct ActivityEntry {
 }
 
 impl ActivityEntry {
-    /// Adds a connection and assigns its process ID. Fails if the node is full or draining.
+    /// Adds a connection and assigns its process ID. Fails if the node is full or draining, or if
+    /// the login has reached `own_count_max`.
     pub(crate) fn register(
         state: &ApiState,
         gauges: &IntGaugeVec,
         activity: ConnectionActivity,
         rights: LoginRights,
+        own_count_max: Option<usize>,
     ) -> SqlResult<Self> {
         let registry = state.service::<ActivityRegistry>();
         let mut connections = registry.connections.lock();
@@ -250,7 +255,13 @@ impl ActivityEntry {
         if activity.client_address.is_some() {
             registry.check_accepting()?;
         }
-        check_capacity(connections.len(), rights)?;
+        let user = &activity.user;
+        let own_count = connections.values().filter(|it| it.activity.lock().user == *user).count();
+        if own_count_max.is_some_and(|count_max| own_count >= count_max) {
+            let message = format!("too many connections for role \"{user}\"");
+            return Err(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, message));
+        }
+        check_capacity(connections.len(), own_count, rights)?;
         let gauges = ActivityState::NAMES.map(|name| gauges.with_label_values(&[name]));
         gauges[activity.state as usize].inc();
         let shared = insert_connection(&mut connections, activity);
@@ -337,10 +348,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_connections_are_reserved_for_full_logins() {
-        for (rights, limit) in [(LoginRights::ReadOnly, 900), (LoginRights::Full, 1_000)] {
-            assert!(check_capacity(limit - 1, rights).is_ok());
-            let error = check_capacity(limit, rights).unwrap_err();
+    fn the_last_connections_are_reserved_for_other_logins() {
+        for (rights, own_count, limit) in [
+            (LoginRights::ReadOnly, 25, 900),
+            (LoginRights::Role, 800, 900),
+            (LoginRights::Role, 24, 950),
+            (LoginRights::Service, 800, 1_000),
+        ] {
+            assert!(check_capacity(limit - 1, own_count, rights).is_ok());
+            let error = check_capacity(limit, own_count, rights).unwrap_err();
             assert_eq!(error.code, sqlstate::TOO_MANY_CONNECTIONS);
         }
     }

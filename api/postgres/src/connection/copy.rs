@@ -191,7 +191,6 @@ impl ClientConnection<'_> {
             return Err(build_cancellation_error());
         };
         let frame = frame?;
-        self.session.note_activity().await;
         match frame.decode()? {
             ClientMessage::CopyData(data) => reader.push(&data)?,
             ClientMessage::CopyDone => reader.mark_complete(),

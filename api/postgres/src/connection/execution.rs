@@ -107,7 +107,7 @@ impl ClientConnection<'_> {
             self.send_rows(rows.spool).await?;
             self.transport.send(&CommandComplete::new(tag));
             self.close_ended_portals();
-            self.transport.flush_if_full().await?;
+            self.flush_if_full().await?;
         }
         Ok(())
     }
@@ -253,8 +253,7 @@ impl ClientConnection<'_> {
         while let Some(message) = spool.read_message().await? {
             self.transport.send_encoded(message);
             if self.transport.is_full() {
-                self.transport.flush().await?;
-                self.session.note_activity().await;
+                self.flush().await?;
                 if self.cancel.is_cancelled() && self.phase != ExchangePhase::Committed {
                     return Err(build_cancellation_error());
                 }

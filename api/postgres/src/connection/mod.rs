@@ -35,9 +35,10 @@ use tokio_util::sync::CancellationToken;
 use self::portals::ClientPortal;
 use self::statements::StoredStatement;
 use crate::activity::{ActivityEntry, ActivityState, ActivityViewer, ConnectionActivity};
-use crate::limits::LoginRights;
+use crate::logins::find_connection_limit;
 use crate::service::PostgresService;
 use crate::session::{ChannelNotification, DatabaseSession, SessionOptions, TransactionStatus};
+use crate::shares::LoginRights;
 use crate::wire::errors::{ConnectionError, ConnectionResult, build_error, build_notice};
 use crate::wire::messages::{ClientMessage, MessageFrame, MessageTarget, tag};
 use crate::wire::spool::ConnectionStorage;
@@ -114,19 +115,23 @@ impl<'a> ClientConnection<'a> {
             connected_ms: state.now_ms(),
             ..ConnectionActivity::default()
         };
-        let rights = if client.caller.can_run_transactions() {
-            LoginRights::Full
+        let rights = if client.caller.is_service() {
+            LoginRights::Service
+        } else if client.caller.can_run_transactions() {
+            LoginRights::Role
         } else {
             LoginRights::ReadOnly
         };
-        let entry = ActivityEntry::register(state, &service.metrics.connections, activity, rights)?;
+        let limit = client.caller.login_role().and_then(|role| find_connection_limit(state, role));
+        let gauges = &service.metrics.connections;
+        let entry = ActivityEntry::register(state, gauges, activity, rights, limit)?;
         let viewer = ActivityViewer {
             state: state.clone(),
             caller: client.caller.clone(),
             connection: Some(entry.shared.clone()),
             runtime: tokio::runtime::Handle::current(),
         };
-        let storage = service.open_storage(state, rights);
+        let storage = service.open_storage(state, &client.user, rights);
         let parameter_defaults = parameter_defaults::list_parameter_defaults(state, &client);
         let options = SessionOptions {
             state: state.clone(),
@@ -209,9 +214,10 @@ impl<'a> ClientConnection<'a> {
         if !self.transport.has_buffered_frame() {
             self.session.require_catch_up();
         }
+        self.session.note_activity();
         let is_idle = self.phase == ExchangePhase::Ready && !self.is_in_block();
         loop {
-            self.transport.flush_if_full().await?;
+            self.flush_if_full().await?;
             let notification = tokio::select! {
                 biased;
                 () = self.entry.shared.draining.cancelled(), if is_idle => {
@@ -223,6 +229,20 @@ impl<'a> ClientConnection<'a> {
             };
             self.send_notification(notification);
         }
+    }
+
+    /// Sends the buffered output. The client can pause for as long as it could be idle.
+    async fn flush(&mut self) -> ConnectionResult<()> {
+        self.session.note_activity();
+        tokio::select! {
+            biased;
+            result = self.transport.flush() => result,
+            error = self.session.wait_for_timeout() => Err(ConnectionError::Fatal(error)),
+        }
+    }
+
+    async fn flush_if_full(&mut self) -> ConnectionResult<()> {
+        if self.transport.is_full() { self.flush().await } else { Ok(()) }
     }
 
     fn send_notification(&mut self, notification: ChannelNotification) {
@@ -257,10 +277,10 @@ impl<'a> ClientConnection<'a> {
                 self.session.take_notification().map_err(ConnectionError::Fatal)?
             {
                 self.send_notification(notification);
-                self.transport.flush_if_full().await?;
+                self.flush_if_full().await?;
             }
             self.send_ready();
-            self.transport.flush().await?;
+            self.flush().await?;
         }
         Ok(())
     }
@@ -284,7 +304,7 @@ impl<'a> ClientConnection<'a> {
                 }
                 self.transport.send(&CloseComplete::new());
             }
-            ClientMessage::Flush => self.transport.flush().await?,
+            ClientMessage::Flush => self.flush().await?,
             ClientMessage::Sync
             | ClientMessage::CopyData(_)
             | ClientMessage::CopyDone

@@ -5,10 +5,12 @@
 //! until that commits. *Online* DDL runs outside a transaction so that it blocks no writers: it
 //! commits first, and indexes or validates the existing rows afterwards.
 
+use aerodb_api_core::sql::RoleSuspension;
 use aerodb_api_core::sql::definitions::{
     DefinitionSource, OnlineStatement, PlannedDefinition, RewriteMode,
 };
 use aerodb_api_http::error::{Code, Problem};
+use aerodb_ddl::list_suspended_roles;
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_proto::transaction_step::Action;
 use aerodb_sql::base::sqlstate;
@@ -44,6 +46,8 @@ impl DatabaseSession {
     /// online if its plan or `aerodb.batched_ddl` asks for that.
     pub(super) async fn run_definition(&mut self, text: &str, tag: &str) -> SqlResult<()> {
         self.authorize_definition(tag)?;
+        let suspended = list_suspended_roles(tag, text);
+        let _suspension = RoleSuspension::begin(&self.state, &self.caller, suspended);
         if !self.transaction.is_autocommit {
             let planned = self.plan_definition(text).await?;
             return self.stage_definition(planned).await;

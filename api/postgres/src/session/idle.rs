@@ -1,18 +1,23 @@
 //! What can happen to a session while it waits for its client: notifications and timeouts.
+//!
+//! Unless a client sets timeouts, its transaction is ended only when it harms others. It
+//! *obstructs* them while an HTTP request, or a definition of another role, waits for its locks.
 
 use std::time::Duration;
 
-use aerodb_raft::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};
+use aerodb_proto::IsolationLevel;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult, SqlState};
 use tokio::time::Instant;
 
 use super::{ChannelNotification, DatabaseSession};
+use crate::limits::{OBSTRUCTION_TIME_MAX, SNAPSHOT_AGE_MAX};
 
 const IDLE_TIMEOUT: &str = "idle_in_transaction_session_timeout";
 const TRANSACTION_TIMEOUT: &str = "transaction_timeout";
 
 /// A timeout that closes the connection once `limit` has elapsed after `since`.
+#[derive(Clone, Copy)]
 struct SessionDeadline {
     since: Instant,
     limit: Duration,
@@ -21,19 +26,45 @@ struct SessionDeadline {
     name: &'static str,
 }
 
+impl SessionDeadline {
+    fn end(&self) -> Instant {
+        self.since + self.limit
+    }
+
+    fn to_error(self) -> SqlError {
+        let Self { limit, name, .. } = self;
+        let message = format!("terminating connection due to {name} timeout ({limit:?})");
+        SqlError::new(self.sqlstate, message)
+    }
+}
+
+fn report_obstruction() -> SqlError {
+    let message = "terminating connection due to idle-in-transaction timeout";
+    let mut error = SqlError::new(sqlstate::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, message);
+    error.detail = Some(format!(
+        "An HTTP request, or a definition of another role, has waited {} seconds for the locks of \
+         the idle transaction.",
+        OBSTRUCTION_TIME_MAX.as_secs()
+    ));
+    error.hint = Some("Commit or roll back before the application pauses.".to_owned());
+    error
+}
+
 impl DatabaseSession {
-    /// Starts a wait for the client's next command. A wait for the data of `COPY` is not idle time.
+    /// Starts a wait for the client's next command. The client's own timeouts count only this as
+    /// idle time.
     pub(crate) fn begin_idle(&mut self) {
         self.idle_since = Some(Instant::now());
     }
 
     /// Ends the wait that [`Self::begin_idle`] has started.
     pub(crate) fn end_idle(&mut self) {
-        if let Some(since) = self.idle_since.take()
-            && let Some(start) = &mut self.transaction.start
-        {
-            start.idle_time += since.elapsed();
-        }
+        self.idle_since = None;
+    }
+
+    /// Records that the client has sent or read something.
+    pub(crate) fn note_activity(&mut self) {
+        self.obstruction_time = Duration::ZERO;
     }
 
     /// When `statement_timeout` or `transaction_timeout` interrupts a statement that starts now.
@@ -54,88 +85,101 @@ impl DatabaseSession {
             if let Some(notification) = self.take_notification()? {
                 return Ok(notification);
             }
-            let deadlines = [self.find_idle_deadline(), self.find_transaction_deadline()];
-            for deadline in deadlines.iter().flatten() {
-                self.enforce_deadline(deadline)?;
-            }
-            let wakeup = deadlines.iter().flatten().map(|it| it.since + it.limit).min();
-            if let Some(wakeup) = wakeup {
-                self.idle_timer.as_mut().reset(wakeup);
-            }
+            let is_listening = self.listener.is_listening();
             tokio::select! {
-                () = self.idle_timer.as_mut(), if wakeup.is_some() => {}
-                Ok(()) = changed.changed(), if self.listener.is_listening() => {}
-                else => std::future::pending::<()>().await,
+                biased;
+                error = self.wait_for_timeout() => return Err(error),
+                Ok(()) = changed.changed(), if is_listening => {}
             }
         }
     }
 
-    /// Tells the leader that the transaction is not idle while its client sends or reads data.
-    pub async fn note_activity(&mut self) {
-        self.keep_transaction_alive().await;
+    /// Ends the session once it has waited too long for its client to send or read. It is safe to
+    /// drop the future.
+    pub(crate) async fn wait_for_timeout(&mut self) -> SqlError {
+        let deadlines =
+            self.find_idle_deadline().into_iter().chain(self.find_transaction_deadline());
+        let deadline = deadlines.min_by_key(SessionDeadline::end);
+        let limits_obstruction = self.has_built_in_limit(IDLE_TIMEOUT);
+        let timer = &mut self.idle_timer;
+        let expired = async {
+            let Some(deadline) = deadline else { return std::future::pending().await };
+            timer.as_mut().reset(deadline.end());
+            timer.as_mut().await;
+            deadline.to_error()
+        };
+        let leader = &self.leader;
+        let obstruction_time = &mut self.obstruction_time;
+        let obstructed = async {
+            while *obstruction_time < OBSTRUCTION_TIME_MAX {
+                *obstruction_time += leader.sample_obstruction().await;
+            }
+            report_obstruction()
+        };
+        let error = tokio::select! {
+            biased;
+            error = expired => error,
+            error = obstructed, if limits_obstruction => error,
+        };
+        self.is_closed = true;
+        error
     }
 
     pub(super) fn check_transaction_time(&mut self) -> SqlResult<()> {
-        self.find_transaction_deadline().map_or(Ok(()), |it| self.enforce_deadline(&it))
-    }
-
-    fn enforce_deadline(&mut self, deadline: &SessionDeadline) -> SqlResult<()> {
-        let SessionDeadline { since, limit, sqlstate, name } = deadline;
-        if since.elapsed() < *limit {
-            return Ok(());
+        match self.find_transaction_deadline() {
+            Some(deadline) if deadline.end() <= Instant::now() => {
+                self.is_closed = true;
+                Err(deadline.to_error())
+            }
+            _ => Ok(()),
         }
-        self.is_closed = true;
-        let message = format!("terminating connection due to {name} timeout ({limit:?})");
-        Err(SqlError::new(*sqlstate, message))
     }
 
-    /// Returns the timeout for an idle client, if any. The built-in limit applies only while a
-    /// transaction is open on the leader, which needs full rights.
+    /// Whether the limit that belongs to the parameter `timeout` applies. It protects others, so
+    /// only a service login can replace it by setting that parameter.
+    fn has_built_in_limit(&self, timeout: &str) -> bool {
+        !self.caller.is_service() || self.variables.settings.keeps_built_in_limit(timeout)
+    }
+
+    /// Returns the timeout that the client has set for its idle time, if any.
     fn find_idle_deadline(&self) -> Option<SessionDeadline> {
-        let settings = &self.variables.settings;
-        if self.transaction.start.is_none() {
-            return Some(SessionDeadline {
-                since: self.idle_since?,
-                limit: settings.read_timeout("idle_session_timeout")?,
-                sqlstate: sqlstate::IDLE_SESSION_TIMEOUT,
-                name: "idle-session",
-            });
-        }
-        let limit =
-            if self.leader.is_in_transaction() && settings.keeps_built_in_limit(IDLE_TIMEOUT) {
-                TRANSACTION_IDLE_MAX
-            } else {
-                settings.read_timeout(IDLE_TIMEOUT)?
-            };
-        Some(SessionDeadline {
-            since: self.idle_since?,
-            limit,
-            sqlstate: sqlstate::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
-            name: "idle-in-transaction",
-        })
+        let (parameter, sqlstate, name) = if self.transaction.start.is_some() {
+            (IDLE_TIMEOUT, sqlstate::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, "idle-in-transaction")
+        } else {
+            ("idle_session_timeout", sqlstate::IDLE_SESSION_TIMEOUT, "idle-session")
+        };
+        let limit = self.variables.settings.read_timeout(parameter)?;
+        Some(SessionDeadline { since: self.idle_since?, limit, sqlstate, name })
     }
 
-    /// Returns the timeout for the whole transaction, if any. The built-in limit applies only if
-    /// the transaction holds a snapshot on this node, or is open on the leader.
+    /// Returns the earlier of the client's timeout for the transaction, and that of its snapshot.
     fn find_transaction_deadline(&self) -> Option<SessionDeadline> {
-        let start = self.transaction.start.as_ref()?;
-        let settings = &self.variables.settings;
-        let holds_resources = self.leader.is_in_transaction() || self.transaction.view().is_some();
-        let built_in = holds_resources.then_some(TRANSACTION_TIME_MAX);
-        let configured = settings.read_timeout(TRANSACTION_TIMEOUT);
-        let (since, limit) = if !self.caller.can_run_transactions() {
-            (start.instant, built_in.into_iter().chain(configured).min()?)
-        } else if settings.keeps_built_in_limit(TRANSACTION_TIMEOUT) {
-            // Only idle time counts, so that a long load can finish and then commit.
-            (self.idle_since? - start.idle_time, built_in?)
+        let start = self.transaction.start.as_ref()?.instant;
+        let sqlstate = sqlstate::TRANSACTION_TIMEOUT;
+        let build = |since, limit, name| SessionDeadline { since, limit, sqlstate, name };
+        let configured = self.variables.settings.read_timeout(TRANSACTION_TIMEOUT);
+        let mut deadline = configured.map(|limit| build(start, limit, "transaction"));
+        if let Some(taken) = self.find_snapshot_time(start)
+            && self.has_built_in_limit(TRANSACTION_TIMEOUT)
+        {
+            let of_snapshot = build(taken, SNAPSHOT_AGE_MAX, "transaction snapshot");
+            deadline = deadline.into_iter().chain([of_snapshot]).min_by_key(SessionDeadline::end);
+        }
+        deadline
+    }
+
+    /// When the transaction that began at `start` has taken its snapshot at the earliest, if it has
+    /// one. Under `READ COMMITTED`, each statement takes a new one.
+    fn find_snapshot_time(&self, start: Instant) -> Option<Instant> {
+        if self.transaction.view().is_some() {
+            return Some(start);
+        }
+        let leader =
+            self.transaction.leader.as_ref().filter(|_| self.leader.is_in_transaction())?;
+        Some(if self.isolation() == IsolationLevel::ReadCommitted {
+            leader.last_step
         } else {
-            (start.instant, configured?)
-        };
-        Some(SessionDeadline {
-            since,
-            limit,
-            sqlstate: sqlstate::TRANSACTION_TIMEOUT,
-            name: "transaction",
+            start
         })
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct LeaderTransaction {
     sent_savepoints: usize,
     /// How many of the leader's savepoints are still open in the session.
     kept_savepoints: usize,
-    last_step: Instant,
+    pub(super) last_step: Instant,
     /// The settings that the leader is known to have. Every step resets this, because a failure or
     /// a rollback can restore earlier ones there.
     pub(super) settings: Option<ConnectionSettings>,

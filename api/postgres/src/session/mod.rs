@@ -34,6 +34,7 @@ mod transaction_id;
 
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::definitions::DefinitionService;
@@ -131,6 +132,8 @@ pub struct DatabaseSession {
     notices: Vec<SqlNotice>,
     /// Set while the session waits for a message outside a statement.
     idle_since: Option<Instant>,
+    /// For how long the transaction has obstructed others since the client's last activity.
+    obstruction_time: Duration,
     /// Shared by all waits, because postponing a timer does not lock the runtime's timer wheel.
     idle_timer: Pin<Box<Sleep>>,
     is_closed: bool,
@@ -168,13 +171,10 @@ impl DatabaseSession {
             listener: NotificationListener::default(),
             notices: Vec::new(),
             idle_since: None,
+            obstruction_time: Duration::ZERO,
             idle_timer: Box::pin(sleep_until(Instant::now())),
             is_closed: false,
         };
-        if session.caller.can_run_transactions() {
-            // The session enforces the limits, because its settings can change them at any time.
-            session.leader.lift_time_limits();
-        }
         session.apply_startup_settings(parameters).await?;
         Ok(session)
     }

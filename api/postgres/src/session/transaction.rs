@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use aerodb_api_core::sql::definitions::StagedDefinitions;
 use aerodb_engine::StateView;
@@ -81,8 +80,6 @@ pub(super) struct SessionTransaction {
 
 pub(super) struct TransactionStart {
     pub(super) instant: Instant,
-    /// The total of its completed waits for the client.
-    pub(super) idle_time: Duration,
     /// The value of `now()`.
     pub(super) time_ms: u64,
     /// The settings that a rollback restores.
@@ -233,7 +230,6 @@ impl DatabaseSession {
         self.variables.remove_unused_counters(restorable);
         transaction.start.get_or_insert_with(|| TransactionStart {
             instant: Instant::now(),
-            idle_time: Duration::ZERO,
             time_ms: self.state.now_ms(),
             temporary_functions: self.variables.temporary_functions.clone(),
             temporary_tables: self.variables.temporary_tables.clone(),

@@ -3,5 +3,6 @@
 pub(crate) mod errors;
 pub(crate) mod messages;
 pub(crate) mod rows;
+pub(crate) mod socket;
 pub(crate) mod spool;
 pub(crate) mod transport;

@@ -4,8 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_sql::SqlError;
-use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::ByteReader;
 use bytes::{Buf, BytesMut};
 use pgwire::messages::Message;
@@ -15,7 +13,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::errors::{ConnectionError, ConnectionResult, build_error, report_violation};
 use super::messages::{HEADER_BYTES, LENGTH_BYTES, MessageFrame, reject_tag, tag};
-use crate::limits::{MESSAGE_BYTES_MAX, STALL_TIME_MAX, STARTUP_MESSAGE_BYTES_MAX};
+use crate::limits::{MESSAGE_BYTES_MAX, STARTUP_MESSAGE_BYTES_MAX};
 use crate::quota::{ByteQuota, QuotaLease};
 
 /// The least free space for a read.
@@ -38,14 +36,6 @@ pub(crate) struct ClientTransport {
     /// The memory of the large message that is being read or handled.
     message_lease: Option<QuotaLease>,
     is_encrypted: bool,
-}
-
-fn report_stall(activity: &str) -> ConnectionError {
-    let message = format!(
-        "terminating connection because the client stopped {activity} for {} seconds",
-        STALL_TIME_MAX.as_secs()
-    );
-    ConnectionError::Fatal(SqlError::new(sqlstate::CONNECTION_FAILURE, message))
 }
 
 impl ClientTransport {
@@ -95,14 +85,10 @@ impl ClientTransport {
     async fn fill(&mut self, length: usize) -> ConnectionResult<()> {
         while self.input.len() < length {
             self.flush().await?;
-            // A client may be idle between messages, but must not stall in the middle of one.
-            if self.input.is_empty() {
-                self.read_more().await?;
-            } else {
+            if !self.input.is_empty() {
                 self.input.reserve(length - self.input.len() + READ_BYTES);
-                let read = timeout(STALL_TIME_MAX, self.read_more()).await;
-                read.map_err(|_| report_stall("sending a message"))??;
             }
+            self.read_more().await?;
         }
         Ok(())
     }
@@ -198,16 +184,11 @@ impl ClientTransport {
         self.output.len() > BUFFER_BYTES
     }
 
-    pub(crate) async fn flush_if_full(&mut self) -> ConnectionResult<()> {
-        if self.is_full() { self.flush().await } else { Ok(()) }
-    }
-
     pub(crate) async fn flush(&mut self) -> ConnectionResult<()> {
         let is_large = self.is_full();
         while !self.output.is_empty() {
             // `write_buf` would call `writev`, which takes a longer path through the kernel.
-            let written = timeout(STALL_TIME_MAX, self.stream.write(&self.output)).await;
-            match written.map_err(|_| report_stall("reading"))?? {
+            match self.stream.write(&self.output).await? {
                 0 => return Err(ConnectionError::Disconnected),
                 count => self.output.advance(count),
             }
@@ -215,10 +196,7 @@ impl ClientTransport {
         if is_large {
             self.output = BytesMut::new();
         }
-        timeout(STALL_TIME_MAX, self.stream.flush())
-            .await
-            .map_err(|_| report_stall("reading"))??;
-        Ok(())
+        Ok(self.stream.flush().await?)
     }
 
     /// Tells the client why the connection ends, and closes it.
@@ -240,27 +218,5 @@ impl ClientTransport {
             self.send(&build_error("FATAL", error, None));
             let _ = timeout(CLOSE_TIME_MAX, self.flush()).await;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn is_stall<T>(result: &ConnectionResult<T>) -> bool {
-        matches!(result, Err(ConnectionError::Fatal(it)) if it.code == sqlstate::CONNECTION_FAILURE)
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_client_can_be_idle_but_not_stall() {
-        let (mut client, server) = tokio::io::duplex(16);
-        let mut transport = ClientTransport::new(server);
-        assert!(timeout(STALL_TIME_MAX * 2, transport.read_frame()).await.is_err());
-
-        client.write_all(&[tag::QUERY, 0]).await.unwrap();
-        assert!(is_stall(&transport.read_frame().await));
-
-        transport.send_encoded(&[0; 17]);
-        assert!(is_stall(&transport.flush().await));
     }
 }

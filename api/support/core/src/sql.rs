@@ -2,6 +2,7 @@
 
 pub mod definitions;
 mod listed_scripts;
+mod role_suspensions;
 mod sequences;
 
 use std::sync::{Arc, OnceLock};
@@ -28,6 +29,7 @@ use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
 pub use listed_scripts::{ListedScript, ScriptRegistrarCell};
+pub use role_suspensions::{RoleDisconnectorCell, RoleSuspension};
 pub use sequences::open_leader_sequences;
 
 /// The schema that `/rest/v1` always exposes, and uses unless a request selects another one.

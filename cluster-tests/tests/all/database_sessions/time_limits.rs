@@ -3,6 +3,7 @@
 
 use anyhow::Result;
 use cluster_tests::Options;
+use serde_json::json;
 
 use super::{OK, SOON, expect, start_cluster, start_cluster_with, wait_until_closed};
 
@@ -22,28 +23,56 @@ async fn slow_statements_outlast_the_request_timeout_on_a_follower() -> Result<(
 }
 
 #[tokio::test]
-async fn the_idle_limit_can_be_raised_switched_off_and_restored() -> Result<()> {
+async fn an_idle_transaction_is_ended_only_if_a_request_waits_for_it() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let name = "idle_in_transaction_session_timeout";
-    let raised = login.connect(cluster.node(1)).await?;
-    let unlimited = login.connect(cluster.node(1)).await?;
-    let restored = login.connect(cluster.node(1)).await?;
+    let connect = || login.connect(cluster.node(1));
+    let harmless = connect().await?;
+    let awaited = connect().await?;
+    let unlimited = connect().await?;
+    let restored = connect().await?;
     for (client, id, change) in [
-        (&raised, 3, format!("set local {name} = '1h'")),
-        (&unlimited, 4, format!("set {name} = 0")),
-        (&restored, 5, format!("set {name} = 0; reset {name}")),
+        (&harmless, 3, String::new()),
+        (&awaited, 4, String::new()),
+        (&unlimited, 5, format!("set {name} = 0")),
+        (&restored, 6, format!("set {name} = 0; reset {name}")),
     ] {
         expect(client, &format!("begin; insert into test values ({id}, 0); {change}"), OK).await?;
     }
-    // This insert waits for the row lock of `restored`, until the default idle timeout ends that
-    // transaction. It became idle last, so the other two have been idle for longer by then.
-    let observer = login.connect(cluster.node(1)).await?;
-    let waiting = observer.batch_execute("insert into test values (5, 50)");
-    tokio::time::timeout(SOON * 2, waiting).await??;
+    // A request gives up sooner than the limit, so each is sent until it succeeds.
+    let http = cluster.client(1);
+    let request = async |id: i32| {
+        while !http.post("/rest/v1/test", &json!({ "id": id })).await?.status.is_success() {}
+        anyhow::Ok(())
+    };
+    // `restored` became idle last, so the others have been idle for longer when it is ended.
+    let waiter = connect().await?;
+    tokio::select! {
+        biased;
+        result = waiter.batch_execute("insert into test values (4, 40)") => panic!("{result:?}"),
+        result = request(5) => panic!("{result:?}"),
+        result = tokio::time::timeout(SOON * 3, request(6)) => result??,
+    }
     wait_until_closed(&cluster, &restored).await?;
-    expect(&raised, "commit", OK).await?;
-    expect(&unlimited, "commit", OK).await?;
-    expect(&observer, "select id from test where value = 0 order by id", "3 4").await
+    for client in [&harmless, &awaited, &unlimited] {
+        expect(client, "commit", OK).await?;
+    }
+    expect(&harmless, "select id from test where value = 0 order by id", "3 4 5").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hundreds_of_transactions_can_be_open_at_once() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let mut clients = Vec::new();
+    for id in 3..303 {
+        let client = login.connect(cluster.node(1)).await?;
+        expect(&client, &format!("begin; insert into test values ({id}, 0)"), OK).await?;
+        clients.push(client);
+    }
+    for client in &clients {
+        expect(client, "commit", OK).await?;
+    }
+    expect(&clients[0], "select count(*) from test", "302").await
 }
 
 #[tokio::test]

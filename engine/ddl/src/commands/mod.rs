@@ -26,7 +26,7 @@ pub(crate) mod ownership;
 mod parameter_defaults;
 mod partition_bounds;
 mod partitions;
-mod passwords;
+pub(crate) mod passwords;
 mod policies;
 pub(crate) mod postgres_rules;
 mod publications;

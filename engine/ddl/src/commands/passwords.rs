@@ -6,7 +6,8 @@
 //! refused if an earlier password would stay valid.
 
 use aerodb_engine::credential::ADMIN;
-use aerodb_sql::{BACKEND_ROLE, SqlResult, SqlType, SqlValue};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{BACKEND_ROLE, SqlError, SqlResult, SqlType, SqlValue};
 
 use super::ownership::DefinitionAuthor;
 use super::reader::DefinitionReader;
@@ -41,6 +42,27 @@ fn is_dumped_role(statement: &str) -> bool {
         && cursor.name().is_some()
         && cursor.eat_any(&["with nosuperuser", "with"])
         && ATTRIBUTES.iter().all(|spellings| cursor.eat_any(spellings))
+}
+
+/// The roles whose logins `statement` ends: by `NOLOGIN`, by a new password, or by dropping them.
+/// `tag` is its command tag.
+pub fn list_suspended_roles(tag: &str, statement: &str) -> Vec<String> {
+    if !tag.ends_with(" ROLE") && !tag.ends_with(" USER") {
+        return Vec::new();
+    }
+    let tokens = tokenize(statement);
+    let mut cursor = TokenCursor(&tokens);
+    if cursor.eat_any(&["drop role", "drop user"]) {
+        cursor.eat("if exists");
+        return cursor.names();
+    }
+    if !cursor.eat_any(&["alter role", "alter user"]) {
+        return Vec::new();
+    }
+    let name = cursor.name();
+    let is_suspended =
+        cursor.contains("nologin") || (cursor.contains("password") && !is_dumped_role(statement));
+    if is_suspended { Vec::from_iter(name.map(str::to_owned)) } else { Vec::new() }
 }
 
 impl DefinitionReader {
@@ -92,16 +114,30 @@ impl DefinitionReader {
                 self.model.roles.edit(name, |role| role.valid_until_micros = Some(micros));
             }
         } else if cursor.eat("connection limit") {
-            if cursor.read_integer()? >= 0 {
-                if self.refuses_change(cursor.text) {
-                    return Err(refuse("CONNECTION LIMIT", "Limit the client's connection pool."));
-                }
-                self.notify("warning", format!("CONNECTION LIMIT has no effect on {name}"));
-            }
+            self.limit_connections(name, cursor.read_integer()?, cursor.text)?;
         } else {
             return Ok(false);
         }
         Ok(true)
+    }
+
+    /// Sets the `CONNECTION LIMIT` of the role `name`, or removes it if `written` is -1.
+    fn limit_connections(&mut self, name: &str, written: i64, statement: &str) -> SqlResult<()> {
+        if !(-1..=i64::from(i32::MAX)).contains(&written) {
+            let message = format!("invalid connection limit: {written}");
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
+        }
+        let limit = u32::try_from(written).ok();
+        if self.can_have_login(name) {
+            self.model.roles.edit(name, |role| role.connection_limit = limit);
+        } else if limit.is_some() {
+            if self.refuses_change(statement) {
+                let what = format!("CONNECTION LIMIT for {name}");
+                return Err(refuse(&what, "Connect with a login role, and limit that."));
+            }
+            self.notify("warning", format!("CONNECTION LIMIT has no effect on {name}"));
+        }
+        Ok(())
     }
 
     /// Whether `statement` must fail if one of its options cannot take effect.
@@ -172,5 +208,26 @@ impl DefinitionReader {
         };
         self.model.roles.edit(name, |role| role.password = password);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::list_suspended_roles;
+    use crate::classify_script;
+
+    #[test]
+    fn statements_that_end_a_login_are_recognized() {
+        for (statement, roles) in [
+            ("ALTER ROLE wiki NOLOGIN", "wiki"),
+            ("alter user \"Wiki\" with password 'x'", "Wiki"),
+            ("drop role if exists wiki, shop", "wiki shop"),
+            ("alter role wiki set application_name = 'nologin'", ""),
+            ("alter role wiki with inherit nocreaterole nocreatedb login password 'x'", ""),
+            ("create role wiki nologin", ""),
+        ] {
+            let tag = &classify_script(statement).unwrap()[0].command;
+            assert_eq!(list_suspended_roles(tag, statement).join(" "), roles, "{statement}");
+        }
     }
 }

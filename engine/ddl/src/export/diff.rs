@@ -266,7 +266,13 @@ impl CatalogPair<'_> {
                     (true, false) => " nologin",
                     _ => "",
                 };
-                Some(vec![format!("alter role {} {option}{bypass}{login}", quote_name(&key.name))])
+                let mut statement =
+                    format!("alter role {} {option}{bypass}{login}", quote_name(&key.name));
+                let limit = self.new.roles.get(&key.name).show_connection_limit();
+                if limit != self.old.roles.get(&key.name).show_connection_limit() {
+                    statement += &format!(" connection limit {limit}");
+                }
+                Some(vec![statement])
             }
             ObjectKind::Sequence => self.new.sequences.get(key).map(|it| {
                 let name = quote_key(key);

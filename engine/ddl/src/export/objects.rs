@@ -142,12 +142,10 @@ pub(super) fn describe_policy(key: &FullName, policy: &PolicyStatement) -> Schem
 fn add_roles_and_schemas(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
     for role in model.roles.names() {
         let name = quote_name(role);
-        let option = if model.roles.get(role).inherits { "" } else { " noinherit" };
-        let bypass = if model.roles.get(role).bypasses_policies { " bypassrls" } else { "" };
-        let login = if model.roles.get(role).can_log_in { " login" } else { "" };
+        let options = model.roles.get(role).render_options();
         objects.push(SchemaObject::new(
             (ObjectKind::Role, &name_global(role), ""),
-            format!("create role {name}{option}{bypass}{login}"),
+            format!("create role {name}{options}"),
             format!("drop role {name}"),
         ));
     }

@@ -46,10 +46,8 @@ pub(super) fn render_for_service_table(object: &SchemaObject) -> String {
 /// Roles belong to the server, so they can exist already.
 pub(super) fn render_roles(model: &DefinitionModel, names: &BTreeSet<String>) -> Vec<String> {
     let render = |name: &String| {
-        let option = if model.roles.get(name).inherits { "" } else { "noinherit" };
-        let bypass = if model.roles.get(name).bypasses_policies { " bypassrls" } else { "" };
-        let login = if model.roles.get(name).can_log_in { " login" } else { "" };
-        format!("call pg_temp.create_role({}, '{option}{bypass}{login}')", quote_string(name))
+        let options = model.roles.get(name).render_options();
+        format!("call pg_temp.create_role({}, '{}')", quote_string(name), options.trim_start())
     };
     names.iter().map(render).collect()
 }

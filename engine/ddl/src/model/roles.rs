@@ -62,6 +62,8 @@ pub(crate) struct Role {
     pub(crate) password: Option<SqlPassword>,
     /// When the password expires, in microseconds since 1970.
     pub(crate) valid_until_micros: Option<i64>,
+    /// `CONNECTION LIMIT`: how many connections it can have on each node.
+    pub(crate) connection_limit: Option<u32>,
     /// Whether a login has ever run DDL with this role's privileges, so that the role's objects can
     /// contain untrusted code. It stays set after `NOLOGIN`.
     pub(crate) has_login_code: bool,
@@ -74,6 +76,20 @@ impl Role {
     pub(crate) fn is_for_logins(&self) -> bool {
         self.can_log_in || self.has_login_code
     }
+
+    /// Its options in `CREATE ROLE`, each after a space. The password and its expiry are omitted.
+    pub(crate) fn render_options(&self) -> String {
+        let inherit = if self.inherits { "" } else { " noinherit" };
+        let bypass = if self.bypasses_policies { " bypassrls" } else { "" };
+        let login = if self.can_log_in { " login" } else { "" };
+        let limit = self.connection_limit.map(|count| format!(" connection limit {count}"));
+        format!("{inherit}{bypass}{login}{}", limit.unwrap_or_default())
+    }
+
+    /// Its connection limit as PostgreSQL shows it, where -1 stands for none.
+    pub(crate) fn show_connection_limit(&self) -> i64 {
+        self.connection_limit.map_or(-1, i64::from)
+    }
 }
 
 /// A role that no statement has changed.
@@ -85,6 +101,7 @@ static PLAIN_ROLE: Role = Role {
     can_log_in: false,
     password: None,
     valid_until_micros: None,
+    connection_limit: None,
     has_login_code: false,
     grants: GrantSet::EMPTY,
 };

@@ -65,6 +65,10 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
     for role in model.roles.select(|role| role.can_log_in) {
         statements.push(format!("alter role {} login", quote_name(role)));
     }
+    for role in model.roles.select(|role| role.connection_limit.is_some()) {
+        let limit = model.roles.get(role).show_connection_limit();
+        statements.push(format!("alter role {} connection limit {limit}", quote_name(role)));
+    }
     for (schema, role) in model.grants.list_on_schemas("create") {
         statements.push(format!(
             "grant create on schema {} to {}",

@@ -277,6 +277,10 @@ fn replace_definitions(
     if current == *definitions && recreated_sequences.is_empty() {
         return Ok(Vec::new());
     }
+    let access = definitions.declaration.as_deref().and_then(|shared| shared.access.as_ref());
+    if access.is_some_and(|it| it.roles.iter().any(|role| role.connection_limit.is_some())) {
+        overlay.require_level(proto::FEATURE_LEVEL_12, "CONNECTION LIMIT")?;
+    }
     let mut effects = Vec::from_iter(system::ensure(overlay, &sql_collection(), writer.stamp)?);
     let Some(record) = overlay.catalog().get(SQL_COLLECTION).cloned() else {
         return Err(refusal("internal", "the system collection for SQL is missing").into());

@@ -18,6 +18,9 @@ use crate::decide::detached::{WriteHold, WriteJournal};
 
 /// The maximum memory that all open transactions can keep between their statements.
 pub(in crate::decide) const TRANSACTIONS_BYTES_MAX: usize = 512 << 20;
+/// A transaction that keeps at most this much is never refused, so that a few large ones cannot
+/// stop all others.
+const SMALL_TRANSACTION_BYTES_MAX: usize = 64 << 10;
 /// The memory that is counted for a held lock.
 const LOCK_BYTES: usize = 320;
 /// Allocated numbers start at this multiple of the revision, above those of earlier epochs.
@@ -267,7 +270,9 @@ impl TransactionLocks {
         let own = state.owner_mut(self.owner);
         let bytes = bytes + own.held.len() * LOCK_BYTES;
         let Some(usage) = &mut own.transaction else { return Ok(()) };
-        if total - usage.bytes + bytes <= TRANSACTIONS_BYTES_MAX {
+        if bytes <= usage.bytes.max(SMALL_TRANSACTION_BYTES_MAX)
+            || total - usage.bytes + bytes <= TRANSACTIONS_BYTES_MAX
+        {
             usage.bytes = bytes;
             return Ok(());
         }

@@ -15,7 +15,7 @@ use aerodb_proto::{
     TransactionStep,
 };
 use prost::Message;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{HostedConnection, RequestInterrupt, RequestResult};
@@ -23,7 +23,7 @@ use crate::base::runtime::spawn::run_transaction_work;
 use crate::base::time::clock::Clock;
 use crate::base::time::sleep_until_deadline;
 use crate::connections::ConnectionHost;
-use crate::connections::limits::{RETRY_DELAY, THREAD_SLOT_TIME_MAX};
+use crate::connections::limits::{RETRY_DELAY, THREAD_SLOT_TIME_MAX, UNLIMITED_TIME};
 use crate::node::RaftNode;
 
 /// A request that the engine runs in a transaction.
@@ -32,6 +32,9 @@ pub(super) trait TransactionWork: Clone + Send + Sync + 'static {
 
     /// Returns the semaphore that limits the worker threads for this kind of work.
     fn choose_threads(host: &ConnectionHost) -> &Semaphore;
+
+    /// The semaphores of which this work holds a permit for as long as it has a thread.
+    fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>>;
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool;
 
@@ -48,6 +51,16 @@ impl TransactionWork for TransactionStep {
 
     fn choose_threads(host: &ConnectionHost) -> &Semaphore {
         &host.step_threads
+    }
+
+    /// The role's limit comes first, so that its surplus steps do not queue before those of others.
+    fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>> {
+        // A rollback to a savepoint releases locks, so it must not wait for long statements.
+        if self.action.is_none() {
+            return Vec::new();
+        }
+        let of_leader = &connection.context.node.consensus.proposer.host().running_steps;
+        connection.role_steps.iter().chain([of_leader]).cloned().collect()
     }
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
@@ -69,6 +82,11 @@ impl TransactionWork for CommitPreparation {
 
     fn choose_threads(host: &ConnectionHost) -> &Semaphore {
         &host.commit_threads
+    }
+
+    /// A commit releases locks, so it must not wait for long statements.
+    fn list_limits(&self, _: &HostedConnection) -> Vec<Arc<Semaphore>> {
+        Vec::new()
     }
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
@@ -94,9 +112,6 @@ impl HostedConnection {
         work: &W,
         interrupt: &RequestInterrupt,
     ) -> RequestResult<W::Output> {
-        // Without a deadline, the transaction has ended, although the client's node still uses it.
-        // Only a time limit can have caused that.
-        let deadline = self.deadline.ok_or(ConnectionFailure::TimeLimit)?;
         loop {
             let transaction = self.transaction.as_deref_mut().ok_or(ConnectionFailure::Lost)?;
             let progress = if work.can_run_inline(transaction) {
@@ -106,16 +121,15 @@ impl HostedConnection {
                 let attempted = work.attempt(transaction, now_ms, Arc::default());
                 attempted.map_err(|error| self.context.fence(&error))?
             } else {
-                self.run_on_thread(work.clone(), interrupt, deadline).await?
+                self.run_on_thread(work.clone(), interrupt).await?
             };
             let wait = match progress {
-                _ if Instant::now() >= deadline => return Err(ConnectionFailure::TimeLimit),
                 StepProgress::Done(result) => return Ok(result),
                 StepProgress::Blocked(wait) => wait,
             };
-            let mut waited = wait_for_lock(&self.context.node, wait, interrupt, deadline).await;
+            let mut waited = wait_for_lock(&self.context.node, wait, interrupt).await;
             if waited.is_ok() {
-                waited = self.reserve_xmin(interrupt, deadline).await;
+                waited = self.reserve_xmin(interrupt).await;
             }
             if waited.is_err()
                 && let Some(transaction) = &mut self.transaction
@@ -132,11 +146,7 @@ impl HostedConnection {
     }
 
     /// Reserves a revision as the transaction's `xmin`, if its blocked step needs one.
-    async fn reserve_xmin(
-        &mut self,
-        interrupt: &RequestInterrupt,
-        deadline: Instant,
-    ) -> RequestResult<()> {
+    async fn reserve_xmin(&mut self, interrupt: &RequestInterrupt) -> RequestResult<()> {
         let Some(transaction) = self.transaction.as_mut().filter(|it| it.needs_xmin()) else {
             return Ok(());
         };
@@ -144,10 +154,11 @@ impl HostedConnection {
         let submitter = &self.context.node.consensus.submitter;
         // Box this future, so that it does not enlarge that of every request. Few transactions get
         // here.
-        let reserving = Box::pin(submitter.submit_internal(command, deadline));
+        let reserving =
+            Box::pin(submitter.submit_internal(command, Instant::now() + UNLIMITED_TIME));
         let reserved = tokio::select! {
             biased;
-            failure = interrupt.wait(deadline) => return Err(failure),
+            () = interrupt.cancel.cancelled() => return Err(ConnectionFailure::Cancelled),
             () = self.context.ended.cancelled() => None,
             result = reserving => result.ok(),
         };
@@ -162,8 +173,10 @@ impl HostedConnection {
         &mut self,
         work: W,
         interrupt: &RequestInterrupt,
-        deadline: Instant,
     ) -> RequestResult<StepProgress<W::Output>> {
+        // Cancelled work stops at once, so it can do without these permits.
+        let limits = work.list_limits(self);
+        let _running = interrupt.cancel.run_until_cancelled(acquire_each(limits)).await;
         let host = self.context.node.consensus.proposer.host().clone();
         let threads = W::choose_threads(&host);
         let thread = self.context.ended.run_until_cancelled(threads.acquire()).await;
@@ -171,12 +184,9 @@ impl HostedConnection {
         // Completes at an interrupt. It also releases the thread's permit after
         // `THREAD_SLOT_TIME_MAX`, so that long statements cannot block all others.
         let interrupted = async {
-            let early = timeout(THREAD_SLOT_TIME_MAX, interrupt.wait(deadline)).await;
+            let _ = timeout(THREAD_SLOT_TIME_MAX, interrupt.cancel.cancelled()).await;
             drop(thread);
-            match early {
-                Ok(failure) => failure,
-                Err(_) => interrupt.wait(deadline).await,
-            }
+            interrupt.cancel.cancelled().await;
         };
         let mut transaction = self.transaction.take().ok_or(ConnectionFailure::Lost)?;
         let node = &self.context.node;
@@ -189,7 +199,7 @@ impl HostedConnection {
         }));
         let (transaction, progress) = tokio::select! {
             biased;
-            _ = interrupted => {
+            () = interrupted => {
                 is_cancelled.store(true, Ordering::Relaxed);
                 running.await
             }
@@ -201,13 +211,20 @@ impl HostedConnection {
     }
 }
 
-/// Waits until the lock is free. Fails if the request is interrupted, or at the transaction's
-/// deadline or its `lock_timeout`.
+/// Waits for a permit of each semaphore, in their order.
+async fn acquire_each(semaphores: Vec<Arc<Semaphore>>) -> Vec<OwnedSemaphorePermit> {
+    let mut permits = Vec::new();
+    for semaphore in semaphores {
+        permits.extend(semaphore.acquire_owned().await.ok());
+    }
+    permits
+}
+
+/// Waits until the lock is free. Fails if the request is interrupted, or at its `lock_timeout`.
 async fn wait_for_lock(
     node: &RaftNode,
     wait: LockWait,
     interrupt: &RequestInterrupt,
-    deadline: Instant,
 ) -> RequestResult<()> {
     let metrics = &node.upkeep.metrics.transactions;
     let began = Instant::now();
@@ -226,7 +243,7 @@ async fn wait_for_lock(
     metrics.lock_waiters.inc();
     let result = tokio::select! {
         biased;
-        failure = interrupt.wait(deadline) => Err(failure),
+        () = interrupt.cancel.cancelled() => Err(ConnectionFailure::Cancelled),
         () = wait.clone() => Ok(()),
         true = timed_out => Err(ConnectionFailure::LockTimeout),
     };

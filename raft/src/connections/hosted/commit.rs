@@ -12,7 +12,6 @@ use aerodb_engine::planted;
 use aerodb_proto::outcome::Result as CommandResult;
 use aerodb_proto::{CommitPreparation, Outcome, SqlResults};
 use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 use super::{HostedConnection, LeaseContext, RequestInterrupt, RequestResult, build_outcome};
 use crate::node::RaftNode;
@@ -96,7 +95,6 @@ impl HostedConnection {
         // cannot count toward the quorum that confirms leadership.
         let supported_term = 0;
         let prepared = self.prepare_commit(&preparation, supported_term, &interrupt).await;
-        self.idle_since = Instant::now();
         // Preparing sets `self.ticket` only if there are writes, which the command must commit.
         if self.ticket.is_some() { None } else { prepared.ok() }
     }

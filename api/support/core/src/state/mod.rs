@@ -435,6 +435,9 @@ impl ApiState {
     /// Waits for a query permit without a timeout, because a stream waits as long as its client
     /// does.
     pub async fn query_permit(&self, caller: Option<&Caller>) -> Result<QueryPermit, Problem> {
+        if let Some(role) = caller.filter(|caller| caller.login_role().is_some()) {
+            return self.0.queries.acquire_for_role(role.id()).await.map_err(Problem::internal);
+        }
         let holder = caller.and_then(Caller::quota_key);
         // Throttle callers whose large results would be rejected anyway, after using CPU time and
         // memory.

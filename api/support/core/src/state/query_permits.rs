@@ -12,6 +12,8 @@ pub(crate) struct QueryPermits {
     all: Arc<Semaphore>,
     /// Maximum permits per caller.
     share: usize,
+    /// Maximum permits per login role. It is a whole application, so it leaves only one share.
+    role_share: usize,
     /// The semaphores of callers with running or queued queries, and some stale entries.
     shares: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
@@ -24,8 +26,10 @@ pub struct QueryPermit {
 
 impl QueryPermits {
     pub(crate) fn new(all: usize, share: usize) -> Self {
-        let all = Arc::new(Semaphore::new(all.min(Semaphore::MAX_PERMITS)));
-        Self { all, share: share.clamp(1, Semaphore::MAX_PERMITS), shares: Mutex::default() }
+        let all = all.min(Semaphore::MAX_PERMITS);
+        let share = share.clamp(1, Semaphore::MAX_PERMITS);
+        let role_share = all.saturating_sub(share).max(1);
+        Self { all: Arc::new(Semaphore::new(all)), share, role_share, shares: Mutex::default() }
     }
 
     /// Waits for a permit, within `holder`'s share if given. A holder that `is_throttled` runs only
@@ -36,7 +40,7 @@ impl QueryPermits {
         is_throttled: impl FnOnce() -> bool,
     ) -> Result<QueryPermit, AcquireError> {
         let mut of_caller = None;
-        if let Some(share) = holder.map(|holder| self.share_of(holder)) {
+        if let Some(share) = holder.map(|holder| self.share_of(holder, self.share)) {
             of_caller = Some(share.clone().acquire_owned().await?);
             if is_throttled() {
                 drop(of_caller);
@@ -48,7 +52,14 @@ impl QueryPermits {
         Ok(QueryPermit { _among_all: among_all, _of_caller: of_caller })
     }
 
-    fn share_of(&self, holder: &str) -> Arc<Semaphore> {
+    /// Waits for a permit within the share of the login role with this caller ID.
+    pub(crate) async fn acquire_for_role(&self, id: &str) -> Result<QueryPermit, AcquireError> {
+        let of_role = self.share_of(id, self.role_share).acquire_owned().await?;
+        let among_all = self.all.clone().acquire_owned().await?;
+        Ok(QueryPermit { _among_all: among_all, _of_caller: Some(of_role) })
+    }
+
+    fn share_of(&self, holder: &str, permits: usize) -> Arc<Semaphore> {
         let mut shares = self.shares.lock();
         if let Some(share) = shares.get(holder).and_then(Weak::upgrade) {
             return share;
@@ -57,7 +68,7 @@ impl QueryPermits {
         if shares.len() == shares.capacity() {
             shares.retain(|_, share| share.strong_count() > 0);
         }
-        let share = Arc::new(Semaphore::new(self.share));
+        let share = Arc::new(Semaphore::new(permits));
         shares.insert(holder.to_owned(), Arc::downgrade(&share));
         share
     }
@@ -80,6 +91,15 @@ mod tests {
         assert!(at_once(None).is_none(), "the node has no more");
         drop(first);
         assert!(third.now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_login_role_leaves_one_share() {
+        let permits = QueryPermits::new(8, 2);
+        let at_once = |role| permits.acquire_for_role(role).now_or_never();
+        let held: Vec<_> = (0..9).map_while(|_| at_once("wiki")).collect();
+        assert_eq!(held.len(), 6);
+        assert!(at_once("shop").is_some());
     }
 
     #[test]

@@ -95,6 +95,7 @@ fn encode_role(name: &str, role: &Role) -> SqlRoleDeclaration {
         can_log_in,
         password,
         valid_until_micros,
+        connection_limit,
         has_login_code,
         grants,
     } = role.clone();
@@ -107,6 +108,7 @@ fn encode_role(name: &str, role: &Role) -> SqlRoleDeclaration {
         can_log_in,
         password,
         valid_until_micros,
+        connection_limit,
         has_login_code,
         grants: encode_grants(&grants),
     }
@@ -124,6 +126,7 @@ pub(crate) fn decode_roles(records: &[SqlRoleDeclaration]) -> SqlResult<RoleSet>
             can_log_in,
             password,
             valid_until_micros,
+            connection_limit,
             has_login_code,
             grants,
         } = record.clone();
@@ -135,6 +138,7 @@ pub(crate) fn decode_roles(records: &[SqlRoleDeclaration]) -> SqlResult<RoleSet>
             can_log_in,
             password,
             valid_until_micros,
+            connection_limit,
             has_login_code,
             grants: decode_grants(&grants)?,
         };

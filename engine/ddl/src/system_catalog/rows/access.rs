@@ -27,6 +27,7 @@ pub(super) fn add_roles(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             rolinherit: catalog.model.roles.get(name).inherits,
             rolcreaterole: is_superuser(name),
             rolcanlogin: can_log_in(catalog, name),
+            rolconnlimit: catalog.model.roles.get(name).show_connection_limit(),
             rolbypassrls: is_superuser(name) || is_bypassing,
         });
     }

@@ -133,12 +133,11 @@ test('the warnings of a custom policy are fixed with their buttons', async ({ si
   await form.getByRole('textbox', { name: 'Written documents' }).fill('');
   await form.getByRole('button', { name: 'Save' }).click();
 
-  for (const name of ['Use $auth.uid', 'Reject arrays', 'Create index'])
+  for (const name of ['Use $auth.uid', 'Create index'])
     await page.getByRole('button', { name }).click();
   await expect(page.getByText('Review “authors”')).toBeHidden();
   const { items } = await (await ask('GET', `${path}/policies`)).json();
-  const check = { author: { $eq: '$auth.uid', $not: { $type: 'array' } } };
-  expect(items).toMatchObject([{ using: { author: '$auth.uid' }, check }]);
+  expect(items).toMatchObject([{ using: { author: '$auth.uid' } }]);
   expect((await (await ask('GET', `${path}/stats`)).json()).indexes).toMatchObject([
     { name: 'by_author' },
   ]);

@@ -379,6 +379,14 @@ impl Engine {
         Ok(self.current().store.adjust_cache_warming(&[DOC, INDEX])?)
     }
 
+    /// Keeps automatic compactions within the disk's `free_bytes`. Call it periodically.
+    ///
+    /// # Errors
+    /// As [`KvStore::adjust_compactions`].
+    pub fn adjust_compactions(&self, free_bytes: u64) -> Result<(), Error> {
+        Ok(self.current().store.adjust_compactions(free_bytes)?)
+    }
+
     /// The keys that scans have skipped since the last call: [`KvStore::take_skipped_keys`].
     pub fn take_skipped_keys(&self) -> u64 {
         self.current().store.take_skipped_keys()

@@ -320,7 +320,15 @@ async fn sample_lag_and_disk(node: Arc<RaftNode>) {
 async fn maintain_storage(node: Arc<RaftNode>, compactor: Arc<Compactor>) {
     update_raft_metrics(&node);
     let (engine, metrics) = (node.storage.engine.clone(), node.upkeep.metrics.clone());
-    let work = move || maintain_state(&engine, &metrics);
+    let process = &node.upkeep.process;
+    let is_measured = process.disk_size_bytes() > 0;
+    let free_bytes = if is_measured { process.disk_free_bytes() } else { u64::MAX };
+    let work = move || {
+        if let Err(error) = engine.adjust_compactions(free_bytes) {
+            tracing::debug!(%error, "cannot adjust compactions; retrying at the next maintenance");
+        }
+        maintain_state(&engine, &metrics)
+    };
     let maintained = run_blocking(node.storage.spawner.as_ref(), work).await;
     if let Err(error) = maintained {
         node.storage.fence.fence(&error.to_string());

@@ -101,6 +101,10 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
         self.inner.adjust_cache_warming(families)
     }
 
+    fn adjust_compactions(&self, free_bytes: u64) -> Result<()> {
+        self.inner.adjust_compactions(free_bytes)
+    }
+
     fn take_skipped_keys(&self) -> u64 {
         self.inner.take_skipped_keys()
     }

@@ -200,6 +200,14 @@ pub trait KvStore: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Pauses the automatic compactions that could need more than `free_bytes`, and resumes others.
+    ///
+    /// # Errors
+    /// If the setting cannot be saved. The stored data is unaffected.
+    fn adjust_compactions(&self, _free_bytes: u64) -> Result<()> {
+        Ok(())
+    }
+
     /// The number of tombstones and old versions that scans have stepped over since the last call.
     fn take_skipped_keys(&self) -> u64 {
         0

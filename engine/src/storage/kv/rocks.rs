@@ -5,6 +5,7 @@
 //! the *state* (`WalMode::None`).
 
 mod cache_warming;
+mod compaction_guard;
 mod empty_ranges;
 mod files;
 mod framing;
@@ -34,6 +35,7 @@ use rocksdb::{
 use self_cell::self_cell;
 
 use self::cache_warming::{CacheWarming, UNCACHE_DELETED_TABLES};
+use self::compaction_guard::CompactionGuard;
 use self::range_tracker::{RangeTracker, SnapshotRanges};
 use self::scan::{RangeScan, ScanOrder};
 use self::skipped_keys::SkippedKeys;
@@ -223,11 +225,16 @@ impl RocksEnv {
         options
     }
 
-    fn build_descriptors(spec: &StoreOptions, cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
-        let named = spec
-            .families
-            .iter()
-            .map(|name| ColumnFamilyDescriptor::new(*name, Self::family_options(spec, cache)));
+    fn build_descriptors(
+        spec: &StoreOptions,
+        cache: &Cache,
+        guard: Option<&CompactionGuard>,
+    ) -> Vec<ColumnFamilyDescriptor> {
+        let named = spec.families.iter().enumerate().map(|(position, name)| {
+            let mut options = Self::family_options(spec, cache);
+            options.set_disable_auto_compactions(guard.is_some_and(|it| it.is_paused(position)));
+            ColumnFamilyDescriptor::new(*name, options)
+        });
         // RocksDB requires a column family named `default`. It stays empty, so it gets the smallest
         // write buffer, whose Bloom filter is allocated up front.
         let mut empty = Self::family_options(spec, cache);
@@ -240,7 +247,7 @@ impl RocksEnv {
         options.create_if_missing(false);
         // Each additional thread would get its own malloc arena, which retains freed memory.
         options.set_max_file_opening_threads(1);
-        let families = Self::build_descriptors(spec, &self.copies_cache);
+        let families = Self::build_descriptors(spec, &self.copies_cache, None);
         DB::open_cf_descriptors_read_only(&options, dir, families, false)
             .map_err(|e| open_error("opening the store for reading", &e))
     }
@@ -257,12 +264,14 @@ impl StoreEnv for RocksEnv {
             sized.write_buffer_bytes = self.state_memtable_bytes.unwrap_or(spec.write_buffer_bytes);
             options.set_db_write_buffer_size(sized.write_buffer_bytes * WRITE_BUDGET_MEMTABLES);
         }
-        let families = Self::build_descriptors(&sized, &self.cache);
+        let guard = is_state.then(|| CompactionGuard::new(dir, spec.families.len()));
+        let families = Self::build_descriptors(&sized, &self.cache, guard.as_ref());
         let db = DB::open_cf_descriptors(&options, dir, families)
             .map_err(|e| open_error("opening the store", &e))?;
         let mut store = RocksStore::new(db, &sized);
         if is_state {
             store.skipped_keys = skipped_keys;
+            store.compaction_guard = guard;
             store.cache_warming = Some(CacheWarming::new(self.cache_bytes));
             store.empty_ranges = Some(RangeTracker::new(spec.families.len()));
         } else {
@@ -303,6 +312,8 @@ struct RocksStore {
     skipped_keys: Option<SkippedKeys>,
     /// Present in a writable state.
     cache_warming: Option<CacheWarming>,
+    /// Present in a writable state.
+    compaction_guard: Option<CompactionGuard>,
 }
 
 impl RocksStore {
@@ -316,6 +327,7 @@ impl RocksStore {
             empty_ranges: None,
             skipped_keys: None,
             cache_warming: None,
+            compaction_guard: None,
         }
     }
 
@@ -495,6 +507,20 @@ impl KvStore for RocksStore {
         warming.adjust(&self.db, &families)
     }
 
+    fn adjust_compactions(&self, free_bytes: u64) -> Result<()> {
+        let Some(guard) = &self.compaction_guard else { return Ok(()) };
+        for (position, files) in self.list_files().iter().enumerate() {
+            guard.adjust(
+                &self.db,
+                position,
+                self.family(Cf(position as u8))?,
+                files,
+                free_bytes,
+            )?;
+        }
+        Ok(())
+    }
+
     fn take_skipped_keys(&self) -> u64 {
         self.skipped_keys.as_ref().map_or(0, SkippedKeys::take)
     }
@@ -553,7 +579,10 @@ impl KvStore for RocksStore {
     }
 
     fn compaction_backlog(&self) -> u32 {
-        let tables = self.of_families("rocksdb.num-files-at-level0").max().unwrap_or(0);
+        // Slower writes would not help a family that is paused.
+        let is_paused = |n| self.compaction_guard.as_ref().is_some_and(|it| it.is_paused(n));
+        let counts = self.of_families("rocksdb.num-files-at-level0").enumerate();
+        let tables = counts.filter(|(n, _)| !is_paused(*n)).map(|(_, it)| it).max().unwrap_or(0);
         u32::try_from(tables.saturating_sub(FLUSHED_TABLES_USUAL)).unwrap_or(u32::MAX)
     }
 

@@ -436,7 +436,7 @@ fn loaded_pairs_lie_between_those_that_were_written() {
 fn compaction_backlog_counts_flushed_tables_beyond_the_usual() {
     let dir = TempDir::new().unwrap();
     let (env, spec) = (RocksEnv::new(1 << 20), spec(WalMode::None));
-    let families = RocksEnv::build_descriptors(&spec, &env.cache);
+    let families = RocksEnv::build_descriptors(&spec, &env.cache, None);
     let db = rocksdb::DB::open_cf_descriptors(&env.options(&spec), dir.path(), families).unwrap();
     let store = super::RocksStore::new(db, &spec);
     let set_paused = |paused| {

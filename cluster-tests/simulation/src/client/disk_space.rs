@@ -19,8 +19,9 @@ const DOCUMENT_BYTES: usize = 48 << 10;
 const RETENTION_SECONDS: u64 = 3_600;
 const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
-/// A new cluster's leader knows only its own disk at first. A real reserve outlasts that time.
-const FIRST_REPORTS: Duration = Duration::from_secs(2);
+/// After a start or an outage, the leader knows only its own disk for this long. A real reserve
+/// outlasts that time, but a simulated one does not.
+const FIRST_REPORTS: Duration = Duration::from_millis(1_500);
 
 /// The response to one attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,18 +50,24 @@ impl SimClient {
             ..Default::default()
         });
         let mut written = Vec::new();
-        sleep(FIRST_REPORTS).await;
+        let mut is_after_outage = true;
         while !self.is_over() {
             self.count += 1;
             let id = format!("{}-{}", self.number, self.count);
             match self.send_once(build_put(&id)).await {
-                FillResult::Done => written.push(id),
+                FillResult::Done => {
+                    written.push(id);
+                    if std::mem::take(&mut is_after_outage) {
+                        sleep(FIRST_REPORTS).await;
+                    }
+                }
                 FillResult::DiskFull => {
                     self.world.checker.lock().coverage.growth_refused += 1;
                     self.delete_last(&mut written).await;
                 }
                 // The collection may not exist yet.
                 FillResult::Failed => {
+                    is_after_outage = true;
                     self.send_once(create.clone()).await;
                 }
             }

@@ -367,8 +367,8 @@ fn failure(number: u64, problem: &Problem) -> serde_json::Value {
     report
 }
 
-/// The lines of `body`, numbered from 1, without empty ones. A line that is too long is an error
-/// and the next one goes on; a body that breaks off, stalls or is UTF-16 is an error and the end.
+/// The lines of `body`, numbered from 1, without empty ones. A line that is too long is an error,
+/// and reading continues. A body that is truncated, stalls or is UTF-16 ends with an error.
 fn lines(
     body: Body,
     line_bytes_max: usize,

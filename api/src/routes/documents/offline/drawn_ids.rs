@@ -1,6 +1,6 @@
 //! Ids that clients have drawn for new documents, where the cluster numbers them. It remembers
 //! which document each stands for: later changes may name it, the fields of other documents may
-//! refer to it, and the answer to the first may be lost.
+//! refer to it, and the response to the first may be lost.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,5 +1,5 @@
-//! Lets an owner suspend a login role that holds the lock on the catalog. Otherwise whoever has a
-//! leaked password could keep it from being changed.
+//! Lets an owner suspend a login role that holds the lock on the catalog. Otherwise a client with
+//! a leaked password could prevent the password from being changed.
 //!
 //! Connections belong to `api/postgres`, which this crate cannot import, so that service installs
 //! the function that closes them.

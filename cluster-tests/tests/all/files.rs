@@ -15,8 +15,8 @@ use super::disk_full::TmpfsDisk;
 use super::supabase::client;
 
 const LATER: Duration = Duration::from_secs(60);
-/// A disk of which uploads may take four fifths.
-const DISK_BYTES: u64 = 256 << 20;
+/// Uploads leave a tenth of this disk for documents, of which empty memtables count for 15 MiB.
+const DISK_BYTES: u64 = 480 << 20;
 
 /// The complete chunks of a node, with their contents.
 fn content(data_dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {

@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 
-use crate::storage::kv::{FamilyFiles, KeySpan, StoreFile};
+use crate::storage::kv::{FamilyFiles, KeySpan, StoreFile, find_overlapping, sum_bytes};
 
 /// A compaction is worthwhile if it frees at least this fraction of the bytes that it rewrites.
 /// RocksDB's own compactions leave about a tenth, so steady writes rarely reach it.
@@ -34,17 +34,6 @@ pub(crate) enum FamilyKeys {
     Uncounted,
     /// Each is written once, so only deletions hide values.
     WrittenOnce,
-}
-
-/// The files of a sorted level that can have keys in `span`.
-pub(crate) fn find_overlapping<'f>(level: &'f [StoreFile], span: &KeySpan) -> &'f [StoreFile] {
-    let start = level.partition_point(|file| file.keys.end() < span.start());
-    let end = level.partition_point(|file| file.keys.start() <= span.end());
-    level.get(start..end).unwrap_or_default()
-}
-
-fn sum_bytes<'f>(files: impl IntoIterator<Item = &'f StoreFile>) -> u64 {
-    files.into_iter().map(|file| file.bytes).sum()
 }
 
 /// `bytes` times `part / whole`, and at most `bytes`.
@@ -137,12 +126,16 @@ pub(crate) fn estimate_extent(family: &FamilyFiles, keys: &KeySpan) -> Compactio
         extent.bytes = sum_bytes(&family.flushed);
     }
     // The keys of the last existing files that move down. Unlike the compaction's own output, those
-    // of release 0.4.0 can overlap more than `merge_bytes_max`.
+    // that were written on an emptier disk can overlap more than `merge_bytes_max`.
     let mut moved = keys.clone();
-    for level in &family.levels {
+    for (number, level) in (1..).zip(&family.levels) {
         let own = find_overlapping(level, keys);
         let reached = find_overlapping(level, &extent.keys);
-        let of_output = sum_bytes(reached).min(sum_bytes(own) + family.merge_bytes_max);
+        // Nothing limits what flushed files are merged with.
+        let mut of_output = sum_bytes(reached);
+        if number > family.base_level {
+            of_output = of_output.min(sum_bytes(own) + family.merge_bytes_max);
+        }
         extent.bytes += of_output.max(sum_bytes(find_overlapping(level, &moved)));
         if !own.is_empty() {
             moved = own.iter().fold(keys.clone(), widen);
@@ -167,7 +160,8 @@ mod tests {
     fn family(values: &[u64], flushed: Vec<StoreFile>) -> FamilyFiles {
         let last = (0..).zip(values).map(|(n, values)| file(n * 10, n * 10 + 9, 32 * MIB, *values));
         let levels = vec![Vec::new(), last.collect()];
-        FamilyFiles { flushed, levels, unflushed_deletions: 0, merge_bytes_max: 64 * MIB }
+        let merge_bytes_max = 64 * MIB;
+        FamilyFiles { flushed, levels, base_level: 1, unflushed_deletions: 0, merge_bytes_max }
     }
 
     fn count_dead_mib(family: &FamilyFiles, keys: FamilyKeys) -> u64 {
@@ -207,6 +201,12 @@ mod tests {
         assert_eq!(estimate_extent(&family(&[1; 20], Vec::new()), &key).bytes, 32 * MIB);
         let with_flushed = family(&[1; 20], vec![file(0, 199, MIB, 1)]);
         assert_eq!(estimate_extent(&with_flushed, &key).bytes, (1 + 32 + 64) * MIB);
+    }
+
+    #[test]
+    fn flushed_files_are_merged_with_the_whole_base_level() {
+        let family = FamilyFiles { base_level: 2, ..family(&[1; 20], vec![file(0, 199, MIB, 1)]) };
+        assert_eq!(estimate_extent(&family, &(vec![15]..=vec![15])).bytes, (1 + 20 * 32) * MIB);
     }
 
     #[test]

@@ -137,6 +137,40 @@ fn a_compaction_needs_space_only_for_live_rows() {
 }
 
 #[test]
+fn deleting_every_other_row_frees_a_nearly_full_disk() {
+    const DISK_BYTES: u64 = 80 << 20;
+    const BATCH_ROWS: u64 = 64;
+    let leader = TestLeader::new();
+    let engine = leader.node.engine().clone();
+    let store = engine.current().store.clone();
+    let count_free_bytes = || DISK_BYTES - count_file_bytes(&engine);
+    let key = |row: u64| [&keys::collection_prefix(COLLECTION)[..], &row.to_be_bytes()].concat();
+    let mut dice = SeededRandom::new(0);
+    let mut row_count = 0;
+    while count_free_bytes() > DISK_BYTES * 3 / 10 {
+        engine.adjust_compactions(count_free_bytes()).unwrap();
+        let mut batch = WriteBatch::new();
+        for row in row_count..row_count + BATCH_ROWS {
+            let words = (0..ROW_BYTES / 8).flat_map(|_| dice.below(u64::MAX).to_le_bytes());
+            batch.put(DOC, key(row), words.collect::<Vec<u8>>());
+        }
+        row_count += BATCH_ROWS;
+        engine.write_raw(batch);
+        engine.flush().unwrap();
+        store.wait_for_compactions();
+    }
+    let full_bytes = count_file_bytes(&engine);
+
+    let mut batch = WriteBatch::new();
+    for row in (0..row_count).step_by(2) {
+        batch.delete(DOC, key(row));
+    }
+    engine.write_raw(batch);
+    assert_eq!(reclaim(&engine, count_free_bytes() * 3 / 4), CompactionResult::Finished);
+    assert!(count_file_bytes(&engine) < full_bytes * 2 / 3, "{:?}", engine.measure_space());
+}
+
+#[test]
 fn a_dropped_index_is_reclaimed() {
     let mut leader = TestLeader::new();
     leader.submit(&create_index("c", r#"{"name":"by_n","fields":["n"]}"#));

@@ -33,6 +33,18 @@ impl StoreFile {
     }
 }
 
+/// The files of a sorted level that can have keys in `span`.
+pub(crate) fn find_overlapping<'f>(level: &'f [StoreFile], span: &KeySpan) -> &'f [StoreFile] {
+    let start = level.partition_point(|file| file.keys.end() < span.start());
+    let end = level.partition_point(|file| file.keys.start() <= span.end());
+    level.get(start..end).unwrap_or_default()
+}
+
+/// The total size of `files`.
+pub(crate) fn sum_bytes<'f>(files: impl IntoIterator<Item = &'f StoreFile>) -> u64 {
+    files.into_iter().map(|file| file.bytes).sum()
+}
+
 /// The files of one column family. An entry hides those with the same key in all later files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FamilyFiles {
@@ -40,6 +52,8 @@ pub struct FamilyFiles {
     pub flushed: Vec<StoreFile>,
     /// The other levels, newest first. The files of each are disjoint and sorted by key.
     pub levels: Vec<Vec<StoreFile>>,
+    /// The number of the level that flushed files are merged into. Level 1 is `levels[0]`.
+    pub base_level: usize,
     /// The number of tombstones that are only in memory.
     pub unflushed_deletions: u64,
     /// The maximum size of the files that one file is merged with, outside level 0.
@@ -54,7 +68,7 @@ impl FamilyFiles {
 
     /// The size of all files.
     pub fn count_bytes(&self) -> u64 {
-        self.iter().map(|file| file.bytes).sum()
+        sum_bytes(self.iter())
     }
 }
 

@@ -17,6 +17,7 @@ pub use batch::{StoreWrite, WriteBatch};
 pub use error::{Error, StoreErrorKind};
 pub use fail_stop::{ErrorReportingEnv, OnError};
 pub use files::{FamilyFiles, KeySpan, StoreFile, StoreSequences};
+pub(crate) use files::{find_overlapping, sum_bytes};
 
 /// The result of a storage call.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -200,7 +201,7 @@ pub trait KvStore: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Pauses the automatic compactions that could need more than `free_bytes`, and resumes others.
+    /// Sizes the automatic compactions for `free_bytes`, and pauses those that could need more.
     ///
     /// # Errors
     /// If the setting cannot be saved. The stored data is unaffected.

@@ -10,6 +10,7 @@ mod empty_ranges;
 mod files;
 mod framing;
 mod integrity;
+mod level_sizes;
 mod manifest;
 mod range_tracker;
 mod ranges;
@@ -36,6 +37,8 @@ use self_cell::self_cell;
 
 use self::cache_warming::{CacheWarming, UNCACHE_DELETED_TABLES};
 use self::compaction_guard::CompactionGuard;
+use self::level_sizes::LevelSizes;
+pub use self::level_sizes::SMALL_MEMTABLE_BYTES;
 use self::range_tracker::{RangeTracker, SnapshotRanges};
 use self::scan::{RangeScan, ScanOrder};
 use self::skipped_keys::SkippedKeys;
@@ -62,8 +65,6 @@ const TOMBSTONE_WINDOW_KEYS: usize = 8_192;
 /// Up to this many L0 tables are normal and do not count as a backlog: a compaction starts at four,
 /// and more arrive while it runs.
 const FLUSHED_TABLES_USUAL: u64 = 6;
-/// The size of the state's memtables on a small node.
-pub const SMALL_MEMTABLE_BYTES: usize = 32 << 20;
 /// The write buffer budget that the state's column families share, in memtables. Reaching it starts
 /// a flush but does not block writers, because a long scan can retain flushed memtables.
 pub const WRITE_BUDGET_MEMTABLES: usize = 4;
@@ -81,12 +82,6 @@ const LOOKUP_HINTS: &str = "memtable_batch_lookup_optimization=true";
 /// would compete with the log's fsync and with requests.
 const BACKGROUND_JOBS: (usize, usize) = (2, 8);
 
-/// The maximum size of a table below L0. On a small node, it is that of a memtable.
-const TABLE_BYTES_MAX: usize = 64 << 20;
-/// A compaction below L0 reads at most this many full tables, which bounds the free disk space that
-/// it needs. RocksDB's default is 25.
-const MERGED_TABLES_MAX: usize = 4;
-
 /// The size of the separate cache for read-only stores, so that scanning a copy does not evict the
 /// data that clients use.
 const COPIES_CACHE_BYTES: usize = 8 << 20;
@@ -99,37 +94,6 @@ const LOAD_BUFFER_BYTES: usize = 1 << 20;
 
 /// Counts bulk-load tables, to give each a unique file name.
 static TABLES_LOADED: AtomicU64 = AtomicU64::new(0);
-
-/// The shape of the state's upper levels.
-struct UpperLevels {
-    /// The compression of newly flushed tables.
-    flush_compression: DBCompressionType,
-    /// The target size of the level below L0. A flushed table spans nearly all keys, so each L0
-    /// compaction rewrites that whole level.
-    base_bytes: usize,
-}
-
-impl UpperLevels {
-    /// Small tables are soon merged into the next level, so compressing them does not pay off.
-    /// Large ones can hold most of a database for a long time.
-    fn for_memtable(bytes: usize) -> Self {
-        if bytes <= SMALL_MEMTABLE_BYTES {
-            Self { flush_compression: DBCompressionType::None, base_bytes: bytes * 2 }
-        } else {
-            Self { flush_compression: DBCompressionType::Lz4, base_bytes: bytes * 4 }
-        }
-    }
-}
-
-/// The target size of the state's tables below L0.
-fn choose_table_bytes(spec: &StoreOptions) -> u64 {
-    spec.write_buffer_bytes.min(TABLE_BYTES_MAX) as u64
-}
-
-/// The maximum size of the input of a compaction below L0.
-fn choose_merge_bytes_max(spec: &StoreOptions) -> u64 {
-    choose_table_bytes(spec) * MERGED_TABLES_MAX as u64
-}
 
 /// Opens RocksDB stores that share one block cache.
 pub struct RocksEnv {
@@ -208,13 +172,13 @@ impl RocksEnv {
                 options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
                 // zstd makes rows with UUIDs and their indexes a third smaller than LZ4, but on
                 // every level it would use 10 to 17% of the CPU time of bulk inserts.
-                let UpperLevels { flush_compression, base_bytes } =
-                    UpperLevels::for_memtable(spec.write_buffer_bytes);
+                let sizes = LevelSizes::new(spec.write_buffer_bytes);
+                let flush_compression = sizes.flush_compression();
                 options.set_compression_per_level(&[flush_compression, DBCompressionType::Lz4]);
                 options.set_bottommost_compression_type(DBCompressionType::Zstd);
-                options.set_max_bytes_for_level_base(base_bytes as u64);
-                options.set_target_file_size_base(choose_table_bytes(spec));
-                options.set_max_compaction_bytes(choose_merge_bytes_max(spec));
+                options.set_max_bytes_for_level_base(sizes.base_level_bytes());
+                options.set_target_file_size_base(sizes.table_bytes());
+                options.set_max_compaction_bytes(sizes.merge_bytes_max());
                 let window = TOMBSTONE_WINDOW_KEYS;
                 options.add_compact_on_deletion_collector_factory(window, window / 2, 0.0);
             }
@@ -264,7 +228,7 @@ impl StoreEnv for RocksEnv {
             sized.write_buffer_bytes = self.state_memtable_bytes.unwrap_or(spec.write_buffer_bytes);
             options.set_db_write_buffer_size(sized.write_buffer_bytes * WRITE_BUDGET_MEMTABLES);
         }
-        let guard = is_state.then(|| CompactionGuard::new(dir, spec.families.len()));
+        let guard = is_state.then(|| CompactionGuard::new(dir, &sized));
         let families = Self::build_descriptors(&sized, &self.cache, guard.as_ref());
         let db = DB::open_cf_descriptors(&options, dir, families)
             .map_err(|e| open_error("opening the store", &e))?;
@@ -302,8 +266,6 @@ struct RocksStore {
     db: Arc<DB>,
     families: &'static [&'static str],
     logging: WalMode,
-    /// As [`FamilyFiles::merge_bytes_max`].
-    merge_bytes_max: u64,
     /// Present if the store has a write-ahead log and is writable.
     synced: Option<SyncedMarker>,
     /// Present in a writable state. The log deletes only by range.
@@ -322,7 +284,6 @@ impl RocksStore {
             db: Arc::new(db),
             families: spec.families,
             logging: spec.logging,
-            merge_bytes_max: choose_merge_bytes_max(spec),
             synced: None,
             empty_ranges: None,
             skipped_keys: None,
@@ -482,10 +443,14 @@ impl KvStore for RocksStore {
 
     fn list_files(&self) -> Vec<FamilyFiles> {
         let mut families = files::list_files(&self.db, self.families);
-        let active = self.of_families("rocksdb.num-deletes-active-mem-table");
-        for (family, deletions) in families.iter_mut().zip(active) {
-            family.unflushed_deletions = deletions;
-            family.merge_bytes_max = self.merge_bytes_max;
+        for (position, files) in families.iter_mut().enumerate() {
+            let Ok(family) = self.family(Cf(position as u8)) else { continue };
+            let read = |name| self.db.property_int_value_cf(family, name).ok().flatten();
+            files.unflushed_deletions = read("rocksdb.num-deletes-active-mem-table").unwrap_or(0);
+            files.base_level = read("rocksdb.base-level").unwrap_or(0) as usize;
+            if let Some(guard) = &self.compaction_guard {
+                files.merge_bytes_max = guard.read_settings(position).sizes.merge_bytes_max();
+            }
         }
         families
     }
@@ -509,16 +474,9 @@ impl KvStore for RocksStore {
 
     fn adjust_compactions(&self, free_bytes: u64) -> Result<()> {
         let Some(guard) = &self.compaction_guard else { return Ok(()) };
-        for (position, files) in self.list_files().iter().enumerate() {
-            guard.adjust(
-                &self.db,
-                position,
-                self.family(Cf(position as u8))?,
-                files,
-                free_bytes,
-            )?;
-        }
-        Ok(())
+        let files = self.list_files();
+        let families = (0..files.len()).map(|position| self.family(Cf(position as u8)));
+        guard.adjust(&self.db, &families.collect::<Result<Vec<_>>>()?, &files, free_bytes)
     }
 
     fn take_skipped_keys(&self) -> u64 {

@@ -8,8 +8,7 @@ use super::rule::AlertRule;
 
 /// By name.
 static RULES: LazyLock<BTreeMap<String, AlertRule>> = LazyLock::new(|| {
-    // A test reads it.
-    serde_json::from_str(include_str!("defaults.json")).unwrap_or_default()
+    serde_json::from_str(include_str!("defaults.json")).expect("the shipped rules must be valid")
 });
 
 /// The rules that are there from the start.
@@ -23,10 +22,8 @@ mod tests {
 
     #[test]
     fn shipped_alert_rules_are_valid() {
-        let read: BTreeMap<String, AlertRule> =
-            serde_json::from_str(include_str!("defaults.json")).unwrap();
-        assert!(read.len() > 10);
-        for (name, rule) in read {
+        assert!(rules().len() > 10);
+        for (name, rule) in rules() {
             assert!(rule.check().is_ok(), "{name}");
             assert!(!rule.advice.is_empty(), "{name}");
         }

@@ -37,8 +37,6 @@ enum ScenarioStep {
     CrampFollowers,
     /// Remembers where the victim's log ends.
     MarkVictim,
-    /// Ends the scenario if the leader has already purged beyond the mark.
-    RequireMarkKept,
     ExpectMarkPurged,
     ExpectNoSnapshot,
     ExpectOneSnapshot,
@@ -71,9 +69,7 @@ fn list_steps(scenario: RetentionScenario) -> Vec<(u64, ScenarioStep)> {
         ],
         RetentionScenario::SlowQuorum => vec![
             (0, SlowVictim { blocking_ms: 0, log_ms: 600 }),
-            (0, MarkVictim),
-            (600, StopBystander { for_ms: 4_500 }),
-            (1_200, RequireMarkKept),
+            (500, StopBystander { for_ms: 5_000 }),
             (5_000, ExpectNoSnapshot),
             (5_000, End),
         ],
@@ -140,7 +136,8 @@ impl Nemesis {
     fn choose_cast(&mut self, now: Duration) -> Option<ScenarioCast> {
         let mut followers = self.others(self.leader()?);
         followers.shuffle(&mut self.rng);
-        let (victim, bystander) = (followers[0], followers[1]);
+        let victim = followers[0];
+        let bystander = followers[1];
         let former_installs = self.locate_log(victim).installs;
         Some(ScenarioCast { began: now, victim, bystander, former_installs, mark: 0 })
     }
@@ -171,7 +168,6 @@ impl Nemesis {
             }
             ScenarioStep::CrampFollowers => self.set_cramped(&[victim, bystander], true),
             ScenarioStep::MarkVictim => cast.mark = self.locate_log(victim).last,
-            ScenarioStep::RequireMarkKept => return purged.is_some_and(|purged| purged <= mark),
             ScenarioStep::ExpectMarkPurged => self.expect(
                 purged.is_none_or(|purged| purged > mark),
                 |coverage| &mut coverage.unneeded_logs_purged,
@@ -223,8 +219,11 @@ impl Nemesis {
     /// `id` has exited in order to discard its state, which frees enough space.
     pub(super) fn note_discard(&mut self, id: u64) {
         // A random fault can stop a voter just after it has responded.
-        let stopped = self.others(id).into_iter().find(|other| !self.running().contains(other));
-        let stopped = stopped.filter(|_| self.scenario.is_some());
+        let stopped = if self.scenario.is_some() {
+            self.others(id).into_iter().find(|other| !self.running().contains(other))
+        } else {
+            None
+        };
         let lacking = self.spoiled.iter().copied().find(|other| *other != id);
         let problem = match (lacking, stopped) {
             (Some(other), _) => format!("n{id} discards its state while n{other} has none"),

@@ -129,8 +129,13 @@ pub(super) async fn run(
         {
             purged.send_replace(index);
         }
+        let is_full = group.len() >= shared.options.write_batch_jobs_max;
         for job in group {
             job.done.complete(result.clone());
+        }
+        // The simulation delays each poll, so the next batch would otherwise take no time there.
+        if is_full {
+            tokio::task::yield_now().await;
         }
     }
 }

@@ -83,7 +83,8 @@ impl<'a> SignedClient<'a> {
         body: &'static str,
     ) -> TestResponse {
         let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let (day, hash) = (&time[..8], hex::encode(Sha256::digest(body)));
+        let day = &time[..8];
+        let hash = hex::encode(Sha256::digest(body));
         let path = format!("/storage/v1/s3{path}");
         let (plain, query) = path.split_once('?').unwrap_or((&path, ""));
         let query = if query.is_empty() || query.contains('=') {

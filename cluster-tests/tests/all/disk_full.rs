@@ -50,6 +50,12 @@ impl TmpfsDisk {
         std::fs::write(self.0.join("ballast"), vec![0; bytes as usize]).unwrap();
     }
 
+    fn enlarge(&self, bytes: u64) {
+        let mut mount = Command::new("mount");
+        mount.args(["-o", &format!("remount,size={bytes}")]).arg(&self.0);
+        assert!(mount.status().unwrap().success());
+    }
+
     pub(crate) fn empty(&self) {
         std::fs::remove_file(self.0.join("ballast")).unwrap();
     }
@@ -92,7 +98,8 @@ async fn nearly_full_disks_refuse_growth_and_nothing_else() -> Result<()> {
     let Some(disks) = move_to_small_disks(&cluster, &[2, 3], LARGER_DISK_BYTES).await? else {
         return Ok(());
     };
-    let (admin, anonymous) = (cluster.client(1), cluster.client(1).with_token(None));
+    let admin = cluster.client(1);
+    let anonymous = cluster.client(1).with_token(None);
     admin.post("/admin/collections", &json!({"name": "notes"})).await?.ok()?;
     let schema = "create table kept (id int primary key); insert into kept values (1), (2);
         create table large as select n, repeat('x', 100000) from generate_series(1, 20) n";
@@ -159,7 +166,8 @@ async fn the_reserve_file_lets_a_node_start_on_a_full_disk() -> Result<()> {
     let Some(disks) = move_to_small_disks(&cluster, &[1], LARGER_DISK_BYTES).await? else {
         return Ok(());
     };
-    let (node, client) = (cluster.node(1), cluster.client(1));
+    let node = cluster.node(1);
+    let client = cluster.client(1);
     client.post("/admin/collections", &json!({"name": "notes"})).await?.ok()?;
     client.put("/api/notes/a", &json!({"n": 1})).await?.ok()?;
     let has_reserve = || async {
@@ -216,7 +224,8 @@ async fn full_disk_makes_a_node_wait_for_room() {
     );
     assert!(!log().contains("disk space is available again; starting"));
 
-    disk.empty();
+    // The missed writes need more than the whole disk, in the log and in the state.
+    disk.enlarge(LARGER_DISK_BYTES);
     cluster.wait_converged(LATER).await.unwrap();
     assert_eq!((node.pid(), node.exit_status()), (pid, None), "it came back by itself");
     let read = cluster.client(victim).get("/api/c/meanwhile").await.unwrap().ok().unwrap();

@@ -127,7 +127,8 @@ impl DiskImages {
         let point = self.point(node)?;
         let ballast =
             File::options().create(true).write(true).truncate(false).open(point.join(BALLAST))?;
-        let (mut filled, mut step) = (ballast.metadata()?.len(), DISK_BYTES);
+        let mut filled = ballast.metadata()?.len();
+        let mut step = DISK_BYTES;
         // The file system needs some room for itself, so the last part is found by trying.
         while step >= 4_096 {
             let stat = rustix::fs::statvfs(&point)?;

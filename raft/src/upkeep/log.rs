@@ -6,7 +6,7 @@
 use aerodb_engine::planted;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::compactor::Compactor;
+use super::compaction_steps::CompactionSteps;
 use super::log_budget::LogBudget;
 use super::log_demands::collect_demand;
 use crate::network::RaftStopped;
@@ -22,13 +22,16 @@ enum MaintenanceError {
 }
 
 /// Purges the entries that are no longer needed, and takes a snapshot when one is due.
-pub(super) async fn maintain_log(node: &RaftNode, compactor: &Compactor) {
-    if let Err(error) = try_maintain_log(node, compactor).await {
+pub(super) async fn maintain_log(node: &RaftNode, compactions: &CompactionSteps) {
+    if let Err(error) = try_maintain_log(node, compactions).await {
         tracing::debug!(%error, "log maintenance skipped");
     }
 }
 
-async fn try_maintain_log(node: &RaftNode, compactor: &Compactor) -> Result<(), MaintenanceError> {
+async fn try_maintain_log(
+    node: &RaftNode,
+    compactions: &CompactionSteps,
+) -> Result<(), MaintenanceError> {
     let raft = &node.consensus.raft;
     let applied = node.storage.applied.borrow().index;
     let snapshot_next = raft.metrics().borrow_watched().snapshot.map_or(0, |last| last.index() + 1);
@@ -44,7 +47,7 @@ async fn try_maintain_log(node: &RaftNode, compactor: &Compactor) -> Result<(), 
 
     let is_due = growth_bytes > growth_bytes_max
         || (applied + 1).saturating_sub(snapshot_next) > node.options.snapshot_log_entries
-        || compactor.wants_snapshot(snapshot_next, applied);
+        || compactions.wants_snapshot(snapshot_next, applied);
     // An interrupted transfer can resume only while its snapshot is the current one.
     if is_due && !demand.is_snapshot_needed {
         raft.trigger().snapshot().await?;

@@ -11,7 +11,7 @@
 //! training vector indexes.
 
 mod build;
-mod compactor;
+mod compaction_steps;
 mod disk_budget;
 mod expire;
 mod levels;
@@ -39,7 +39,7 @@ use proto::command::Op;
 use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
-use self::compactor::Compactor;
+use self::compaction_steps::CompactionSteps;
 use self::snapshots::EvictionPacer;
 use crate::base::applied_position::AppliedPosition;
 use crate::base::metrics::Metrics;
@@ -80,11 +80,11 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     spawn_periodic(node, STATUS_POLL_INTERVAL, move |node| {
         poll_members(node, rounds.fetch_add(1, Ordering::Relaxed))
     });
-    let compactor = Arc::new(Compactor::default());
-    reclaim::start(node, compactor.clone());
-    vacuum::start(node, compactor.clone());
+    let compactions = Arc::new(CompactionSteps::default());
+    reclaim::start(node, compactions.clone());
+    vacuum::start(node, compactions.clone());
     spawn_periodic(node, MAINTENANCE_INTERVAL, move |node| {
-        maintain_storage(node, compactor.clone())
+        maintain_storage(node, compactions.clone())
     });
     spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
     spawn_periodic(node, STATUS_POLL_INTERVAL, members::leader_fitness::yield_to_fitter_voter);
@@ -317,7 +317,7 @@ async fn sample_lag_and_disk(node: Arc<RaftNode>) {
 }
 
 /// Storage upkeep: checks for errors, updates metrics, takes snapshots and deletes old history.
-async fn maintain_storage(node: Arc<RaftNode>, compactor: Arc<Compactor>) {
+async fn maintain_storage(node: Arc<RaftNode>, compactions: Arc<CompactionSteps>) {
     update_raft_metrics(&node);
     let (engine, metrics) = (node.storage.engine.clone(), node.upkeep.metrics.clone());
     let process = &node.upkeep.process;
@@ -334,7 +334,7 @@ async fn maintain_storage(node: Arc<RaftNode>, compactor: Arc<Compactor>) {
         node.storage.fence.fence(&error.to_string());
         return;
     }
-    log::maintain_log(&node, &compactor).await;
+    log::maintain_log(&node, &compactions).await;
     let applied = node.storage.applied.borrow().index;
     node.network.incoming.remove_outdated(applied).await;
 }

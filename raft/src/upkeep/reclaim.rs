@@ -9,7 +9,7 @@ use std::time::Duration;
 use aerodb_engine::{CompactionResult, DeadData, Engine, Error};
 use tokio::time::{Instant, sleep};
 
-use super::compactor::{Compactor, DEAD_BYTES_MIN, RetentionLimit};
+use super::compaction_steps::{CompactionSteps, DEAD_BYTES_MIN, RetentionLimit};
 use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
 
@@ -32,9 +32,9 @@ enum NodeLoad {
 }
 
 /// The state of the task.
-struct Reclaimer {
+struct ReclaimTask {
     node: Arc<RaftNode>,
-    compactor: Arc<Compactor>,
+    compactions: Arc<CompactionSteps>,
     /// A busy node runs no step before this time.
     rest_end: Instant,
     /// What the last step began with. If it changed nothing, repeating it is pointless.
@@ -42,17 +42,17 @@ struct Reclaimer {
 }
 
 /// Starts the task.
-pub(super) fn start(node: &Arc<RaftNode>, compactor: Arc<Compactor>) {
-    let reclaimer = Reclaimer {
+pub(super) fn start(node: &Arc<RaftNode>, compactions: Arc<CompactionSteps>) {
+    let task = ReclaimTask {
         node: node.clone(),
-        compactor,
+        compactions,
         rest_end: Instant::now(),
         last_compacted: DeadData::default(),
     };
-    tokio::spawn(node.upkeep.stop.clone().run_until_cancelled_owned(reclaimer.run()));
+    tokio::spawn(node.upkeep.stop.clone().run_until_cancelled_owned(task.run()));
 }
 
-impl Reclaimer {
+impl ReclaimTask {
     async fn run(mut self) {
         let mut pause = CHECK_INTERVAL;
         loop {
@@ -65,7 +65,7 @@ impl Reclaimer {
                 (CompactionResult::Finished, NodeLoad::Busy) => RetentionLimit::Generous,
                 _ => RetentionLimit::after(result),
             };
-            self.compactor.release_replaced_files(&self.node, limit).await;
+            self.compactions.release_replaced_files(&self.node, limit).await;
             pause = if result == CompactionResult::Compacted { STEP_PAUSE } else { CHECK_INTERVAL };
         }
     }
@@ -89,7 +89,7 @@ impl Reclaimer {
             let result = engine.reclaim_step(&planned, spare_bytes)?;
             Ok((result, clock.monotonic() - started))
         };
-        let (result, duration) = self.compactor.run_step(node, step).await?;
+        let (result, duration) = self.compactions.run_step(node, step).await?;
         tracing::debug!(dead_bytes = dead.count_bytes(), ?result, "reclaiming disk space");
         self.rest_end = Instant::now() + duration * REST_FACTOR;
         if result == CompactionResult::Compacted {

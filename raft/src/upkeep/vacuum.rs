@@ -15,7 +15,7 @@ use proto::command::Op;
 use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
-use super::compactor::{Compactor, RetentionLimit};
+use super::compaction_steps::{CompactionSteps, RetentionLimit};
 use super::{COMMAND_TIMEOUT, MAINTENANCE_INTERVAL, snapshots};
 use crate::base::error::Error;
 use crate::base::runtime::spawn::{run_blocking, run_in_background};
@@ -45,13 +45,13 @@ enum VacuumError {
 }
 
 /// Starts this node's tasks.
-pub(super) fn start(node: &Arc<RaftNode>, compactor: Arc<Compactor>) {
+pub(super) fn start(node: &Arc<RaftNode>, compactions: Arc<CompactionSteps>) {
     let serving = report_progress(node.clone(), node.network.messages.inbox(PROGRESS_TOPIC));
     tokio::spawn(node.upkeep.stop.clone().run_until_cancelled_owned(serving));
     spawn_periodic(node, MAINTENANCE_INTERVAL, move |node| {
-        let compactor = compactor.clone();
+        let compactions = compactions.clone();
         async move {
-            let running = node.upkeep.stop.run_until_cancelled(run_pending(&node, &compactor));
+            let running = node.upkeep.stop.run_until_cancelled(run_pending(&node, &compactions));
             if let Some(Err(error)) = running.await {
                 tracing::warn!(%error, "a vacuum was interrupted and will be retried");
             }
@@ -67,7 +67,10 @@ async fn report_progress(node: Arc<RaftNode>, mut requests: Inbox) {
     }
 }
 
-async fn run_pending(node: &Arc<RaftNode>, compactor: &Compactor) -> Result<(), VacuumError> {
+async fn run_pending(
+    node: &Arc<RaftNode>,
+    compactions: &CompactionSteps,
+) -> Result<(), VacuumError> {
     if node.storage.engine.catalog().get(VACUUM.name).is_none() {
         return Ok(());
     }
@@ -84,7 +87,7 @@ async fn run_pending(node: &Arc<RaftNode>, compactor: &Compactor) -> Result<(), 
         record = read_state(node, |engine| engine.view()?.read_vacuum_record()).await?;
     }
     if completed < record.rewritten {
-        compact_files(node, compactor, &record, completed).await?;
+        compact_files(node, compactions, &record, completed).await?;
     }
     Ok(())
 }
@@ -133,7 +136,7 @@ async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<
 /// the files without the deleted data.
 async fn compact_files(
     node: &Arc<RaftNode>,
-    compactor: &Compactor,
+    compactions: &CompactionSteps,
     record: &VacuumRecord,
     completed: u64,
 ) -> Result<(), VacuumError> {
@@ -152,12 +155,12 @@ async fn compact_files(
         let step = move |engine: &Engine, spare_bytes| {
             engine.vacuum_step(&mut cursor, spare_bytes).map(|result| (result, cursor))
         };
-        let (result, rest) = compactor.run_step(node, step).await?;
+        let (result, rest) = compactions.run_step(node, step).await?;
         cursor = rest;
         if result == CompactionResult::Finished {
             break;
         }
-        compactor.release_replaced_files(node, RetentionLimit::after(result)).await;
+        compactions.release_replaced_files(node, RetentionLimit::after(result)).await;
         // The first time, releasing those files may have been enough.
         if result == CompactionResult::NeedsSpace && previous == result {
             tracing::warn!(request, "vacuum: paused until more disk space is free");
@@ -167,7 +170,7 @@ async fn compact_files(
     }
     // The Raft snapshot links to the files from before the compaction.
     let compacted_at = node.storage.applied.borrow().index;
-    while !compactor.await_snapshot_after(node, compacted_at).await {}
+    while !compactions.await_snapshot_after(node, compacted_at).await {}
     let engine = node.storage.engine.clone();
     run_blocking(spawner, move || engine.finish_vacuum(request, &views)).await?;
     tracing::info!(request, "vacuum: finished");

@@ -174,8 +174,10 @@ impl DatabaseSession {
         if self.transaction.view().is_some() {
             return Some(start);
         }
-        let leader =
-            self.transaction.leader.as_ref().filter(|_| self.leader.is_in_transaction())?;
+        if !self.leader.is_in_transaction() {
+            return None;
+        }
+        let leader = self.transaction.leader.as_ref()?;
         Some(if self.isolation() == IsolationLevel::ReadCommitted {
             leader.last_step
         } else {

@@ -426,7 +426,8 @@ impl SimDiskState {
         if sync && !lies {
             volume.sync();
         }
-        let (role, bytes) = (volume.role(), volume.now.disk_bytes());
+        let role = volume.role();
+        let bytes = volume.now.disk_bytes();
         self.space.record(role, bytes);
         Ok(flushed)
     }

@@ -42,7 +42,8 @@ fn load() -> TestLeader {
     store.compact(DOC, &[], &[u8::MAX]).unwrap();
     write_rows(&mut leader, 0);
     leader.node.engine().current().forget_view();
-    let (from, to) = (keys::collection_prefix(COLLECTION), keys::collection_end(COLLECTION));
+    let from = keys::collection_prefix(COLLECTION);
+    let to = keys::collection_end(COLLECTION);
     store.compact(DOC, &from, &to).unwrap();
     let files = &store.list_files()[DOC.index()];
     assert!(files.levels.iter().flatten().any(|file| file.keys.start().starts_with(&from)));
@@ -76,7 +77,8 @@ fn count_file_bytes(engine: &Engine) -> u64 {
 }
 
 fn count_rows(snapshot: &dyn KvSnapshot) -> usize {
-    let (from, to) = (keys::collection_prefix(COLLECTION), keys::collection_end(COLLECTION));
+    let from = keys::collection_prefix(COLLECTION);
+    let to = keys::collection_end(COLLECTION);
     let mut scan = snapshot.scan(DOC, &from, &to, false);
     std::iter::from_fn(|| scan.next().unwrap().map(drop)).count()
 }

@@ -79,7 +79,8 @@ fn replace_names(names: &mut Value, new_names: &BTreeMap<String, String>) -> boo
 /// The IDs of all documents of `collection`, and of some deleted ones.
 fn list_ids(overlay: &Overlay, collection: u32) -> Result<BTreeSet<String>, DecideError> {
     let (_, snapshot) = overlay.applied_for_statement();
-    let (start, end) = (keys::collection_prefix(collection), keys::collection_end(collection));
+    let start = keys::collection_prefix(collection);
+    let end = keys::collection_end(collection);
     let mut documents = snapshot.scan(DOC, &start, &end, false);
     let mut ids = BTreeSet::new();
     while let Some((key, _)) = documents.next().map_err(Error::from)? {

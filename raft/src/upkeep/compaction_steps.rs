@@ -44,14 +44,14 @@ pub(super) enum RetentionLimit {
 
 /// What the tasks that compact share with log maintenance.
 #[derive(Default)]
-pub(super) struct Compactor {
+pub(super) struct CompactionSteps {
     /// Held during a step, so that two do not count on the same free space.
     turn: tokio::sync::Mutex<()>,
     /// A snapshot is wanted that includes this log index. 0 if none has been asked for.
     wanted_index: AtomicU64,
 }
 
-impl Compactor {
+impl CompactionSteps {
     /// Runs `step` with the number of bytes that it may write.
     pub(super) async fn run_step<T: Send + 'static>(
         &self,

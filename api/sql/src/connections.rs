@@ -6,16 +6,16 @@
 use std::sync::Arc;
 
 use aerodb_api_core::sql::definitions::{
-    DefinitionService, DefinitionSource, OnlineStatement, PlannedDefinition, RewriteMode,
-    StagedDefinitions,
+    DefinitionService, OnlineStatement, PlannedDefinition, RewriteMode, StagedDefinitions,
 };
 use aerodb_ddl::{
-    StepAction, adds_local_value, creates_temporary_object, qualify_definition, resolve_local_times,
+    StepAction, adds_local_value, creates_temporary_object, qualify_definition, reads_parameters,
+    resolve_local_times,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::SessionZone;
+use aerodb_engine::sql::interpreter::ConnectionSettings;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
@@ -116,8 +116,7 @@ impl TransactionDefinitions {
         mut self,
         text: &str,
         search_path: &[String],
-        zone: &SessionZone,
-        source: DefinitionSource,
+        settings: &ConnectionSettings,
     ) -> Result<PlannedDefinition, Problem> {
         self.check_size()?;
         // Each statement is planned as a script, at whose end the object would be dropped.
@@ -128,9 +127,8 @@ impl TransactionDefinitions {
         }
         migrations::check_idle(&self.base)?;
 
-        let sender = stored::ConnectionSender { caller: &self.caller, source };
+        let sender = stored::ConnectionSender { caller: &self.caller, settings };
         let mut catalog = stored::read_catalog_as(&self.view, Some(sender));
-        catalog.zone = zone.clone();
         let text =
             qualify_definition(&catalog, text, search_path).map_err(|it| convert_error(&it))?;
         let text = resolve_local_times(&catalog, &text).map_err(|it| convert_error(&it))?;
@@ -158,7 +156,7 @@ impl TransactionDefinitions {
             &self.state,
             self.take_preview()?,
             &plan.steps,
-            zone.clone(),
+            settings.zone(),
             Some(sender),
         )?;
 
@@ -190,14 +188,13 @@ impl StagedDefinitions for TransactionDefinitions {
         &'a self,
         statement: &'a str,
         search_path: Vec<String>,
-        zone: SessionZone,
-        source: DefinitionSource,
+        settings: ConnectionSettings,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>> {
         let next = Self { has_written: self.has_written || has_written, ..self.clone() };
         let text = statement.to_owned();
         let plan =
-            move || next.add_statement(&text, &search_path, &zone, source).map_err(ensure_sqlstate);
+            move || next.add_statement(&text, &search_path, &settings).map_err(ensure_sqlstate);
         Box::pin(run_planner(&self.state, &self.caller, plan))
     }
 
@@ -269,6 +266,21 @@ async fn rewrite_rows(
     Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
+/// Any node can resume an online statement, which therefore does not get its connection's own
+/// parameters. It must not silently read them as null.
+fn refuse_custom_parameters(
+    view: &StateView,
+    text: &str,
+    settings: &ConnectionSettings,
+) -> Result<(), Problem> {
+    if !settings.has_custom_parameters() || !reads_parameters(view.sql_schema().catalog(), text) {
+        return Ok(());
+    }
+    let message = "a statement that runs in steps cannot read the custom parameters of its \
+                   connection: run it between BEGIN and COMMIT, or reset them first";
+    Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message))
+}
+
 /// Passes `statement` to [`run_definitions`] or [`run_vacuum`], or to [`rewrite_rows`] if it also
 /// has to write rows.
 async fn dispatch_statement(
@@ -277,11 +289,14 @@ async fn dispatch_statement(
     statement: OnlineStatement,
     cancel: CancellationToken,
 ) -> Result<Vec<SqlNotice>, Problem> {
-    let OnlineStatement { text, search_path, time_zone, mode } = statement;
+    let OnlineStatement { text, search_path, settings, mode } = statement;
+    let time_zone = settings.encode_zone();
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let mut catalog = stored::read_catalog(&view);
-    catalog.zone = SessionZone::of_connection(&time_zone);
+    catalog.zone = settings.zone();
+    let planned_view = view.clone();
     let resolve = move || -> Result<(String, bool), Problem> {
+        refuse_custom_parameters(&planned_view, &text, &settings)?;
         let text =
             qualify_definition(&catalog, &text, &search_path).map_err(|it| convert_error(&it))?;
         let text = resolve_local_times(&catalog, &text).map_err(|it| convert_error(&it))?;

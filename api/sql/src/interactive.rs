@@ -115,6 +115,7 @@ async fn run_attempt(
         let step = build_step(proto::SqlTransaction {
             steps: std::mem::take(&mut part.operation.steps),
             time_zone: operation.time_zone.clone(),
+            settings: operation.settings.clone(),
             stored_results: None,
             ..*operation
         });

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use aerodb_api_core::caller::{Caller, ScramVerifier};
-use aerodb_api_core::sql::definitions::DefinitionSource;
 pub use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
     CollectionChange, CopyOnWrite, DefinitionAuthor, DefinitionPlan, PlannerCache, StoredCatalog,
@@ -12,6 +11,7 @@ use aerodb_ddl::{
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::SqlSchema;
+use aerodb_engine::sql::interpreter::ConnectionSettings;
 use aerodb_proto as proto;
 
 use super::errors::convert_error;
@@ -75,7 +75,7 @@ pub(super) fn identify_author(caller: &Caller) -> DefinitionAuthor {
 #[derive(Clone, Copy)]
 pub(crate) struct ConnectionSender<'c> {
     pub(crate) caller: &'c Caller,
-    pub(crate) source: DefinitionSource,
+    pub(crate) settings: &'c ConnectionSettings,
 }
 
 /// Like [`read_catalog`], for the transaction of a connection's caller, if there is one.
@@ -83,19 +83,23 @@ pub(super) fn read_catalog_as(
     view: &StateView,
     connection: Option<ConnectionSender<'_>>,
 ) -> StoredCatalog {
-    let Some(ConnectionSender { caller, source }) = connection else {
+    let Some(ConnectionSender { caller, settings }) = connection else {
         return read_catalog(view);
     };
+    // Recognize a dump by this setting, which `pg_dump` turns off at the start of every file.
+    let is_dump = settings.get("check_function_bodies") == Some("off");
+    // The role passwords that a dump sets take effect only after an owner confirms them.
     let author = match identify_author(caller) {
-        DefinitionAuthor::Owner(_) if source == DefinitionSource::Dump => DefinitionAuthor::Script,
+        DefinitionAuthor::Owner(_) if is_dump => DefinitionAuthor::Script,
         author => author,
     };
-    let unapplied = if source == DefinitionSource::Dump {
-        UnappliedStatements::Warn
-    } else {
-        UnappliedStatements::Refuse
-    };
-    StoredCatalog { author, unapplied, ..read_catalog_for(view, caller.login()) }
+    StoredCatalog {
+        author,
+        unapplied: if is_dump { UnappliedStatements::Warn } else { UnappliedStatements::Refuse },
+        zone: settings.zone(),
+        settings: settings.clone(),
+        ..read_catalog_for(view, caller.login())
+    }
 }
 
 /// Like [`read_catalog`], for planning the statements of a connection's `login`, if there is one.

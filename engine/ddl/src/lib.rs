@@ -78,6 +78,7 @@ pub use planning::lenient::find_defined_object;
 pub use planning::local_times::{adds_local_value, resolve_local_times};
 pub use planning::restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub use planning::search_path::qualify_definition;
+pub use planning::session_parameters::reads_parameters;
 pub use planning::stored_state::PlannerCache;
 pub use planning::table_changes::CollectionOrigins;
 pub use planning::upgrade::{

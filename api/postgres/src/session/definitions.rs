@@ -6,9 +6,7 @@
 //! commits first, and indexes or validates the existing rows afterwards.
 
 use aerodb_api_core::sql::RoleSuspension;
-use aerodb_api_core::sql::definitions::{
-    DefinitionSource, OnlineStatement, PlannedDefinition, RewriteMode,
-};
+use aerodb_api_core::sql::definitions::{OnlineStatement, PlannedDefinition, RewriteMode};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::list_suspended_roles;
 use aerodb_engine::snapshots::SNAPSHOTS;
@@ -102,7 +100,7 @@ impl DatabaseSession {
         let statement = OnlineStatement {
             text: text.to_owned(),
             search_path: path.unwrap_or_else(|| vec!["public".to_owned()]),
-            time_zone: self.variables.settings.encode_zone(),
+            settings: self.variables.settings.clone(),
             mode: self.read_rewrite_mode(),
         };
         let cancel = CancellationToken::new();
@@ -178,14 +176,8 @@ impl DatabaseSession {
             }
         };
         let path = self.search_path(&earlier.view()).unwrap_or_else(|| vec!["public".to_owned()]);
-        // Recognize a dump by this setting, which `pg_dump` turns off at the start of every file.
-        let source = if self.variables.settings.get("check_function_bodies") == Some("off") {
-            DefinitionSource::Dump
-        } else {
-            DefinitionSource::Client
-        };
-        let planning =
-            earlier.plan(text, path, self.zone(), source, self.transaction.effects.has_written);
+        let settings = self.variables.settings.clone();
+        let planning = earlier.plan(text, path, settings, self.transaction.effects.has_written);
         let planned = self.interrupt.guard(planning).await?;
         planned.map_err(|problem| self.report_problem(&problem))
     }
@@ -194,6 +186,7 @@ impl DatabaseSession {
     pub(super) async fn stage_definition(&mut self, planned: PlannedDefinition) -> SqlResult<()> {
         let PlannedDefinition { mut operation, notices, staged, .. } = planned;
         operation.time_zone = self.variables.settings.encode_zone();
+        operation.settings = self.variables.settings.to_map();
         let results = self.attempt_step(Action::Define(operation)).await?;
         let results = results.map_err(|it| self.report_problem(&staged.explain_refusal(it)))?;
         self.notices.extend(notices);

@@ -35,3 +35,15 @@ async fn a_timeout_drops_an_unfinished_online_index() -> Result<()> {
     expect(&other, "select count(*) from pg_indexes where indexname = 'by_code'", "0").await?;
     expect(&other, "insert into codes values (0, md5('1'))", OK).await
 }
+
+#[tokio::test]
+async fn batched_ddl_never_reads_a_custom_parameter_as_null() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    let function = "create function tenant() returns text language sql
+        as $$ select current_setting('app.tenant', true) $$";
+    expect(&client, function, OK).await?;
+    expect(&client, "set aerodb.batched_ddl = on; set app.tenant = 'acme'", OK).await?;
+    expect(&client, "alter table test add tenant text default tenant()", "0A000").await?;
+    expect(&client, "alter table test add code text default md5(random()::text)", OK).await
+}

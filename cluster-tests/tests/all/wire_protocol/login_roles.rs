@@ -472,3 +472,22 @@ async fn grant_all_allows_only_operations_on_rows() -> Result<()> {
     assert_eq!(read_text(&wiki, "select card from shop.orders").await?, "4242");
     Ok(())
 }
+
+#[tokio::test]
+async fn the_definitions_of_a_login_role_see_that_role_and_its_parameters() -> Result<()> {
+    let SharedCluster { cluster: _cluster, postgres, wiki, .. } = start_applications(1).await?;
+    for statement in [
+        "insert into pages (title) values ('Home'), ('Draft')",
+        "alter table pages add author text not null default current_user",
+        "alter table pages add editor text default current_user || (random() < 2)",
+        "alter table pages enable row level security, force row level security",
+        "create policy chosen on pages using (title = current_setting('app.title', true))",
+        "set app.title = 'Home'",
+        "create table copies as select title, author, editor from pages",
+    ] {
+        wiki.batch_execute(statement).await.context(statement)?;
+    }
+    let copies = "select string_agg(concat_ws(' ', title, author, editor), ', ') from wiki.copies";
+    assert_eq!(read_text(&postgres, copies).await?, "Home wiki wikitrue");
+    Ok(())
+}

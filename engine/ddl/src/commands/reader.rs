@@ -13,7 +13,9 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::absent::{LARGE_OBJECT_HINT, REPLICATION_HINT};
 use aerodb_sql::catalog::names::has_long_identifier;
 use aerodb_sql::syntax::DATABASE_NAME;
-use aerodb_sql::{FullName, SessionZone, SqlError, SqlResult, is_tuning_setting};
+use aerodb_sql::{
+    ConnectionSettings, FullName, SessionZone, SqlError, SqlResult, is_tuning_setting,
+};
 
 use super::database_settings::read_setting_name;
 use super::dependencies::SharedDependencies;
@@ -112,6 +114,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) stored_indexes: BTreeMap<FullName, Vec<ModelIndex>>,
     /// The time zone of the session.
     pub(crate) zone: SessionZone,
+    /// The parameters of the connection that has sent the statements.
+    pub(crate) settings: ConnectionSettings,
     /// The command whose event trigger is running.
     pub(crate) firing_command: Option<super::event_commands::TableCreation>,
     /// One entry for each `LIKE` clause of the current statement.
@@ -152,6 +156,7 @@ impl DefinitionReader {
             kept_keys: BTreeMap::new(),
             stored_indexes: BTreeMap::new(),
             zone: SessionZone::default(),
+            settings: ConnectionSettings::default(),
             firing_command: None,
             copied_parts: Vec::new(),
             dependent_views: DependentViews::default(),

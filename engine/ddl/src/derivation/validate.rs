@@ -12,11 +12,11 @@ use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
 use aerodb_sql::{
-    CatalogHost, CompiledJsonSchema, FullName, QueryResult, RoleHost, ScanHost, ScanPage,
-    ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult,
-    SqlSession, SqlStatement, SqlType, SqlValue, SystemCatalog, SystemContext, WithoutCursors,
-    WithoutDefinitions, WithoutLocks, WithoutSequences, WithoutServices, WithoutSession,
-    WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
+    CatalogHost, CompiledJsonSchema, ConnectionSettings, FullName, QueryResult, RoleHost, ScanHost,
+    ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, SystemCatalog, SystemContext,
+    WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutSequences, WithoutServices,
+    WithoutSession, WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
 };
 
 use super::foreign_keys::is_service_key;
@@ -219,7 +219,7 @@ pub(super) fn run_probe_within(
     query: &str,
     limits: SqlLimits,
 ) -> SqlResult<QueryResult> {
-    EmptyHost::new(0).run(compiled, query, limits)
+    EmptyHost::new(DefiningSession::default()).run(compiled, query, limits)
 }
 
 /// The value of a query. `None` if it fails, reads a table or uses randomness.
@@ -228,37 +228,44 @@ pub(crate) fn evaluate_constant(
     query: &str,
     now_micros: i64,
 ) -> Option<SqlValue> {
-    evaluate_in_zone(compiled, query, now_micros, &SessionZone::default())
+    DefiningSession { now_micros, ..DefiningSession::default() }.evaluate(compiled, query)
 }
 
-/// Like [`evaluate_constant`], for a session in `zone`.
-pub(crate) fn evaluate_in_zone(
-    compiled: &SqlSchema,
-    query: &str,
-    now_micros: i64,
-    zone: &SessionZone,
-) -> Option<SqlValue> {
-    let mut host = EmptyHost { zone: zone.clone(), ..EmptyHost::new(now_micros) };
-    let result = host.run(compiled, query, PROBE_LIMITS).ok()?;
-    if host.is_volatile {
-        return None;
+/// What the expressions of a definition see of the session that has sent it.
+#[derive(Clone, Default)]
+pub(crate) struct DefiningSession {
+    pub(crate) now_micros: i64,
+    pub(crate) zone: SessionZone,
+    pub(crate) settings: ConnectionSettings,
+    /// The login role, unless the session has the owner's rights.
+    pub(crate) login: Option<String>,
+}
+
+impl DefiningSession {
+    /// Like [`evaluate_constant`], in this session.
+    pub(crate) fn evaluate(&self, compiled: &SqlSchema, query: &str) -> Option<SqlValue> {
+        let mut host = EmptyHost::new(self.clone());
+        let result = host.run(compiled, query, PROBE_LIMITS).ok()?;
+        if host.is_volatile {
+            return None;
+        }
+        result.rows.first()?.first().cloned()
     }
-    result.rows.first()?.first().cloned()
 }
 
 /// A database without rows.
 struct EmptyHost {
     caller: SqlCaller,
-    now_micros: i64,
-    zone: SessionZone,
+    session: DefiningSession,
     /// Whether the query has read data or randomness, so that its result is not a constant.
     is_volatile: bool,
 }
 
 impl EmptyHost {
-    fn new(now_micros: i64) -> Self {
-        let caller = SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true };
-        Self { caller, now_micros, zone: SessionZone::default(), is_volatile: false }
+    fn new(session: DefiningSession) -> Self {
+        let role = session.login.as_deref().unwrap_or("postgres").to_owned();
+        let caller = SqlCaller { role, claims: None, is_owner: session.login.is_none() };
+        Self { caller, session, is_volatile: false }
     }
 
     fn run(
@@ -268,16 +275,20 @@ impl EmptyHost {
         limits: SqlLimits,
     ) -> SqlResult<QueryResult> {
         let statement = SqlStatement::parse(query)?;
-        let zone = self.zone.clone();
+        let DefiningSession { zone, settings, login, .. } = self.session.clone();
         let mut session = SqlSession::new(compiled.catalog(), self, limits);
+        if let Some(login) = &login {
+            session.confine_to(login);
+        }
         session.set_zone(zone);
+        session.show_settings(&settings);
         session.execute(&statement, &[])
     }
 }
 
 impl SqlHost for EmptyHost {
     fn now_micros(&self) -> i64 {
-        self.now_micros
+        self.session.now_micros
     }
 
     fn find_spill_disk(&self) -> Option<Arc<dyn aerodb_sql::SpoolDisk>> {

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{ChangeColumns, ColumnChange, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
-use aerodb_sql::{FullName, SessionZone, SqlValue};
+use aerodb_sql::{FullName, SqlValue};
 
 use super::{CollectionChange, DefinitionPlan};
-use crate::derivation::validate::evaluate_in_zone;
+use crate::derivation::validate::DefiningSession;
 use crate::model::api_bodies::read_json;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::names::name_field;
@@ -113,8 +113,7 @@ pub(crate) struct EditedTable<'t> {
     pub(crate) stored: &'t SqlTableSchema,
     pub(crate) wanted: &'t SqlTableSchema,
     pub(crate) compiled: &'t SqlSchema,
-    pub(crate) now_micros: i64,
-    pub(crate) zone: &'t SessionZone,
+    pub(crate) session: &'t DefiningSession,
 }
 
 impl EditedTable<'_> {
@@ -170,8 +169,7 @@ impl EditedTable<'_> {
         if added.source() == SqlColumnSource::Plain {
             return Some((InitialValue::Null, Vec::new()));
         }
-        let evaluate =
-            |query: String| evaluate_in_zone(self.compiled, &query, self.now_micros, self.zone);
+        let evaluate = |query: String| self.session.evaluate(self.compiled, &query);
         let expression = format!("({})::{sql_type}", added.expression);
         let value = evaluate(format!("select {expression}"))?;
         if value.is_null() {

@@ -20,6 +20,7 @@ pub(crate) mod restrictions;
 pub(crate) mod rewrites;
 pub(crate) mod search_path;
 mod sequence_moves;
+pub(crate) mod session_parameters;
 pub(crate) mod stored_state;
 pub(crate) mod table_changes;
 mod unstated_grants;
@@ -31,7 +32,7 @@ use aerodb_engine::view::InitialGrants;
 use aerodb_proto::{
     ChangeColumns, NativeTable, Policy, SqlDefinitions, SqlNotice, SqlSequenceMove, SqlTableSchema,
 };
-use aerodb_sql::{SessionZone, SqlError, contain_panics};
+use aerodb_sql::{ConnectionSettings, SessionZone, SqlError, contain_panics};
 
 use crate::commands::ownership::DefinitionAuthor;
 use crate::commands::postgres_rules::states_postgres_rules;
@@ -39,6 +40,7 @@ use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::commands::unapplied::UnappliedStatements;
 use crate::derivation::codec::decode_roles;
+use crate::derivation::validate::DefiningSession;
 use crate::model::CopyOnWrite;
 use catalog_provider::install_system_catalog;
 use changes::plan_changes;
@@ -67,12 +69,25 @@ pub struct StoredCatalog {
     pub now_micros: i64,
     /// The time zone of the session whose statements are planned.
     pub zone: SessionZone,
+    /// The parameters of that session, if it is a connection.
+    pub settings: ConnectionSettings,
     /// What earlier plans have derived.
     pub cache: PlannerCache,
     /// Whether a collection that SQL did not create has policies, and so can be open to clients.
     pub has_native_policies: bool,
     /// The roles that users have. Needed only to convert the former access rules.
     pub user_roles: BTreeSet<String>,
+}
+
+impl StoredCatalog {
+    pub(crate) fn describe_session(&self) -> DefiningSession {
+        DefiningSession {
+            now_micros: self.now_micros,
+            zone: self.zone.clone(),
+            settings: self.settings.clone(),
+            login: self.author.login().map(str::to_owned),
+        }
+    }
 }
 
 /// A user collection.
@@ -326,6 +341,7 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
         definitions,
         collections,
         zone,
+        settings: stored.settings.clone(),
         cache: stored.cache.clone(),
         author: stored.author.clone(),
         user_roles: stored.user_roles.clone(),

@@ -5,10 +5,10 @@
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
 use aerodb_sql::catalog::names::list_row_references;
-use aerodb_sql::{FullName, SessionZone, SqlValue};
+use aerodb_sql::{FullName, SqlValue};
 
 use super::column_edits::{InitialValue, InitialValues, follow_column};
-use crate::derivation::validate::evaluate_in_zone;
+use crate::derivation::validate::DefiningSession;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::{DefinitionModel, ModelTable, describe_key};
 use crate::rendering::{quote_always, quote_name};
@@ -29,8 +29,7 @@ pub(crate) struct ExistingRows<'t> {
     /// old record then already has the new column names, and lacks the dropped columns.
     pub(crate) initial: Option<&'t InitialValues>,
     pub(crate) compiled: &'t SqlSchema,
-    pub(crate) now_micros: i64,
-    pub(crate) zone: &'t SessionZone,
+    pub(crate) session: &'t DefiningSession,
 }
 
 impl<'t> ExistingRows<'t> {
@@ -269,8 +268,5 @@ fn holds_for_new_columns(
     let query =
         format!("select ({expression}) is not false from (select {}) {table}", values.join(", "));
     !values.is_empty()
-        && matches!(
-            evaluate_in_zone(rows.compiled, &query, rows.now_micros, rows.zone),
-            Some(SqlValue::Bool(true))
-        )
+        && matches!(rows.session.evaluate(rows.compiled, &query), Some(SqlValue::Bool(true)))
 }

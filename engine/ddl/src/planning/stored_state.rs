@@ -273,6 +273,7 @@ impl<'s> StoredState<'s> {
         reader.compiled = Some(self.compiled.clone());
         reader.dependencies = self.stored.cache.lock().dependencies.clone();
         reader.zone = self.stored.zone.clone();
+        reader.settings = self.stored.settings.clone();
         reader.initial_grants = self.stored.initial_grants;
         reader.author = self.stored.author.clone();
         reader.unapplied = self.stored.unapplied;

@@ -155,14 +155,12 @@ impl<'c> TableComparison<'c> {
         change: &mut CollectionChange,
     ) {
         let compiled = self.compiled;
-        let now_micros = self.old.stored.now_micros;
-        let zone = &self.old.stored.zone;
+        let session = &self.old.stored.describe_session();
         let mut followed = None;
         let mut initial = None;
         // Only statements can add, rename and drop columns without rewriting rows.
         if self.is_incremental {
-            let edited =
-                EditedTable { key, table, stored, wanted: record, compiled, now_micros, zone };
+            let edited = EditedTable { key, table, stored, wanted: record, compiled, session };
             let (columns, values) = edited.plan_columns();
             change.columns = columns;
             initial = Some(values);
@@ -177,7 +175,7 @@ impl<'c> TableComparison<'c> {
         let known = followed.as_ref().unwrap_or(stored);
         let from = TableVersion { model: &self.old.model, table: stored_table, record: known };
         let to = TableVersion { model: self.model, table, record };
-        let rows = ExistingRows { initial: initial.as_ref(), compiled, now_micros, zone };
+        let rows = ExistingRows { initial: initial.as_ref(), compiled, session };
         let rewrite = describe_rewrite(key, from, to, rows);
         change.requires_empty = rewrite.or_else(|| self.unverified.get(key).cloned());
     }

@@ -43,6 +43,11 @@ impl SessionState {
         self.zone = Some(SessionZone::of_connection(name));
     }
 
+    /// Gives the next statements the parameters of a connection.
+    pub fn set_settings(&mut self, settings: &crate::run::connection::ConnectionSettings) {
+        self.settings = settings.0.clone();
+    }
+
     /// Whether [`SqlSession::fire_postponed_triggers`] has anything to do.
     pub fn has_deferred_triggers(&self) -> bool {
         !self.deferred_triggers.is_empty()

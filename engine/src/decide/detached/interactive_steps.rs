@@ -15,6 +15,7 @@ use aerodb_proto::{
     Command, SqlConnectionResult, SqlResultSet, SqlResults, SqlTransaction, SqlTransactionMode,
     TransactionStep,
 };
+use aerodb_sql::ConnectionSettings;
 
 use super::open_run::OpenRun;
 use super::staged_catalog::restamp_staged;
@@ -97,7 +98,9 @@ impl OpenRun {
                 if !definitions.time_zone.is_empty() {
                     self.statements.session.set_zone(&definitions.time_zone);
                 }
-                let defined = self.run_definitions(definitions);
+                let settings = ConnectionSettings::from_map(&definitions.settings);
+                self.statements.session.set_settings(&settings);
+                let defined = self.run_definitions(definitions, settings);
                 self.connection.take_triggers_from(&mut self.statements.session);
                 let mut results = std::mem::take(&mut self.statements).into_results();
                 if let Some(layout) = &definitions.stored_results {
@@ -124,7 +127,11 @@ impl OpenRun {
     /// Runs the substeps of DDL. Fails with `40001` if the catalog has changed since planning. A
     /// lock conflict stops the loop but returns `Ok`: the connection's step runner finds it in
     /// `locks.conflict`, and decides whether to wait and retry.
-    fn run_definitions(&mut self, definitions: &SqlTransaction) -> Result<(), DecideError> {
+    fn run_definitions(
+        &mut self,
+        definitions: &SqlTransaction,
+        settings: ConnectionSettings,
+    ) -> Result<(), DecideError> {
         if !self.context.view.has_definitions_of(definitions.catalog_revision) {
             return Err(refuse_concurrent("change of definitions").into());
         }
@@ -132,7 +139,8 @@ impl OpenRun {
         let is_script = mode != SqlTransactionMode::Statement;
         let locks_reads = mode == SqlTransactionMode::LockingScript;
         self.overlay().sql.transaction_mode = mode;
-        let _settings = is_script.then(SettingScope::begin);
+        let _settings =
+            if is_script { SettingScope::begin() } else { SettingScope::inherit(settings) };
         if locks_reads {
             // Such scripts take turns, because their table locks would often deadlock.
             let overlay = self.overlay();

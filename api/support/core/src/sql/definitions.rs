@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use aerodb_api_http::error::Problem;
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::SessionZone;
+use aerodb_engine::sql::interpreter::ConnectionSettings;
 use aerodb_proto::{SqlNotice, SqlTransaction, SystemWrite};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -25,23 +25,14 @@ pub enum RewriteMode {
     Batched,
 }
 
-/// Where the statements of a connection come from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum DefinitionSource {
-    /// A person or an application.
-    Client,
-    /// A dump. The role passwords that it sets take effect only after an owner confirms them.
-    Dump,
-}
-
 /// A statement that runs outside a transaction, with the settings of its connection.
 pub struct OnlineStatement {
     /// Its SQL.
     pub text: String,
     /// The schemas in which unqualified names are looked up.
     pub search_path: Vec<String>,
-    /// The value of `TimeZone`.
-    pub time_zone: String,
+    /// The parameters of its connection.
+    pub settings: ConnectionSettings,
     /// What it may do if it has to rewrite rows.
     pub mode: RewriteMode,
 }
@@ -79,8 +70,7 @@ pub trait StagedDefinitions: Send + Sync {
         &'a self,
         statement: &'a str,
         path: Vec<String>,
-        zone: SessionZone,
-        source: DefinitionSource,
+        settings: ConnectionSettings,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>>;
 

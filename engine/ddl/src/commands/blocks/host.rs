@@ -197,12 +197,14 @@ impl<'h> BlockHost<'h> {
 
     fn open_session<'s>(&'s mut self, catalog: &'s SqlCatalog) -> SqlSession<'s> {
         let zone = self.reader.zone.clone();
+        let settings = self.reader.settings.clone();
         let author = self.reader.author.clone();
         let mut session = SqlSession::new(catalog, self, BLOCK_LIMITS);
         if let Some(login) = author.login() {
             session.confine_to(login);
         }
         session.set_zone(zone);
+        session.show_settings(&settings);
         session
     }
 

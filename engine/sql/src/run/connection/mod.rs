@@ -84,6 +84,11 @@ impl<'a> SqlSession<'a> {
         self.replace_settings(state.settings.0)
     }
 
+    /// Lets expressions read the parameters of a connection. The host's caller does not change.
+    pub fn show_settings(&mut self, settings: &ConnectionSettings) {
+        self.settings = settings.0.clone();
+    }
+
     /// Looks up the names in parameters of types such as `regclass`, which arrive as strings.
     pub fn resolve_parameters(
         &mut self,

@@ -113,6 +113,12 @@ impl ConnectionSettings {
         lines.join("\n")
     }
 
+    /// Whether an application has set a parameter of its own, such as `app.tenant`.
+    pub fn has_custom_parameters(&self) -> bool {
+        let is_custom = |name: &str| name.contains('.') && !name.contains("aerodb.");
+        self.0.iter().any(|(name, value)| is_custom(name) && !value.is_empty())
+    }
+
     /// Whether a database or role can have a default for the parameter with this lowercase name.
     pub fn can_have_default(name: &str) -> bool {
         find_parameter(name).is_some()

@@ -107,8 +107,12 @@ impl SqlSession<'_> {
 
     /// The claims that `auth.jwt()` returns.
     pub(super) fn read_claims(&mut self) -> SqlResult<Option<JsonValue>> {
+        let is_set = |name: &str| self.settings.get(name).is_some_and(|value| !value.is_empty());
+        let has_single = || SINGLE_CLAIMS.iter().any(|(name, _)| is_set(name));
         let claims = match self.settings.get(CLAIMS) {
-            None if self.connection.is_none() => return Ok(self.host.caller().claims.clone()),
+            None if self.connection.is_none() && !has_single() => {
+                return Ok(self.host.caller().claims.clone());
+            }
             Some(text) if !text.is_empty() => {
                 Some(self.meter.convert(0, |it| JsonValue::parse_within(text, it))?)
             }

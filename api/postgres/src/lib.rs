@@ -1,8 +1,8 @@
 //! Serves connections that use PostgreSQL's wire protocol.
 //!
 //! `listener` accepts a client, `startup` authenticates it, and `connection` handles its messages.
-//! Statements run in a [`session`], which owns transactions and settings. Their results wait in a
-//! spool (`wire`) until the client has read them. `activity` lists the connections of all nodes.
+//! Statements run in a [`session`], which owns transactions and settings. Their rows wait in
+//! spools (`wire`) until the client has read them. `activity` lists the connections of all nodes.
 
 // Connections are outside the replicated state machine, so they can use the clock and randomness.
 #![allow(clippy::disallowed_methods)]

@@ -23,6 +23,10 @@ pub(crate) const OBSTRUCTION_TIME_MAX: Duration = Duration::from_secs(30);
 pub(crate) const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(86_400);
 /// The maximum size of a result in memory. A larger result goes to a temporary file.
 pub(crate) const SPOOL_MEMORY_BYTES_MAX: usize = 1 << 20;
+/// How far a query computes rows ahead of its client.
+pub(crate) const AHEAD_BYTES_MAX: usize = 1 << 20;
+/// How long a query waits for its client to read. It then writes its rows to a temporary file.
+pub(crate) const PARKED_TIME_MAX: Duration = Duration::from_secs(60);
 /// The bytes in the temporary files of all connections.
 pub(crate) const NODE_SPOOL_BYTES: NodeCapacity =
     NodeCapacity { name: "node_spool_bytes_max", total: 4 << 30, reserve: 1 << 30 };

@@ -17,7 +17,7 @@ use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse
 use tokio::task::block_in_place;
 
 use super::execution::StatementInput;
-use super::sink::RowOutput;
+use super::sink::{RowDelivery, RowOutput};
 use super::statements::ClientStatement;
 use super::{ClientConnection, build_cancellation_error};
 use crate::limits::MESSAGE_BYTES_MAX;
@@ -76,9 +76,15 @@ impl ClientConnection<'_> {
         let encoder =
             self.build_encoder(Some(&columns), &FormatList::for_all(format.value_format()))?;
         let output = RowOutput::Copy(encoder, format.clone());
-        let input =
-            StatementInput { parameters: Vec::new(), output, is_last, rows_max: None, fetch: None };
-        let rows = self.run_in_session(&query, input).await?.rows;
+        let input = StatementInput {
+            parameters: Vec::new(),
+            output,
+            delivery: RowDelivery::Streamed,
+            is_last,
+            rows_max: None,
+            fetch: None,
+        };
+        let mut result = self.run_in_session(&query, input).await?;
 
         let codes = vec![format.value_format() as i16; columns.wire_types.len()];
         self.transport.send(&CopyOutResponse::new(
@@ -89,12 +95,12 @@ impl ClientConnection<'_> {
         if let Some(header) = format.build_header_line() {
             self.transport.send(&CopyData::new(header.into()));
         }
-        self.send_rows(rows.spool).await?;
-        if let Some(trailer) = format.build_trailer(rows.row_count) {
+        self.send_result(&mut result).await?;
+        if let Some(trailer) = format.build_trailer(result.row_count) {
             self.transport.send(&CopyData::new(trailer.into()));
         }
         self.transport.send(&CopyDone::new());
-        Ok(rows.row_count)
+        Ok(result.row_count)
     }
 
     /// Asks the client for rows of `row_type`, and returns their decoder.
@@ -163,6 +169,7 @@ impl ClientConnection<'_> {
         let input = StatementInput {
             parameters: Vec::new(),
             output: RowOutput::Packed,
+            delivery: RowDelivery::Whole,
             is_last,
             rows_max: None,
             fetch: None,

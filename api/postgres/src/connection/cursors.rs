@@ -13,7 +13,7 @@ use aerodb_sql::{SqlError, SqlResult, SqlValue};
 use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};
 use super::portals::{ClientPortal, PortalLifetime, report_missing};
-use super::sink::{RowOutput, SpoolingSink};
+use super::sink::{RowDelivery, RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
 use crate::wire::errors::ConnectionResult;
 use crate::wire::rows::FormatList;
@@ -98,9 +98,15 @@ impl ClientConnection<'_> {
             // Only an explicit `COMMIT` computes the remaining rows of a held cursor.
             let can_suspend = portal.lifetime == PortalLifetime::Transaction || self.is_in_block();
             let fetch = can_suspend.then(|| self.allow_suspension(portal, &parameters, 0));
+            // The errors of a held cursor must precede the commit.
+            let delivery = match portal.lifetime {
+                PortalLifetime::Transaction => RowDelivery::Streamed,
+                PortalLifetime::HeldAfterCommit | PortalLifetime::Session => RowDelivery::Whole,
+            };
             let input = StatementInput {
                 parameters,
                 output: RowOutput::Packed,
+                delivery,
                 is_last: false,
                 rows_max: None,
                 fetch,
@@ -124,13 +130,14 @@ impl ClientConnection<'_> {
         let mut portal = self.portals.remove(&fetch.name).ok_or_else(missing)?;
         self.open_cursor(&mut portal).await?;
         self.resume_portal(&mut portal, range.skipped.saturating_add(range.rows_max)).await?;
-        portal.skip_rows(range.skipped).await?;
+        self.skip_rows(&mut portal, range.skipped).await?;
         let result = if fetch.is_move {
-            let count = portal.skip_rows(range.rows_max).await?;
+            let count = self.skip_rows(&mut portal, range.rows_max).await?;
             StatementResult {
                 tag: format!("MOVE {count}"),
                 row_count: count,
                 rows: SpoolingSink::new(&self.storage, output),
+                stream: None,
             }
         } else {
             let rows = self.read_part(&mut portal, range.rows_max, output).await?;
@@ -138,6 +145,7 @@ impl ClientConnection<'_> {
                 tag: format!("FETCH {}", rows.row_count),
                 row_count: rows.row_count,
                 rows,
+                stream: None,
             }
         };
         self.portals.insert(fetch.name.clone(), portal);

@@ -1,8 +1,9 @@
 //! Runs statements, and sends their results.
 //!
-//! A statement first runs to completion and writes its rows to a *spool*, a buffer that overflows
-//! to a temporary file. The rows are sent from there, so a slow client never blocks a query thread.
+//! A statement writes its rows to a *spool*, a buffer that overflows to a temporary file. They are
+//! sent from there when it has ended, unless it is a read that [streams](super::stream) them.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,15 +12,18 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
 use aerodb_sql::{SqlError, SqlResult, SqlValue};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
+use tokio::time::{Instant, Sleep};
 
 use super::portals::ClientPortal;
-use super::sink::{RowOutput, SpoolingSink};
+use super::sink::{RowDelivery, RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
+use super::stream::{NextPiece, RowStream};
 use super::{ClientConnection, ExchangePhase, build_cancellation_error};
-use crate::session::{StatementRun, TransactionStatus};
+use crate::session::{StatementOutcome, StatementRun, TransactionStatus};
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::rows::{FormatList, ResultColumns, RowEncoder};
 use crate::wire::spool::ResultSpool;
+use crate::wire::transport::ClientTransport;
 
 /// The statements of a query string up to this size are not charged to the memory quota, so that a
 /// client can always roll back or deallocate.
@@ -33,6 +37,7 @@ const DISCONNECT_GRACE: Duration = Duration::from_secs(1);
 pub(super) struct StatementInput {
     pub(super) parameters: Vec<SqlValue>,
     pub(super) output: RowOutput,
+    pub(super) delivery: RowDelivery,
     /// Whether an implicit transaction commits after this statement.
     pub(super) is_last: bool,
     /// The most rows that the client can fetch before the transaction ends.
@@ -47,6 +52,16 @@ pub(super) struct StatementResult {
     /// The rows that it returned or wrote.
     pub(super) row_count: u64,
     pub(super) rows: SpoolingSink,
+    /// The rows after those of `rows`, if the query is still running. `tag` and `row_count` then
+    /// count none.
+    pub(super) stream: Option<Box<RowStream>>,
+}
+
+/// Completes when the client has left, but not before [`DISCONNECT_GRACE`].
+pub(super) async fn watch_disconnect(transport: &mut ClientTransport, timer: &mut Pin<Box<Sleep>>) {
+    timer.as_mut().reset(Instant::now() + DISCONNECT_GRACE);
+    timer.as_mut().await;
+    transport.wait_for_disconnect().await;
 }
 
 impl ClientConnection<'_> {
@@ -84,15 +99,16 @@ impl ClientConnection<'_> {
             let input = StatementInput {
                 parameters: Vec::new(),
                 output: RowOutput::Messages(encoder),
+                delivery: RowDelivery::Streamed,
                 is_last: position + 1 == statements.len(),
                 rows_max: None,
                 fetch: None,
             };
-            let StatementResult { tag, rows, .. } = self.run_statement(statement, input).await?;
+            let mut result = self.run_statement(statement, input).await?;
 
             // `RowDescription` precedes the rows. An unprepared statement's columns are known only
             // now.
-            if let Some(row_type) = &rows.row_type
+            if let Some(row_type) = &result.rows.row_type
                 && let Some(source) = &statement.source
             {
                 let columns = match self.find_columns(statement) {
@@ -104,8 +120,8 @@ impl ClientConnection<'_> {
                 };
                 self.transport.send(&columns.describe(&formats));
             }
-            self.send_rows(rows.spool).await?;
-            self.transport.send(&CommandComplete::new(tag));
+            self.send_result(&mut result).await?;
+            self.transport.send(&CommandComplete::new(result.tag));
             self.close_ended_portals();
             self.flush_if_full().await?;
         }
@@ -195,6 +211,7 @@ impl ClientConnection<'_> {
             tag,
             row_count: 0,
             rows: SpoolingSink::new(&self.storage, RowOutput::Packed),
+            stream: None,
         })
     }
 
@@ -221,14 +238,9 @@ impl ClientConnection<'_> {
             fetch: input.fetch,
             cancel: &self.cancel,
         };
-        let sink = SpoolingSink::new(&self.storage, input.output);
-        let transport = &mut *self.transport;
-        let timer = &mut self.disconnect_timer;
-        let disconnected = async {
-            timer.as_mut().reset(tokio::time::Instant::now() + DISCONNECT_GRACE);
-            timer.as_mut().await;
-            transport.wait_for_disconnect().await;
-        };
+        let mut sink = SpoolingSink::new(&self.storage, input.output);
+        sink.delivery = input.delivery;
+        let disconnected = watch_disconnect(self.transport, &mut self.disconnect_timer);
         let outcome = tokio::select! {
             biased;
             outcome = self.session.execute(run, sink) => outcome,
@@ -245,11 +257,35 @@ impl ClientConnection<'_> {
             self.close_cursor(None)?;
         }
         outcome.sink.spool.finish()?;
-        Ok(StatementResult { tag: outcome.tag, row_count: outcome.row_count, rows: outcome.sink })
+        let StatementOutcome { sink: mut rows, tag, row_count, running } = outcome;
+        let stream = rows.reader.take().zip(running);
+        let stream = stream.map(|(reader, read)| Box::new(RowStream { reader, read }));
+        Ok(StatementResult { tag, row_count, rows, stream })
+    }
+
+    /// Sends all rows of `result`, which then has its final tag and row count.
+    pub(super) async fn send_result(
+        &mut self,
+        result: &mut StatementResult,
+    ) -> ConnectionResult<()> {
+        self.send_rows(&mut result.rows.spool).await?;
+        let Some(mut stream) = result.stream.take() else { return Ok(()) };
+        loop {
+            match Box::pin(self.receive_piece(&mut stream)).await? {
+                NextPiece::More(mut piece) => self.send_rows(&mut piece).await?,
+                NextPiece::Last(mut piece, row_count) => {
+                    self.send_rows(&mut piece).await?;
+                    self.send_notices();
+                    result.tag = format!("SELECT {row_count}");
+                    result.row_count = row_count;
+                    return Ok(());
+                }
+            }
+        }
     }
 
     /// Sends a spooled result. A cancel request stops it, unless the statement has committed.
-    pub(super) async fn send_rows(&mut self, mut spool: ResultSpool) -> ConnectionResult<()> {
+    pub(super) async fn send_rows(&mut self, spool: &mut ResultSpool) -> ConnectionResult<()> {
         while let Some(message) = spool.read_message().await? {
             self.transport.send_encoded(message);
             if self.transport.is_full() {

@@ -11,6 +11,7 @@ mod parameter_defaults;
 mod portals;
 mod sink;
 mod statements;
+mod stream;
 mod suspension;
 
 use std::collections::HashMap;

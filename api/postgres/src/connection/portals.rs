@@ -1,6 +1,6 @@
 //! Portals: statements with their parameters, whose rows a client can read in parts. Unless it is
-//! suspended, a portal runs completely when it is first read. If its query has then had side
-//! effects for a row that the client never fetches, the transaction cannot commit.
+//! streamed or suspended, a portal runs completely when it is first read. If its query has then had
+//! side effects for a row that the client never fetches, the transaction cannot commit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,8 +14,9 @@ use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 
 use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};
-use super::sink::{RowOutput, SpoolingSink, read_packed_row};
+use super::sink::{RowDelivery, RowOutput, SpoolingSink, read_packed_row};
 use super::statements::ClientStatement;
+use super::stream::{NextPiece, RowStream};
 use super::suspension::PortalSuspension;
 use crate::activity::ListedRow;
 use crate::quota::QuotaLease;
@@ -53,6 +54,8 @@ pub(super) struct ClientPortal {
     pub(super) parameters: Option<Vec<SqlValue>>,
     /// The unread rows, in an internal format that each fetch converts to text or binary.
     rows: Option<ResultSpool>,
+    /// The rows after those, while the query runs on this node.
+    pub(super) stream: Option<Box<RowStream>>,
     /// The number of rows that have been read.
     pub(super) position: u64,
     /// Set while the leader can compute further rows.
@@ -77,6 +80,7 @@ impl ClientPortal {
         }
         self.tag = result.tag;
         self.rows = Some(result.rows.spool);
+        self.stream = result.stream;
         if last_row > 0 {
             self.early_writes = Some(EarlyWrites {
                 last_row,
@@ -117,25 +121,6 @@ impl ClientPortal {
         self.update_early_writes();
     }
 
-    async fn read_row(&mut self) -> SqlResult<Option<Vec<SqlValue>>> {
-        let Some(spool) = &mut self.rows else { return Ok(None) };
-        let row = read_packed_row(spool).await?;
-        if row.is_some() {
-            self.position += 1;
-        } else {
-            self.rows = None;
-        }
-        self.update_early_writes();
-        Ok(row)
-    }
-
-    /// Skips up to `rows_max` rows, and returns their number.
-    pub(super) async fn skip_rows(&mut self, rows_max: u64) -> SqlResult<u64> {
-        let start = self.position;
-        while self.position - start < rows_max && self.read_row().await?.is_some() {}
-        Ok(self.position - start)
-    }
-
     /// The command tag. That of a `SELECT` counts only the rows of the last `Execute` message.
     fn build_tag(&self, row_count: u64) -> String {
         if self.tag.starts_with("SELECT ") {
@@ -170,6 +155,7 @@ impl ClientConnection<'_> {
             formats: FormatList::default(),
             parameters: Some(parameters),
             rows: None,
+            stream: None,
             position: 0,
             suspension: None,
             early_writes: None,
@@ -277,8 +263,8 @@ impl ClientConnection<'_> {
             }
             // The first call, without a limit: send the whole result.
             Some(parameters) => {
-                let result = self.run_portal(&mut portal, parameters, output, rows_max).await?;
-                self.send_rows(result.rows.spool).await?;
+                let mut result = self.run_portal(&mut portal, parameters, output, rows_max).await?;
+                self.send_result(&mut result).await?;
                 self.transport.send(&CommandComplete::new(result.tag.clone()));
                 portal.tag = result.tag;
             }
@@ -324,7 +310,9 @@ impl ClientConnection<'_> {
             rows_max < u64::MAX && !is_only_fetch && portal.statement.command.is_none();
         let fetch = can_suspend.then(|| self.allow_suspension(portal, &parameters, rows_max));
         let rows_max = if is_only_fetch { u32::try_from(rows_max).ok() } else { None };
-        let input = StatementInput { parameters, output, is_last, rows_max, fetch };
+        // A streamed read commits only after its last row.
+        let delivery = if rows_max.is_some() { RowDelivery::Whole } else { RowDelivery::Streamed };
+        let input = StatementInput { parameters, output, delivery, is_last, rows_max, fetch };
         self.run_statement(&portal.statement, input).await
     }
 
@@ -335,8 +323,8 @@ impl ClientConnection<'_> {
         rows_max: u64,
         output: RowOutput,
     ) -> ConnectionResult<()> {
-        let part = self.read_part(portal, rows_max, output).await?;
-        self.send_rows(part.spool).await?;
+        let mut part = self.read_part(portal, rows_max, output).await?;
+        self.send_rows(&mut part.spool).await?;
         if part.row_count == rows_max {
             self.transport.send(&PortalSuspended::new());
         } else {
@@ -351,18 +339,54 @@ impl ClientConnection<'_> {
         portal: &mut ClientPortal,
         rows_max: u64,
         output: RowOutput,
-    ) -> SqlResult<SpoolingSink> {
+    ) -> ConnectionResult<SpoolingSink> {
         let mut part = SpoolingSink::new(&self.storage, output);
         if let Some(columns) = &portal.columns {
             part.begin(&columns.row_type)?;
         }
         while part.row_count < rows_max
-            && let Some(row) = portal.read_row().await?
+            && let Some(row) = self.read_row(portal).await?
         {
             part.push(&row)?;
         }
         part.spool.finish()?;
         Ok(part)
+    }
+
+    async fn read_row(
+        &mut self,
+        portal: &mut ClientPortal,
+    ) -> ConnectionResult<Option<Vec<SqlValue>>> {
+        while let Some(spool) = &mut portal.rows {
+            if let Some(row) = read_packed_row(spool).await? {
+                portal.position += 1;
+                portal.update_early_writes();
+                return Ok(Some(row));
+            }
+            portal.rows = None;
+            let Some(stream) = &mut portal.stream else { break };
+            match Box::pin(self.receive_piece(stream)).await? {
+                NextPiece::More(piece) => portal.rows = Some(piece),
+                NextPiece::Last(piece, _) => {
+                    portal.rows = Some(piece);
+                    portal.stream = None;
+                    self.send_notices();
+                }
+            }
+        }
+        portal.update_early_writes();
+        Ok(None)
+    }
+
+    /// Skips up to `rows_max` rows of `portal`, and returns their number.
+    pub(super) async fn skip_rows(
+        &mut self,
+        portal: &mut ClientPortal,
+        rows_max: u64,
+    ) -> ConnectionResult<u64> {
+        let start = portal.position;
+        while portal.position - start < rows_max && self.read_row(portal).await?.is_some() {}
+        Ok(portal.position - start)
     }
 
     /// Closes the portals of a transaction that has just ended, or of its undone part.

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
+use aerodb_api_core::state::QueryParking;
 use aerodb_sql::value::wire::copy::CopyFormat;
 use aerodb_sql::value::wire::{WireFormat, pack_values, unpack_values};
 use aerodb_sql::{RowType, SqlResult, SqlValue};
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
+use tokio::sync::oneshot;
 
-use crate::session::ResultSink;
+use super::stream::{PIECE_BYTES, StreamReader, StreamWriter, open_stream, report_abandoned};
+use crate::session::{ReadPace, ResultSink};
 use crate::wire::messages::{HEADER_BYTES, tag};
 use crate::wire::rows::{RowEncoder, check_row_size};
 use crate::wire::spool::{ConnectionStorage, ResultSpool};
@@ -31,6 +34,22 @@ impl RowOutput {
     }
 }
 
+/// When the rows of a statement can be read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowDelivery {
+    /// After it has ended.
+    Whole,
+    /// While it runs, if it is a read without side effects.
+    Streamed,
+}
+
+/// How far the rows of a sink have been streamed.
+enum StreamState {
+    /// The first piece will open a stream, whose reader goes to this channel.
+    Allowed(QueryParking, ReadPace, oneshot::Sender<SpoolingSink>),
+    Open(StreamWriter),
+}
+
 /// Encodes each row and appends it to a spool, which buffers the result until it is sent.
 pub(super) struct SpoolingSink {
     output: RowOutput,
@@ -43,6 +62,11 @@ pub(super) struct SpoolingSink {
     pub(super) has_local_effects: bool,
     /// Whether a later fetch can compute further rows.
     pub(super) is_suspended: bool,
+    pub(super) delivery: RowDelivery,
+    /// `None` if the rows stay in the spool.
+    stream: Option<Box<StreamState>>,
+    /// Set if the rows are in a stream instead of the spool.
+    pub(super) reader: Option<StreamReader>,
 }
 
 impl SpoolingSink {
@@ -57,7 +81,33 @@ impl SpoolingSink {
             last_writing_row: 0,
             has_local_effects: false,
             is_suspended: false,
+            delivery: RowDelivery::Whole,
+            stream: None,
+            reader: None,
         }
+    }
+
+    /// Hands the spool over to the connection, unless the query may not wait for that.
+    fn send_piece(&mut self, stream: StreamState) -> SqlResult<()> {
+        let mut writer = match stream {
+            StreamState::Open(writer) => writer,
+            StreamState::Allowed(parking, pace, session) => {
+                let (writer, reader) = open_stream(parking, pace);
+                let sink = Self {
+                    row_type: self.row_type.clone(),
+                    reader: Some(reader),
+                    ..Self::new(&self.storage, RowOutput::Packed)
+                };
+                session.send(sink).map_err(|_| report_abandoned())?;
+                writer
+            }
+        };
+        if writer.wait_for_reader(self.spool.count_bytes())? {
+            writer
+                .send(std::mem::replace(&mut self.spool, self.output.open_spool(&self.storage)))?;
+            self.stream = Some(Box::new(StreamState::Open(writer)));
+        }
+        Ok(())
     }
 }
 
@@ -83,6 +133,24 @@ impl ResultSink for SpoolingSink {
         self.is_suspended = is_suspended;
     }
 
+    fn allow_streaming(
+        &mut self,
+        parking: QueryParking,
+        pace: ReadPace,
+    ) -> Option<oneshot::Receiver<Self>> {
+        if self.delivery == RowDelivery::Whole {
+            return None;
+        }
+        let (sender, receiver) = oneshot::channel();
+        self.stream = Some(Box::new(StreamState::Allowed(parking, pace, sender)));
+        Some(receiver)
+    }
+
+    fn end_stream(&mut self) {
+        // Dropping an unused channel would wake the session for nothing.
+        self.stream.take_if(|stream| matches!(**stream, StreamState::Open(_)));
+    }
+
     fn push(&mut self, row: &[SqlValue]) -> SqlResult<()> {
         let row_type = self.row_type.as_deref().expect("the columns precede the rows");
         let earlier_rows = self.row_count;
@@ -97,6 +165,10 @@ impl ResultSink for SpoolingSink {
             RowOutput::Packed => self.spool.append(MESSAGE_TYPE_BYTE_DATA_ROW, |body| {
                 check_row_size(SqlValue::count_bytes(row)).map(|()| pack_values(row, body))
             }),
+        }?;
+        match self.stream.take_if(|_| self.spool.count_bytes() >= PIECE_BYTES) {
+            Some(stream) => self.send_piece(*stream),
+            None => Ok(()),
         }
     }
 }

@@ -15,7 +15,7 @@ use pgwire::messages::extendedquery::{Parse, ParseComplete};
 
 use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};
-use super::sink::{RowOutput, read_packed_row};
+use super::sink::{RowDelivery, RowOutput, read_packed_row};
 use crate::activity::ListedRow;
 use crate::quota::QuotaLease;
 use crate::session::{DescriptionUse, SessionStatement, StatementDescription, convert_problem};
@@ -365,6 +365,7 @@ impl ClientConnection<'_> {
             let evaluation = StatementInput {
                 parameters: Vec::new(),
                 output: RowOutput::Packed,
+                delivery: RowDelivery::Whole,
                 is_last: false,
                 rows_max: None,
                 fetch: None,

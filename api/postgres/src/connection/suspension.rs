@@ -7,7 +7,7 @@ use aerodb_sql::SqlValue;
 use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};
 use super::portals::{ClientPortal, PortalLifetime};
-use super::sink::RowOutput;
+use super::sink::{RowDelivery, RowOutput};
 use super::statements::ClientStatement;
 use crate::session::TransactionStatus;
 use crate::wire::errors::{ConnectionError, ConnectionResult};
@@ -46,18 +46,22 @@ impl ClientConnection<'_> {
         SqlPortalFetch { id: suspension.id, number: suspension.fetch_count, row_count, open_ids }
     }
 
-    /// If `portal` is suspended, computes its next `row_count` rows. They must all be read before
-    /// the next call.
+    /// Begins a later fetch from `portal`. If that is suspended, computes its next `row_count`
+    /// rows, which must all be read before the next call.
     pub(super) async fn resume_portal(
         &mut self,
         portal: &mut ClientPortal,
         row_count: u64,
     ) -> ConnectionResult<()> {
+        if let Some(stream) = &mut portal.stream {
+            self.session.begin_fetch(&mut stream.read, &self.cancel);
+        }
         let Some(suspension) = &mut portal.suspension else { return Ok(()) };
         suspension.fetch_count += 1;
         let input = StatementInput {
             parameters: suspension.parameters.clone(),
             output: RowOutput::Packed,
+            delivery: RowDelivery::Whole,
             is_last: false,
             rows_max: None,
             fetch: Some(self.build_fetch(suspension, row_count)),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aerodb_api_core::state::QueryParking;
 use aerodb_proto::SqlPortalFetch;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
@@ -9,6 +10,7 @@ use aerodb_sql::{
     TemporaryFunctions,
 };
 use futures::FutureExt;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::interrupt::StatementInterrupt;
@@ -16,7 +18,7 @@ use super::queries::{BoundQuery, returns_rows};
 use super::reads::{choose_explain_mode, describe_explain};
 use super::settings::describe_show;
 use super::statement::StatementAction;
-use super::{DatabaseSession, DescriptionUse, SessionStatement};
+use super::{DatabaseSession, DescriptionUse, RunningRead, SessionStatement};
 
 /// The types of a statement's parameters and result.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +49,18 @@ pub trait ResultSink: Send + 'static {
 
     /// Learns whether a later fetch can compute further rows.
     fn set_suspended(&mut self, _is_suspended: bool) {}
+
+    /// Learns that its rows may leave while the query runs. When the first ones do, the returned
+    /// channel gets a second sink, which the session returns in place of this one.
+    fn allow_streaming(&mut self, _parking: QueryParking) -> Option<oneshot::Receiver<Self>>
+    where
+        Self: Sized,
+    {
+        None
+    }
+
+    /// Learns that the query has ended.
+    fn end_stream(&mut self) {}
 }
 
 /// A statement to execute.
@@ -78,6 +92,20 @@ pub struct StatementOutcome<S> {
     pub tag: String,
     /// The rows that it returned or wrote.
     pub row_count: u64,
+    /// Set if the query has further rows to compute. `tag` and `row_count` then count none.
+    pub running: Option<RunningRead<S>>,
+}
+
+impl<S> StatementOutcome<S> {
+    /// The outcome of a statement that has ended. If `verb` can return rows, its tag counts them.
+    pub(super) fn new(sink: S, verb: &str, row_count: u64) -> Self {
+        let tag = match verb {
+            "INSERT" => format!("INSERT 0 {row_count}"),
+            verb if returns_rows(verb) => format!("{verb} {row_count}"),
+            verb => verb.to_owned(),
+        };
+        Self { sink, tag, row_count, running: None }
+    }
 }
 
 /// Passes a complete result to `sink`, and returns the number of rows.
@@ -158,10 +186,7 @@ impl DatabaseSession {
         self.require_catch_up();
         result = self.claim_locks().and(result);
         self.interrupt = StatementInterrupt::default();
-        if result.as_ref().is_err_and(|error| error.code == sqlstate::QUERY_CANCELED) {
-            // The deadline may have been that of the transaction.
-            result = self.check_transaction_time().and(result);
-        }
+        result = result.map_err(|error| self.attribute_timeout(error));
         if result.is_ok()
             && let Err(error) = self.account_for_state()
         {
@@ -187,7 +212,7 @@ impl DatabaseSession {
         }
         self.check_transaction_time()?;
         self.begin_statement(run.is_last);
-        let outcome = match &run.statement.action {
+        let mut outcome = match &run.statement.action {
             StatementAction::Command(command) => self.run_command(command, run, sink).await?,
             StatementAction::Definition(tag) => {
                 let text = run.statement.text();
@@ -208,7 +233,7 @@ impl DatabaseSession {
                     Box::pin(self.run_definition(text, tag)).await?;
                     sink
                 };
-                StatementOutcome { sink, tag: tag.clone(), row_count: 0 }
+                StatementOutcome { sink, tag: tag.clone(), row_count: 0, running: None }
             }
             StatementAction::Vacuum { is_full } => {
                 self.refuse_in_transaction("VACUUM")?;
@@ -216,14 +241,15 @@ impl DatabaseSession {
                     self.authorize_definition("VACUUM")?;
                     Box::pin(self.run_without_transaction(run.statement.text())).await?;
                 }
-                StatementOutcome { sink, tag: "VACUUM".to_owned(), row_count: 0 }
+                StatementOutcome::new(sink, "VACUUM", 0)
             }
-            StatementAction::Analyze => {
-                StatementOutcome { sink, tag: "ANALYZE".to_owned(), row_count: 0 }
-            }
+            StatementAction::Analyze => StatementOutcome::new(sink, "ANALYZE", 0),
         };
         if run.is_last && !self.transaction.is_block {
-            self.commit().await?;
+            match &mut outcome.running {
+                Some(read) => read.ends_transaction = true,
+                None => self.commit().await?,
+            }
         }
         Ok(outcome)
     }
@@ -270,6 +296,6 @@ impl DatabaseSession {
                 return Err(SqlError::new(sqlstate::SYNTAX_ERROR, message));
             }
         };
-        Ok(StatementOutcome { sink, tag: tag.to_owned(), row_count })
+        Ok(StatementOutcome::new(sink, tag, row_count))
     }
 }

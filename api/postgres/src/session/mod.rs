@@ -24,6 +24,7 @@ mod postponed;
 mod queries;
 mod reads;
 mod result_parts;
+mod running_reads;
 mod settings;
 mod sleep;
 mod snapshots;
@@ -56,6 +57,7 @@ pub use execution::{ResultSink, StatementDescription, StatementOutcome, Statemen
 use interrupt::StatementInterrupt;
 pub use notifications::ChannelNotification;
 use notifications::NotificationListener;
+pub use running_reads::{ReadPace, RunningRead};
 pub(crate) use snapshots::ExportedSnapshots;
 pub use statement::SessionStatement;
 use transaction::SessionTransaction;

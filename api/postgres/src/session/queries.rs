@@ -30,6 +30,7 @@ use aerodb_sql::{
 
 use super::errors::is_transient;
 use super::interrupt::FailoverRetries;
+use super::reads::{ReadMode, ReadProgress};
 use super::statement::INLINE_SOURCE_BYTES_MAX;
 use super::{DatabaseSession, ResultSink, SessionStatement, StatementOutcome, StatementRun};
 
@@ -106,12 +107,7 @@ impl<'a> BoundQuery<'a> {
 
     /// Builds the outcome of a successful run, with a command tag such as `UPDATE 3`.
     pub(super) fn complete<S>(&self, sink: S, row_count: u64) -> StatementOutcome<S> {
-        let tag = match self.verb {
-            "INSERT" => format!("INSERT 0 {row_count}"),
-            verb if returns_rows(verb) => format!("{verb} {row_count}"),
-            verb => verb.to_owned(),
-        };
-        StatementOutcome { sink, tag, row_count }
+        StatementOutcome::new(sink, self.verb, row_count)
     }
 }
 
@@ -241,6 +237,10 @@ impl DatabaseSession {
             Some(self.prepare(&view, query.text, query.types, query.details).await?)
         };
         let mut effect = self.classify(&view, query, prepared.as_deref())?;
+        // The end of a streamed read changes nothing in the session, not even the seed of `random`.
+        let can_stream = effect == QueryEffect::Read
+            && self.variables.random_state.is_none()
+            && prepared.as_ref().is_some_and(|it| !it.has_effects_after(0));
         // Any other plan can be large, so it is not kept while the statement runs.
         let short_read = (effect == QueryEffect::ShortRead).then_some(prepared).flatten();
         let mut runs_ahead = false;
@@ -274,9 +274,13 @@ impl DatabaseSession {
                 let result = self.accept_results(results).await?;
                 return Ok(query.complete(sink, result.row_count));
             }
-            let explain_mode = None;
-            let (mut sink, result) =
-                Box::pin(self.run_read(view, query, explain_mode, sink)).await?;
+            let mode = if can_stream { ReadMode::Streamed } else { ReadMode::Whole };
+            let (mut sink, result) = match Box::pin(self.run_read(view, query, mode, sink)).await? {
+                ReadProgress::Ended(sink, result) => (sink, result),
+                ReadProgress::Streaming(sink, read) => {
+                    return Ok(StatementOutcome { running: Some(read), ..query.complete(sink, 0) });
+                }
+            };
             if runs_ahead && let Some(wire_result) = &result.connection {
                 sink.set_last_writing_row(wire_result.last_writing_row);
                 sink.mark_local_effects();

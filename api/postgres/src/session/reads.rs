@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use aerodb_api_core::sql::{note_collection_reads, open_leader_sequences};
-use aerodb_api_core::state::choose_read_priority;
+use aerodb_api_core::state::{QueryParking, choose_read_priority};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{
     ConnectionRead, ExplainMode, SqlInspection, SqlReadContext, SqlReadOutcome, from_refusal,
@@ -15,13 +15,59 @@ use aerodb_proto::SqlResultSet;
 use aerodb_raft::{ReadConsistency, UNLIMITED_TIME};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue};
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use serde_json::Value;
+use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::errors::{build_hinted_error, is_transient};
 use super::execution::send_rows;
 use super::interrupt::{FailoverRetries, build_timeout_error};
 use super::queries::{BoundQuery, returns_rows};
-use super::{DatabaseSession, ResultSink, StatementOutcome};
+use super::running_reads::EndedRead;
+use super::{DatabaseSession, ResultSink, RunningRead, StatementOutcome};
+
+/// What a read returns, and when.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadMode {
+    /// Its rows, once it has ended.
+    Whole,
+    /// Its rows while it runs, if the sink accepts that.
+    Streamed,
+    /// A report instead of its rows.
+    Explain(ExplainMode),
+}
+
+/// A read that has produced its result `T`, or its first rows.
+pub(super) enum ReadProgress<S, T> {
+    Ended(S, T),
+    Streaming(S, RunningRead<S>),
+}
+
+/// What a query on another thread has done first.
+enum ReadEvent<S> {
+    Ended(EndedRead<S>),
+    /// It has sent rows to this sink. The future completes when it has ended.
+    Streaming(S, BoxFuture<'static, EndedRead<S>>),
+}
+
+/// Waits until `query` ends, or its first rows leave through `stream`.
+async fn await_first_event<S: ResultSink>(
+    mut query: BoxFuture<'static, EndedRead<S>>,
+    stream: Option<oneshot::Receiver<S>>,
+) -> ReadEvent<S> {
+    let Some(mut stream) = stream else { return ReadEvent::Ended(query.await) };
+    tokio::select! {
+        biased;
+        Ok(reader) = &mut stream => ReadEvent::Streaming(reader, query),
+        // Both can have happened since `stream` was polled.
+        ended = &mut query => match stream.try_recv() {
+            Ok(reader) => ReadEvent::Streaming(reader, std::future::ready(ended).boxed()),
+            Err(_) => ReadEvent::Ended(ended),
+        },
+    }
+}
 
 /// Forwards the interpreter's rows to the connection's sink, or discards them if that is `None`.
 struct ForwardingSink<'a>(Option<&'a mut dyn ResultSink>);
@@ -93,9 +139,9 @@ impl DatabaseSession {
         &mut self,
         view: Arc<StateView>,
         query: &BoundQuery<'_>,
-        explain: Option<ExplainMode>,
+        mode: ReadMode,
         mut sink: S,
-    ) -> SqlResult<(S, SqlReadOutcome)> {
+    ) -> SqlResult<ReadProgress<S, SqlReadOutcome>> {
         let who = self.caller.who(&view).map_err(|problem| self.report_problem(&problem))?;
         let mut request = self.build_request(query);
         if let Some(state) = request.connection.as_mut().and_then(|call| call.state.as_mut()) {
@@ -109,6 +155,12 @@ impl DatabaseSession {
         let activity = self.activity.clone();
         let snapshot = self.transaction.snapshot.as_ref().map(Arc::downgrade);
         let sequences = Some(open_leader_sequences(&self.state, Some(&self.caller)));
+        let revision = view.revision();
+        let (explain, stream) = match mode {
+            ReadMode::Whole => (None, None),
+            ReadMode::Streamed => (None, sink.allow_streaming(QueryParking::new(&state, &caller))),
+            ReadMode::Explain(explain) => (Some(explain), None),
+        };
 
         // The outcome is `None` if the query times out.
         let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
@@ -125,37 +177,69 @@ impl DatabaseSession {
             };
             let outcome = view.stream_sql(&request, &context, &inspection, Some(&mut read));
             note_collection_reads(&state, &caller, &read.audited);
+            sink.end_stream();
             match outcome {
                 Err(QueryError::OutOfTime { .. }) => Ok((sink, None)),
                 other => Ok((sink, Some(other?))),
             }
         };
 
-        let running = self.state.blocking_for(Some(&self.caller), UNLIMITED_TIME, work);
+        let state = self.state.clone();
+        let caller = self.caller.clone();
+        let running = async move { state.blocking_for(Some(&caller), UNLIMITED_TIME, work).await };
         // The statement can be interrupted, or the node can fail to run it.
-        let finished = self.interrupt.guard(running).await?;
-        let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
-        Ok((sink, outcome.ok_or_else(build_timeout_error)?))
+        match self.interrupt.guard(await_first_event(running.boxed(), stream)).await? {
+            ReadEvent::Ended(ended) => {
+                let (sink, outcome) = ended.map_err(|problem| self.report_problem(&problem))?;
+                Ok(ReadProgress::Ended(sink, outcome.ok_or_else(build_timeout_error)?))
+            }
+            ReadEvent::Streaming(reader, running) => {
+                let read = RunningRead {
+                    query: AbortOnDropHandle::new(tokio::spawn(running)),
+                    revision,
+                    interrupt: self.interrupt.clone(),
+                    ends_transaction: false,
+                };
+                Ok(ReadProgress::Streaming(reader, read))
+            }
+        }
     }
 
-    /// Runs `query`, and returns `sink` with its rows. `view` must come from
+    /// Runs `query`, and returns a sink with its rows. `view` must come from
     /// [`Self::read_session_view`].
     pub(super) async fn run_read<S: ResultSink>(
         &mut self,
         view: Arc<StateView>,
         query: &BoundQuery<'_>,
-        explain: Option<ExplainMode>,
+        mode: ReadMode,
         sink: S,
-    ) -> SqlResult<(S, SqlResultSet)> {
-        let (mut sink, mut outcome) = self.attempt_read(view.clone(), query, explain, sink).await?;
-        if outcome.needs_transaction_id {
-            self.transaction.id = Some(Box::pin(self.fetch_transaction_id()).await?);
-            (sink, outcome) = self.attempt_read(view.clone(), query, explain, sink).await?;
-        }
+    ) -> SqlResult<ReadProgress<S, SqlResultSet>> {
+        let mut progress = self.attempt_read(view.clone(), query, mode, sink).await?;
+        // A read is repeated only if none of its rows has left.
+        progress = match progress {
+            ReadProgress::Ended(sink, outcome) if outcome.needs_transaction_id => {
+                self.transaction.id = Some(Box::pin(self.fetch_transaction_id()).await?);
+                self.attempt_read(view.clone(), query, mode, sink).await?
+            }
+            other => other,
+        };
         let revision = view.revision();
         // `pg_sleep` waits below, and must not pin the snapshot.
         drop(view);
+        Ok(match progress {
+            ReadProgress::Ended(sink, outcome) => {
+                ReadProgress::Ended(sink, self.accept_read(outcome, revision).await?)
+            }
+            ReadProgress::Streaming(sink, read) => ReadProgress::Streaming(sink, read),
+        })
+    }
 
+    /// Applies the effects of a read of the snapshot at `revision`, and returns its result.
+    pub(super) async fn accept_read(
+        &mut self,
+        outcome: SqlReadOutcome,
+        revision: u64,
+    ) -> SqlResult<SqlResultSet> {
         // The query ran, but may have raised a SQL error.
         let mut results = outcome.result.map_err(|refusal| {
             self.accept_failure(refusal.sql.as_deref());
@@ -169,7 +253,7 @@ impl DatabaseSession {
         if let Some(statement) = &outcome.notifying_statement {
             Box::pin(self.send_notifications(statement)).await?;
         }
-        Ok((sink, result))
+        Ok(result)
     }
 
     /// Runs `EXPLAIN` on this node, where only committed rows are visible.
@@ -191,7 +275,10 @@ impl DatabaseSession {
             self.warn("EXPLAIN does not see the uncommitted writes of this transaction");
         }
         let view = self.read_session_view().await?;
-        let (mut sink, report) = self.run_read(view, query, Some(mode), sink).await?;
+        let progress = self.run_read(view, query, ReadMode::Explain(mode), sink).await?;
+        let ReadProgress::Ended(mut sink, report) = progress else {
+            return Err(SqlError::new(sqlstate::INTERNAL_ERROR, "EXPLAIN has streamed its report"));
+        };
         let count = send_rows(&mut sink, &describe_explain(mode)?, &parse_report(&report.json)?)?;
         Ok(query.complete(sink, count))
     }

@@ -1,5 +1,5 @@
-//! Holds a result until the client has read it, so that a slow client occupies no query thread.
-//! A large result goes to a temporary file without a name, which a crash cannot leave behind.
+//! Holds a result, or a piece of one, until the client has read it.
+//! A large one goes to a temporary file without a name, which a crash cannot leave behind.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -93,6 +93,11 @@ impl ResultSpool {
         self.buffer[start + 1..][..LENGTH_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
         self.largest_message_bytes = self.largest_message_bytes.max(length);
         if self.buffer.len() > SPOOL_MEMORY_BYTES_MAX { self.spill() } else { Ok(()) }
+    }
+
+    /// The size of its messages, until they are read.
+    pub(crate) fn count_bytes(&self) -> usize {
+        self.buffer.len() + self.unread.len()
     }
 
     /// Moves the buffered messages to the temporary file, which it creates if necessary.

@@ -1,9 +1,9 @@
-//! Malformed and oversized messages, and clients that stop reading.
+//! Malformed and oversized messages.
 //!
 //! Expected responses are SQLSTATEs and the protocol's message tags: `R` authentication request,
 //! `1` parsed, `2` bound, `T` row description, `D` row, `C` complete, and `Z` ready for a query.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use cluster_tests::{DatabaseLogin, TestNode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -13,18 +13,18 @@ use tokio_postgres::{Config, NoTls};
 use super::{SOON, read_sqlstate, start_cluster};
 
 /// Logs in, and returns the socket for sending raw messages.
-async fn open_raw(login: &DatabaseLogin, node: &TestNode) -> Result<TcpStream> {
+pub(super) async fn open_raw(login: &DatabaseLogin, node: &TestNode) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(node.postgres_addr()).await?;
     drop(login.url(node).parse::<Config>()?.connect_raw(&mut stream, NoTls).await?);
     Ok(stream)
 }
 
-fn build_message(tag: u8, body: &[u8]) -> Vec<u8> {
+pub(super) fn build_message(tag: u8, body: &[u8]) -> Vec<u8> {
     [&[tag][..], &(body.len() as u32 + 4).to_be_bytes()[..], body].concat()
 }
 
 /// The tags of the responses up to `ReadyForQuery` or the end, with the SQLSTATE for an error.
-async fn read_responses(stream: &mut TcpStream) -> Result<Vec<String>> {
+pub(super) async fn read_responses(stream: &mut TcpStream) -> Result<Vec<String>> {
     let mut responses = Vec::new();
     while let Ok(tag) = timeout(SOON, stream.read_u8()).await? {
         let mut body = vec![0_u8; stream.read_u32().await? as usize - 4];
@@ -83,37 +83,6 @@ async fn a_bad_message_affects_only_its_connection() -> Result<()> {
         assert_eq!(read_responses(&mut stream).await?.join(" "), expected);
     }
     Ok(bystander.batch_execute("select 1").await?)
-}
-
-#[tokio::test]
-async fn the_result_of_a_client_that_stops_reading_waits_on_disk() -> Result<()> {
-    const ROWS: usize = 5_000;
-    let (cluster, login) = start_cluster(1).await?;
-    let node = cluster.node(1);
-    let read_gauge = async |name: &str| {
-        let response = cluster_tests::http().build()?.get(node.url() + "/metrics").send().await?;
-        let text = response.text().await?;
-        let value = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-        anyhow::Ok(value.trim().parse::<u64>()?)
-    };
-    let query = format!("select repeat('x', 10000) from generate_series(1, {ROWS})\0");
-    let mut resuming = open_raw(&login, node).await?;
-    let mut leaving = open_raw(&login, node).await?;
-    for stream in [&mut resuming, &mut leaving] {
-        stream.write_all(&build_message(b'Q', query.as_bytes())).await?;
-        timeout(SOON, stream.peek(&mut [0])).await??;
-    }
-    ensure!(read_gauge("aerodb_postgres_spool_bytes").await? > 100_000_000);
-    ensure!(read_gauge("aerodb_postgres_memory_bytes").await? < 1_000_000);
-    login.connect(node).await?.batch_execute("select 1").await?;
-
-    drop(leaving);
-    assert_eq!(read_responses(&mut resuming).await?.concat(), format!("T{}CZ", "D".repeat(ROWS)));
-    let is_released = || async {
-        ensure!(read_gauge("aerodb_postgres_spool_bytes").await? == 0);
-        Ok(())
-    };
-    cluster.wait_until(SOON, "the spools to be released", is_released).await
 }
 
 #[tokio::test]

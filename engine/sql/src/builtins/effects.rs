@@ -4,7 +4,7 @@
 use super::{BuiltInFunction, find_overloads};
 
 /// The functions that have side effects although they are allowed in a read.
-const EFFECTS_WITHOUT_WRITES: [&str; 13] = [
+const EFFECTS_WITHOUT_WRITES: [&str; 14] = [
     "pg_advisory_lock",
     "pg_advisory_lock_shared",
     "pg_advisory_unlock",
@@ -18,6 +18,7 @@ const EFFECTS_WITHOUT_WRITES: [&str; 13] = [
     "pg_try_advisory_xact_lock",
     "pg_try_advisory_xact_lock_shared",
     "set_config",
+    "setseed",
 ];
 
 impl BuiltInFunction {

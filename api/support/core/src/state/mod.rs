@@ -14,6 +14,7 @@ mod node_info;
 mod node_settings;
 mod options;
 mod query_memory;
+mod query_parking;
 mod query_permits;
 mod query_threads;
 mod service_collections;
@@ -65,6 +66,8 @@ pub use node_info::NodeInfo;
 pub use node_settings::{LiveLimits, NodeSetting, NodeSettings, SettingSource};
 pub use options::ApiOptions;
 use query_memory::QueryMemory;
+pub use query_parking::QueryParking;
+use query_parking::RunningQueryGuard;
 pub use query_permits::QueryPermit;
 pub(crate) use query_permits::QueryPermits;
 use query_threads::QueryThreads;
@@ -463,13 +466,13 @@ impl ApiState {
         let node_itself = || budget::BudgetCaller::Service(Arc::default());
         let caller = caller.map_or_else(node_itself, Caller::budget_caller);
         let memory = QueryMemory {
-            reservation: self.front().budgets().queries.open(caller),
+            reservation: Arc::new(self.front().budgets().queries.open(caller)),
             deadline,
             abandoned: abandoned.clone(),
             runtime: tokio::runtime::Handle::current(),
         };
         let done = self.0.query_threads.spawn(panics::of_caller(move || {
-            let _turn = turn;
+            let _running = RunningQueryGuard::new(turn, memory.reservation.clone());
             let is_expired = || {
                 let now = Instant::now();
                 query_threads::give_way(now);

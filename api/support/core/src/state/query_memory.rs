@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 use aerodb_api_http::budget::Reservation;
@@ -16,7 +17,7 @@ use crate::caller::Caller;
 
 /// One query's memory reservation, and the conditions that cancel a wait for more memory.
 pub(super) struct QueryMemory {
-    pub(super) reservation: Reservation,
+    pub(super) reservation: Arc<Reservation>,
     pub(super) deadline: Instant,
     pub(super) abandoned: CancellationToken,
     /// Provides timers to the query's thread.

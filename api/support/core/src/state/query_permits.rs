@@ -7,9 +7,15 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
+/// The queries that can wait for their clients, each of which keeps a thread and a snapshot.
+const PARKED_QUERIES_MAX: usize = 64;
+/// The share of one caller in those.
+const CALLER_PARKED_QUERIES_MAX: usize = 32;
+
 /// The permits of a node.
 pub(crate) struct QueryPermits {
     all: Arc<Semaphore>,
+    parked: Arc<Semaphore>,
     /// Maximum permits per caller.
     share: usize,
     /// Maximum permits per login role. It is a whole application, so it leaves only one share.
@@ -29,7 +35,13 @@ impl QueryPermits {
         let all = all.min(Semaphore::MAX_PERMITS);
         let share = share.clamp(1, Semaphore::MAX_PERMITS);
         let role_share = all.saturating_sub(share).max(1);
-        Self { all: Arc::new(Semaphore::new(all)), share, role_share, shares: Mutex::default() }
+        Self {
+            all: Arc::new(Semaphore::new(all)),
+            parked: Arc::new(Semaphore::new(PARKED_QUERIES_MAX)),
+            share,
+            role_share,
+            shares: Mutex::default(),
+        }
     }
 
     /// Waits for a permit, within `holder`'s share if given. A holder that `is_throttled` runs only
@@ -57,6 +69,14 @@ impl QueryPermits {
         let of_role = self.share_of(id, self.role_share).acquire_owned().await?;
         let among_all = self.all.clone().acquire_owned().await?;
         Ok(QueryPermit { _among_all: among_all, _of_caller: Some(of_role) })
+    }
+
+    /// Takes a permit for a parked query of the caller with this ID, if one is free.
+    pub(crate) fn try_acquire_parked(&self, id: &str) -> Option<QueryPermit> {
+        let share = self.share_of(&format!("parked {id}"), CALLER_PARKED_QUERIES_MAX);
+        let of_caller = share.try_acquire_owned().ok()?;
+        let among_all = self.parked.clone().try_acquire_owned().ok()?;
+        Some(QueryPermit { _among_all: among_all, _of_caller: Some(of_caller) })
     }
 
     fn share_of(&self, holder: &str, permits: usize) -> Arc<Semaphore> {

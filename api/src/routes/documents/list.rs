@@ -142,8 +142,9 @@ async fn answer(
                 page.items =
                     panics::spawn_blocking(shorten).await.map_err(Problem::from_join_error)??;
             }
+            let revision = documents.find_poll_revision(&page);
             let body =
-                response::page(&page.items, page.next_cursor.as_deref(), page.count, page.revision);
+                response::page(&page.items, page.next_cursor.as_deref(), page.count, revision);
             let at = ReadRevision { revision: page.revision, ..documents.at() };
             Ok(at.add_to(response::json(StatusCode::OK, body)))
         }
@@ -160,6 +161,7 @@ async fn list_rows(
 ) -> Result<Response, Problem> {
     let (documents, page) = access::list(state, caller, name, request).await?;
     let at = ReadRevision { revision: page.revision, ..documents.at() };
+    let revision = documents.find_poll_revision(&page);
     let render = move || {
         let items: Result<Vec<_>, Problem> =
             page.items.iter().map(|item| rows.render_json(item)).collect();
@@ -167,7 +169,7 @@ async fn list_rows(
             &items?,
             page.next_cursor.as_deref(),
             page.count,
-            page.revision,
+            revision,
         ))
     };
     let body = panics::spawn_blocking(render).await.map_err(Problem::from_join_error)??;

@@ -8,6 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aerodb_proto::Collection;
+
 use super::StateView;
 use crate::catalog::marks::RevisionMarks;
 use crate::storage::kv::{EmptySnapshot, KvSnapshot};
@@ -44,6 +46,15 @@ impl MarkedCollections {
 }
 
 impl StateView {
+    /// The revision that describes a read of `collection` at `revision`. The rows of an open
+    /// transaction's hidden steps will all appear above it.
+    pub fn exclude_hidden_steps(&self, collection: &Collection, revision: u64) -> u64 {
+        match self.find_marked_read(collection.id) {
+            Some(MarkedRead::Before(before)) => revision.min(before),
+            Some(MarkedRead::OwnWrites(_)) | None => revision,
+        }
+    }
+
     /// The latest revision whose hidden writes this view shows, if any.
     pub(crate) fn find_own_revision(&self) -> Option<u64> {
         self.marked.as_ref()?.reads.values().find_map(|read| match read {

@@ -119,3 +119,22 @@ async fn history_and_the_feed_show_net_changes_at_the_commit() -> Result<()> {
     assert_eq!(read_as_of(&fixture, &commit.to_string()).await?.len(), 40);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_client_that_polls_by_revision_misses_no_spilled_row() -> Result<()> {
+    let fixture = SpillFixture::start(3).await?;
+    let http = fixture.connect_http().await?;
+    let poll = async |since: u64| {
+        let query = serde_json::json!({ "filter": { "_revision": { "$gt": since } }, "limit": 99 });
+        let page = http.post("/api/items/query", &query).await?.ok()?.body;
+        let count = page["items"].as_array().context("no items")?.len();
+        anyhow::Ok((count, page["revision"].as_u64().context("no revision")?))
+    };
+    let (_, before) = poll(0).await?;
+    let owner = fixture.begin_with(&CHANGES).await?;
+    let (early_rows, meanwhile) = poll(before).await?;
+    expect(&owner, "commit", OK).await?;
+    let (late_rows, after) = poll(meanwhile).await?;
+    assert_eq!([early_rows, late_rows, poll(after).await?.0], [0, 30, 0]);
+    Ok(())
+}

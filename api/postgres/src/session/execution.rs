@@ -14,8 +14,9 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::interrupt::StatementInterrupt;
-use super::queries::{BoundQuery, returns_rows};
+use super::queries::{BoundQuery, returns_rows, shows_columns};
 use super::reads::{choose_explain_mode, describe_explain};
+use super::running_reads::ReadPace;
 use super::settings::describe_show;
 use super::statement::StatementAction;
 use super::{DatabaseSession, DescriptionUse, RunningRead, SessionStatement};
@@ -52,7 +53,7 @@ pub trait ResultSink: Send + 'static {
 
     /// Learns that its rows may leave while the query runs. When the first ones do, the returned
     /// channel gets a second sink, which the session returns in place of this one.
-    fn allow_streaming(&mut self, _parking: QueryParking) -> Option<oneshot::Receiver<Self>>
+    fn allow_streaming(&mut self, _: QueryParking, _: ReadPace) -> Option<oneshot::Receiver<Self>>
     where
         Self: Sized,
     {
@@ -143,9 +144,7 @@ impl DatabaseSession {
             SessionCommand::Query(verb) => {
                 description =
                     self.describe_query(statement.text(), declared, details, usage).await?;
-                if !returns_rows(verb) {
-                    description.columns = None;
-                }
+                description.columns.take_if(|columns| !shows_columns(verb, columns));
                 if usage == DescriptionUse::Lasting && description.columns.is_some() {
                     self.record_description(statement)?;
                 }

@@ -86,6 +86,12 @@ pub(super) fn returns_rows(verb: &str) -> bool {
     verb == "SELECT" || WRITE_VERBS.contains(&verb)
 }
 
+/// Whether the client gets a result with `columns` from a statement with this command tag. `CALL`
+/// runs as a query too, which has one `void` column unless the procedure has outputs.
+pub(super) fn shows_columns(verb: &str, columns: &RowType) -> bool {
+    returns_rows(verb) || (verb == "CALL" && !matches!(columns.fields(), [(_, SqlType::Void)]))
+}
+
 impl<'a> BoundQuery<'a> {
     pub(super) fn new(verb: &'static str, run: &'a StatementRun<'_>) -> Self {
         Self {
@@ -239,6 +245,7 @@ impl DatabaseSession {
         let mut effect = self.classify(&view, query, prepared.as_deref())?;
         // The end of a streamed read changes nothing in the session, not even the seed of `random`.
         let can_stream = effect == QueryEffect::Read
+            && query.verb == "SELECT"
             && self.variables.random_state.is_none()
             && prepared.as_ref().is_some_and(|it| !it.has_effects_after(0));
         // Any other plan can be large, so it is not kept while the statement runs.
@@ -291,10 +298,8 @@ impl DatabaseSession {
         drop(view);
 
         let result = Box::pin(self.run_on_leader(query, effect)).await?;
-        if returns_rows(query.verb)
-            && let Some(wire_result) = &result.connection
-        {
-            self.send_result(&mut sink, wire_result).await?;
+        if let Some(wire_result) = &result.connection {
+            self.send_result(&mut sink, query.verb, wire_result).await?;
         }
         Ok(query.complete(sink, result.row_count))
     }

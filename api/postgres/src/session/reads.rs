@@ -24,8 +24,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::errors::{build_hinted_error, is_transient};
 use super::execution::send_rows;
 use super::interrupt::{FailoverRetries, build_timeout_error};
-use super::queries::{BoundQuery, returns_rows};
-use super::running_reads::EndedRead;
+use super::queries::{BoundQuery, shows_columns};
+use super::running_reads::{EndedRead, ReadPace};
 use super::{DatabaseSession, ResultSink, RunningRead, StatementOutcome};
 
 /// What a read returns, and when.
@@ -69,16 +69,23 @@ async fn await_first_event<S: ResultSink>(
     }
 }
 
-/// Forwards the interpreter's rows to the connection's sink, or discards them if that is `None`.
-struct ForwardingSink<'a>(Option<&'a mut dyn ResultSink>);
+/// Forwards the interpreter's rows to the connection's sink.
+struct ForwardingSink<'a> {
+    verb: &'static str,
+    /// `None` once the rows have turned out not to be for the client.
+    sink: Option<&'a mut dyn ResultSink>,
+}
 
 impl aerodb_sql::ResultSink for ForwardingSink<'_> {
     fn begin_result(&mut self, row_type: &Arc<RowType>) -> SqlResult<()> {
-        self.0.as_mut().map_or(Ok(()), |sink| sink.begin(row_type))
+        if !shows_columns(self.verb, row_type) {
+            self.sink = None;
+        }
+        self.sink.as_mut().map_or(Ok(()), |sink| sink.begin(row_type))
     }
 
     fn push_row(&mut self, row: &[SqlValue], _: &mut SqlMeter) -> SqlResult<bool> {
-        self.0.as_mut().map_or(Ok(()), |sink| sink.push(row)).map(|()| true)
+        self.sink.as_mut().map_or(Ok(()), |sink| sink.push(row)).map(|()| true)
     }
 }
 
@@ -149,16 +156,20 @@ impl DatabaseSession {
         }
         request.transaction_id = self.transaction.id;
         let now_ms = self.read_transaction_time_ms();
-        let has_rows = returns_rows(query.verb);
+        let verb = query.verb;
         let state = self.state.clone();
         let caller = self.caller.clone();
         let activity = self.activity.clone();
         let snapshot = self.transaction.snapshot.as_ref().map(Arc::downgrade);
         let sequences = Some(open_leader_sequences(&self.state, Some(&self.caller)));
         let revision = view.revision();
+        let pace = ReadPace::start();
+        let timeout = self.variables.settings.read_timeout("statement_timeout");
         let (explain, stream) = match mode {
             ReadMode::Whole => (None, None),
-            ReadMode::Streamed => (None, sink.allow_streaming(QueryParking::new(&state, &caller))),
+            ReadMode::Streamed => {
+                (None, sink.allow_streaming(QueryParking::new(&state, &caller), pace.clone()))
+            }
             ReadMode::Explain(explain) => (Some(explain), None),
         };
 
@@ -166,9 +177,10 @@ impl DatabaseSession {
         let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
             // Set the scheduling priority that this thread has if the query runs for long.
             choose_read_priority(&view.choose_read_limits(&who));
+            let is_cancelled = &|| is_cancelled() || timeout.is_some_and(|it| pace.exceeds(it));
             let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
             let inspection = SqlInspection { explain, sequences, ..SqlInspection::default() };
-            let mut forwarder = ForwardingSink(if has_rows { Some(&mut sink) } else { None });
+            let mut forwarder = ForwardingSink { verb, sink: Some(&mut sink) };
             let mut read = ConnectionRead {
                 sink: Some(&mut forwarder),
                 prepared: None,
@@ -180,7 +192,7 @@ impl DatabaseSession {
             sink.end_stream();
             match outcome {
                 Err(QueryError::OutOfTime { .. }) => Ok((sink, None)),
-                other => Ok((sink, Some(other?))),
+                other => Ok((sink, Some(Box::new(other?)))),
             }
         };
 
@@ -191,7 +203,7 @@ impl DatabaseSession {
         match self.interrupt.guard(await_first_event(running.boxed(), stream)).await? {
             ReadEvent::Ended(ended) => {
                 let (sink, outcome) = ended.map_err(|problem| self.report_problem(&problem))?;
-                Ok(ReadProgress::Ended(sink, outcome.ok_or_else(build_timeout_error)?))
+                Ok(ReadProgress::Ended(sink, *outcome.ok_or_else(build_timeout_error)?))
             }
             ReadEvent::Streaming(reader, running) => {
                 let read = RunningRead {

@@ -7,6 +7,7 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::unpack_rows;
 use aerodb_sql::{SqlError, SqlResult};
 
+use super::queries::shows_columns;
 use super::{DatabaseSession, ResultSink};
 
 fn report_missing_rows() -> SqlError {
@@ -20,9 +21,11 @@ impl DatabaseSession {
     pub(super) async fn send_result(
         &mut self,
         sink: &mut impl ResultSink,
+        verb: &str,
         last: &SqlConnectionResult,
     ) -> SqlResult<()> {
-        let Some(columns) = unpack_columns(&last.row_type)? else { return Ok(()) };
+        let columns = unpack_columns(&last.row_type)?;
+        let Some(columns) = columns.filter(|it| shows_columns(verb, it)) else { return Ok(()) };
         sink.begin(&columns)?;
         for part in &last.leading_parts {
             let call = SqlConnectionCall { result_part: Some(*part), ..Default::default() };

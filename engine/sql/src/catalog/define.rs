@@ -217,6 +217,11 @@ impl SqlCatalog {
             grantees,
             owner: self.default_owner.clone(),
         };
+        if function.has_placeholders()
+            && (is_polymorphic || parameters.iter().any(|it| it.is_variadic))
+        {
+            refuse!("an OUT parameter of a variadic or polymorphic procedure", "Use INOUT.");
+        }
         let (schema, name) = function.name();
         // Built-in functions such as `auth.uid` are reserved. In `public` and `jobs`, a project can
         // reuse a built-in name. Those of `hstore` are free, because apps can already use them.

@@ -125,6 +125,16 @@ impl SqlFunction {
             && program.summary.relations.is_empty()
     }
 
+    /// Whether it is a procedure with `OUT` or `INOUT` parameters.
+    pub fn is_procedure_with_outputs(&self) -> bool {
+        self.syntax.options.is_procedure && !self.outputs.is_empty()
+    }
+
+    /// Whether a call has arguments that only stand for `OUT` parameters, as that of a procedure.
+    pub(crate) fn has_placeholders(&self) -> bool {
+        self.syntax.options.is_procedure && self.inputs.len() < self.syntax.parameters.len()
+    }
+
     /// Whether it returns a set.
     pub fn returns_set(&self) -> bool {
         self.syntax.options.returns_set

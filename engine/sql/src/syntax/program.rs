@@ -149,6 +149,22 @@ impl From<usize> for AssignTarget {
     }
 }
 
+/// `CALL` in PL/pgSQL. Only the procedure's definition tells which arguments receive outputs.
+#[derive(Debug)]
+pub(crate) struct ProcedureCall {
+    pub(crate) query: QueryId,
+    pub(crate) name: crate::syntax::tree::QualifiedName,
+    pub(crate) arguments: Vec<CallArgument>,
+}
+
+#[derive(Debug)]
+pub(crate) struct CallArgument {
+    /// The name of its parameter, unless it is positional.
+    pub(crate) name: Option<String>,
+    /// Set if the argument is a variable that can be assigned.
+    pub(crate) variable: Option<AssignTarget>,
+}
+
 /// A statement that can produce rows.
 #[derive(Debug)]
 pub(crate) enum RowCommand {
@@ -239,7 +255,8 @@ pub(crate) enum StatementKind {
         is_strict: bool,
         discards_rows: bool,
     },
-    /// A statement such as `CALL` or `SET`, which runs as a query but does not change `FOUND`.
+    Call(Box<ProcedureCall>),
+    /// A statement such as `LOCK` or `SET`, which runs as a query but does not change `FOUND`.
     Utility(QueryId),
     Raise(Box<RaiseSyntax>),
     /// `RAISE` alone, in a handler.

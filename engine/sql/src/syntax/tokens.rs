@@ -305,6 +305,19 @@ pub(crate) fn parse_query(
     })
 }
 
+/// Turns `CALL p(..)` into `SELECT * FROM p(..)`, which has a column for each output.
+fn rewrite_call(tokens: &[TokenWithSpan]) -> SqlResult<Vec<TokenWithSpan>> {
+    let mut cursor = TokenCursor::new(&tokens[1..]);
+    cursor.read_qualified()?;
+    cursor.expect("(")?;
+    cursor.take_until(&[")"]);
+    cursor.expect(")")?;
+    cursor.expect_end()?;
+    let start = [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
+    let start = start.map(|token| TokenWithSpan { token, span: tokens[0].span });
+    Ok([&start, &tokens[1..]].concat())
+}
+
 /// Parses one statement, and passes `sqlparser`'s tree to `consume`. `tokens` must not be empty.
 pub(crate) fn parse_tree<T>(
     mut tokens: Vec<TokenWithSpan>,
@@ -313,15 +326,14 @@ pub(crate) fn parse_tree<T>(
     let start = TokenCursor::new(&tokens).position();
     check_chain_length(&tokens)?;
     check_tree_size(&tokens)?;
+    if is_token(&tokens[0].token, "call") {
+        tokens = rewrite_call(&tokens)?;
+    }
     tokens = super::rewrite::normalize::normalize_clauses(&tokens)?;
     tokens = super::rewrite::from::rewrite_from_items(&tokens);
     tokens = super::rewrite::calls::rewrite_calls(&tokens);
     tokens = super::rewrite::rewrite_query(&tokens);
     tokens = super::rewrite::enclose::enclose_expressions(tokens);
-    if is_token(&tokens[0].token, "call") {
-        // A procedure is a function without a result.
-        tokens[0].token = Token::make_keyword("SELECT");
-    }
     for token in &mut tokens {
         if let Token::Word(word) = &mut token.token
             && FOREIGN_KEYWORDS.contains(&word.keyword)

@@ -144,6 +144,11 @@ pub(in crate::decide) fn change_definitions(
     }
     let after = writer.overlay.catalog().sql();
     after.check_against(before).map_err(|error| to_refusal(&error))?;
+    if writer.overlay.feature_level() < proto::FEATURE_LEVEL_12
+        && after.catalog().functions().any(|it| it.is_procedure_with_outputs())
+    {
+        writer.overlay.require_level(proto::FEATURE_LEVEL_12, "A procedure with outputs")?;
+    }
     check_rpc_names(writer.overlay, after, before)?;
     Ok(effects)
 }

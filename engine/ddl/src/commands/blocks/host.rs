@@ -251,6 +251,13 @@ impl<'h> BlockHost<'h> {
             .extend(statements.iter().flat_map(|it| CodeFacts::of_script(it).writes));
         for statement in statements {
             self.check_inexact_definition(&statement)?;
+            // The block has ended when the statement runs, so it could not see such an output.
+            let facts = CodeFacts::of_script(&statement);
+            let called = self.reader.compile()?.catalog().list_called_functions(&facts);
+            if called.iter().any(|it| it.is_procedure_with_outputs()) {
+                let what = "a procedure with outputs that writes in a block with definitions";
+                return Err(refuse(what, "Call it in a block of its own."));
+            }
             check_statement(self.reader.compile()?, &statement).map_err(|mut error| {
                 error.position = None;
                 error

@@ -383,6 +383,7 @@ impl<'a> BodyWalker<'a> {
                 let row_type = self.bind_command(query);
                 self.assign_row(into, row_type);
             }
+            StatementKind::Call(call) => self.bind_each([call.query]),
             StatementKind::Utility(query) => self.bind_each([*query]),
             StatementKind::Raise(raise) => {
                 let options = raise.options.iter().map(|(_, value)| *value);

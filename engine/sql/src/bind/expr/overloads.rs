@@ -134,6 +134,9 @@ fn match_defined(
     count: usize,
     names: &[String],
 ) -> Option<CallCandidate> {
+    if function.has_placeholders() {
+        return match_with_placeholders(function, count, names);
+    }
     let declared: Vec<_> =
         function.inputs().map(|(name, _, has_default)| (name, has_default)).collect();
     let input_type = |at: usize| &function.parameter_types[function.inputs[at]];
@@ -165,6 +168,31 @@ fn match_defined(
     Some(CallCandidate {
         target: CallTarget::Defined(function.clone()),
         parameters,
+        result: function.result.clone(),
+    })
+}
+
+/// Like [`match_defined`], for a procedure whose `OUT` parameters take arguments too. Those get the
+/// position after the last input, and are never evaluated.
+fn match_with_placeholders(
+    function: &Arc<SqlFunction>,
+    count: usize,
+    names: &[String],
+) -> Option<CallCandidate> {
+    let declared: Vec<_> =
+        function.syntax.parameters.iter().map(|it| (&*it.name, it.default.is_some())).collect();
+    let describe = |slot: usize| {
+        let position = function.inputs.iter().position(|it| *it == slot);
+        MatchedParameter {
+            position: position.unwrap_or(function.inputs.len()),
+            sql_type: function.parameter_types[slot].clone(),
+            is_exact: true,
+            variant: position.map(|at| function.input_variants[at].clone()).unwrap_or_default(),
+        }
+    };
+    Some(CallCandidate {
+        target: CallTarget::Defined(function.clone()),
+        parameters: place_arguments(count, names, &declared)?.into_iter().map(describe).collect(),
         result: function.result.clone(),
     })
 }
@@ -371,7 +399,8 @@ impl CallCandidate {
                 // Collect variadic arguments into an array. They are recognized by having the
                 // parameter's element type instead of its array type.
                 if let Some(last) = self.parameters.last()
-                    && let array = &function.parameter_types[function.inputs[last.position]]
+                    && let Some(&slot) = function.inputs.get(last.position)
+                    && let array = &function.parameter_types[slot]
                     && last.sql_type != *array
                 {
                     let items = arguments.split_off(last.position);

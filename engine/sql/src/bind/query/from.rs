@@ -466,6 +466,9 @@ impl QueryBinder<'_> {
                 {
                     function.0.syntax.parameters[only].name.clone()
                 }
+                ExprKind::Call(function, _) if function.0.is_procedure_with_outputs() => {
+                    "column1".to_owned()
+                }
                 _ => name.to_owned(),
             };
             // A `record` result takes its columns from the alias, as in `f() AS t(a int)`. That
@@ -507,8 +510,10 @@ impl QueryBinder<'_> {
                 }
             }
             let start = fields.len();
-            // A row result is spread into one column per field.
-            let is_spread = bound.result.is_row();
+            // A row result is spread into one column per field, unless it is a procedure's output.
+            let is_one_output = matches!(&bound.kind, ExprKind::Call(function, _)
+                if function.0.syntax.options.is_procedure && function.0.outputs.len() == 1);
+            let is_spread = bound.result.is_row() && !is_one_output;
             match &bound.result {
                 SqlType::Row(row_type) if is_spread => {
                     fields.extend(row_type.fields.iter().cloned());

@@ -274,7 +274,10 @@ impl SqlSession<'_> {
             ExprKind::Call(function, passed) => {
                 let mut inputs = vec![None; function.0.inputs.len()];
                 for (position, operand) in passed.positions.iter().zip(operands) {
-                    inputs[*position] = Some(self.eval(frame, operand)?);
+                    // The placeholder for an `OUT` parameter of a procedure is no input.
+                    if let Some(input) = inputs.get_mut(*position) {
+                        *input = Some(self.eval(frame, operand)?);
+                    }
                 }
                 if !passed.is_resolved_early && !self.is_in_stored_expression {
                     self.authorize_schema(function.0.name().0)?;

@@ -13,6 +13,7 @@ pub(super) mod function;
 mod iteration;
 pub(super) mod path_owner;
 pub(crate) mod postponed;
+mod procedures;
 pub(super) mod vector_trigger;
 
 use std::collections::BTreeMap;
@@ -252,6 +253,7 @@ impl SqlSession<'_> {
                 self.run_sql_statement(run, query, into, *is_strict, *discards_rows)?;
             }
             StatementKind::Utility(query) => self.run_query(&run.context(), *query, 0).map(drop)?,
+            StatementKind::Call(call) => self.run_call(run, call)?,
             StatementKind::Raise(raise) => self.run_raise(run, raise)?,
             StatementKind::Reraise => {
                 return Err(run.caught.clone().unwrap_or_else(|| {

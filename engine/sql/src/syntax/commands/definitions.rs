@@ -561,10 +561,8 @@ fn read_function(
     }
     let has_outputs = parameters.iter().any(|parameter| parameter.is_output);
     if is_procedure {
-        if has_outputs {
-            refuse!("an output parameter of a procedure", "Use a function.");
-        }
-        (options.is_procedure, returns) = (true, Some(TypeSyntax::BuiltIn(SqlType::Void)));
+        options.is_procedure = true;
+        returns = Some(TypeSyntax::BuiltIn(SqlType::Void));
     }
     let returns = returns.filter(|_| !has_outputs);
     let (Some(language), Some(body), true) = (language, body, has_outputs || returns.is_some())

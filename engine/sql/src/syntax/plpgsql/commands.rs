@@ -1,7 +1,7 @@
 //! Parses the SQL commands in a PL/pgSQL body: queries and writes with `INTO`, `EXECUTE` and
 //! `SET LOCAL`.
 
-use super::{ADMINISTRATIVE_VERBS, ProgramParser};
+use super::{ADMINISTRATIVE_VERBS, ProgramParser, read_variable_path};
 use crate::base::SqlResult;
 use crate::syntax::commands::settings::SettingSyntax;
 use crate::syntax::program::*;
@@ -16,6 +16,7 @@ pub(super) fn describe_sql(
     if !matches!(
         kind,
         StatementKind::Query { query: RowCommand::Static(_), .. }
+            | StatementKind::Call(_)
             | StatementKind::Utility(_)
             | StatementKind::Refused(_)
             | StatementKind::Table(_)
@@ -37,10 +38,10 @@ impl ProgramParser<'_> {
     /// Reads a SQL statement, and extracts its `INTO variables` clause, which can be anywhere in
     /// it.
     pub(super) fn read_sql(&mut self) -> SqlResult<StatementKind> {
-        if ["call", "lock", "refresh", "notify", "set constraints"]
-            .iter()
-            .any(|it| self.cursor.is_at(it))
-        {
+        if self.cursor.is_at("call") {
+            return self.read_call();
+        }
+        if ["lock", "refresh", "notify", "set constraints"].iter().any(|it| self.cursor.is_at(it)) {
             return self.read_query(&[]).map(StatementKind::Utility);
         }
         let (mut tokens, mut into, mut is_strict) = (Vec::new(), Vec::new(), false);
@@ -70,6 +71,37 @@ impl ProgramParser<'_> {
             is_strict,
             discards_rows: false,
         })
+    }
+
+    fn read_call(&mut self) -> SqlResult<StatementKind> {
+        let mut cursor = self.cursor.clone();
+        let query = self.read_query(&[])?;
+        cursor.advance();
+        let name = cursor.read_qualified()?;
+        let arguments = cursor.read_group(|cursor| {
+            Ok(self.describe_argument(TokenCursor::new(cursor.take_until(&[",", ")"]))))
+        })?;
+        Ok(StatementKind::Call(Box::new(ProcedureCall { query, name, arguments })))
+    }
+
+    fn describe_argument(&self, mut cursor: TokenCursor<'_>) -> CallArgument {
+        let mut ahead = cursor.clone();
+        let mut name = None;
+        if let Ok(parameter) = ahead.read_name()
+            && ahead.eat_any(&["=>", ":="]).is_some()
+        {
+            name = Some(parameter);
+            cursor = ahead;
+        }
+        let mut variable = None;
+        if let Ok(path) = read_variable_path(&mut cursor)
+            && cursor.is_done()
+            && let Some((slot, fields @ ([] | [_]))) = self.program.resolve_path(self.scope, &path)
+            && !self.program.variables[slot].is_constant
+        {
+            variable = Some(AssignTarget { field: fields.first().cloned(), ..slot.into() });
+        }
+        CallArgument { name, variable }
     }
 
     /// Reads a query, or `EXECUTE` with its parameters.

@@ -143,7 +143,9 @@ impl StatementOutline {
             {
                 OutlineKind::Definition
             }
-            StatementKind::Utility(_) | StatementKind::Query { .. } => OutlineKind::Command,
+            StatementKind::Call(_) | StatementKind::Utility(_) | StatementKind::Query { .. } => {
+                OutlineKind::Command
+            }
             StatementKind::Raise(raise) if raise.level.is_some() => OutlineKind::Notice,
             _ => OutlineKind::Other,
         }

@@ -1,103 +1,69 @@
 //! Runs a large or expensive write outside the decide task, as an optimistic transaction.
 //!
-//! 1. The decide task starts a [journal](journal::WriteJournal) of the keys that later commands
+//! 1. The decide task starts a [journal](WriteJournal) of the keys that later commands
 //!    write.
 //! 2. Once all earlier commands are applied, a worker thread runs the write on a snapshot, and
-//!    records what it [reads](read_set::ReadSet).
+//!    records what it [reads](ReadSet).
 //! 3. The decide task validates the run: it conflicts if the journal intersects its reads.
 //!    Otherwise it would have the same result now, so its documents get the current revision and
 //!    time, and are committed as one command. A large run first writes them in
 //!    [hidden steps](stepped).
 //!
 //! A run has one or more [steps](open_run). If these change [definitions], the run also has a
-//! [catalog](staged_catalog) to commit. An [interactive] transaction is a run that takes locks.
+//! [catalog](staged_catalog) to commit. A [transaction](super::transactions) is a run with locks.
 //!
 //! After a conflict, the run can be retried under a *hold* ([`WriteHold`]), which makes conflicting
 //! writes wait. A run can be dropped at any time. The proposer in `raft` schedules the runs.
 
 mod build_errors;
 mod builds;
-mod commit;
-mod definitions;
+pub(super) mod definitions;
 mod dry_run;
 mod hidden_builds;
-mod interactive;
-mod interactive_steps;
-mod journal;
-mod open_run;
-mod read_set;
-mod savepoints;
-mod staged_catalog;
+pub(super) mod open_run;
+pub(super) mod staged_catalog;
 mod stepped;
 
-use std::cell::OnceCell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use aerodb_proto as proto;
-use aerodb_sql::SqlLimits;
 use prost::Message;
 use proto::command::Op;
 use proto::{Command, Effect, Outcome, Refusal, outcome};
 
-use super::Decider;
 use super::admission::idempotency;
 use super::base::error::DecideError;
 use super::base::{CommandVerdict, CommitStamp, OperationDecision, refusal, without_bodies};
+use super::conflicts::journal::{WriteHold, WriteJournal};
+use super::conflicts::read_set::ReadSet;
+use super::decider::Decider;
 use super::locks::{CommandLocks, LockTable, RunSequence, is_failed_statement, is_migration_step};
-use super::overlay::prefetch::PrefetchedRows;
 use super::overlay::{Overlay, OwnSteps, StagedWrites, quota};
 use super::sql::OverlaySql;
 use super::work_shares::CommandDeferral;
 use super::write::audit;
+use super::write::numbers::SEQUENCES;
 use super::write::writer::OverlayWriter;
 use super::xmin::RunXmin;
 use crate::base::limits::Limits;
 use crate::base::work::WorkMeter;
+use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
+use crate::catalog::sql::SQL_COLLECTION;
 use crate::document::body;
 use crate::engine::Engine;
 use crate::query::sql::WRITE_RESULT_BYTES_MAX;
-use crate::query::view::StateView;
 use crate::storage::error::Error;
-pub use commit::PreparedCommit;
 pub use dry_run::DryRun;
-pub use interactive::{OpenTransaction, StepProgress, TransactionOptions};
-pub use journal::WriteHold;
-pub(super) use journal::WriteJournal;
 pub use open_run::CatalogPreview;
 use open_run::OpenRun;
-use read_set::ReadSet;
-pub(super) use read_set::RecordingSnapshot;
 use staged_catalog::StagedCatalog;
 use stepped::StepPlan;
 pub(super) use stepped::SteppedRun;
 
 /// The steps that each written document adds to the work limit of a run.
 const DOCUMENT_STEPS: u64 = 40_000;
-
-/// The snapshot and limits of the worker's overlay, which never reads the engine's current state.
-pub(super) struct DetachedState {
-    /// The pinned state. Reads through it are not recorded.
-    pub(super) view: Arc<StateView>,
-    /// The same state, for all other reads.
-    pub(super) snapshot: Arc<RecordingSnapshot>,
-    pub(super) prefetched: PrefetchedRows,
-    pub(super) limits: Arc<Limits>,
-    pub(super) sql_limits: SqlLimits,
-    pub(super) result_bytes_max: usize,
-    /// The tables whose rows are all in the overlay ([`Overlay::load_rows`]).
-    pub(super) loaded_tables: BTreeSet<u32>,
-    /// The size of those rows.
-    pub(super) loaded_bytes: usize,
-    /// The size of the effects of the staged documents.
-    pub(super) effect_bytes: usize,
-    /// In a [`DryRun`], receives the requested document when its policies are checked.
-    pub(super) checked_document: Option<OnceCell<Vec<u8>>>,
-    /// Whether the attempt runs on an async task, so that it must fail instead of blocking.
-    pub(super) is_inline: bool,
-}
 
 /// The result of running a command on the worker.
 pub struct DetachedRun {
@@ -108,7 +74,7 @@ pub struct DetachedRun {
     failure: Option<Box<LockingFailure>>,
 }
 
-enum RunResult {
+pub(super) enum RunResult {
     /// A refusal or a no-op. Unless it is a [`LockingFailure`], it needs no validation, because it
     /// is equivalent to a read at the snapshot's revision.
     Read(Outcome),
@@ -123,20 +89,29 @@ struct LockingFailure {
 }
 
 /// A run that has writes or locks to validate and commit.
-struct StagedRun {
-    reads: ReadSet,
+pub(super) struct StagedRun {
+    pub(super) reads: ReadSet,
     /// The provisional revision and time that the documents have until they are committed.
     stamp: CommitStamp,
-    writes: StagedWrites,
-    hidden: OwnSteps,
+    pub(super) writes: StagedWrites,
+    pub(super) hidden: OwnSteps,
     /// The steps of a detached run, until they are queued.
     plan: Option<StepPlan>,
     sql: OverlaySql,
-    locks: CommandLocks,
+    pub(super) locks: CommandLocks,
     /// Set if the run has changed definitions, or created or extended a system collection.
-    catalog: Option<StagedCatalog>,
-    result: outcome::Result,
-    is_large: bool,
+    pub(super) catalog: Option<StagedCatalog>,
+    pub(super) result: outcome::Result,
+    pub(super) is_large: bool,
+}
+
+impl StagedRun {
+    /// Sequences are not transactional, so concurrent `nextval` calls do not conflict.
+    pub(super) fn forget_sequence_reads(&mut self, catalog: &Catalog) {
+        for sequences in [SEQUENCES, SQL_COLLECTION].into_iter().filter_map(|it| catalog.get(it)) {
+            self.reads.remove_collection(sequences.id);
+        }
+    }
 }
 
 impl DetachedRun {
@@ -304,7 +279,7 @@ impl Decider {
     }
 
     /// Stages the documents of a valid run, and does the steps that depend on their revision.
-    fn stage_run(
+    pub(super) fn stage_run(
         &mut self,
         (command, principal): (&Command, Option<&Principal>),
         mut run: StagedRun,
@@ -403,7 +378,7 @@ impl OverlayWriter<'_> {
 }
 
 /// Whether only a large write can return `result`.
-fn is_large_result(result: &outcome::Result) -> bool {
+pub(super) fn is_large_result(result: &outcome::Result) -> bool {
     matches!(result, outcome::Result::Sql(it) if it.encoded_len() > WRITE_RESULT_BYTES_MAX)
 }
 

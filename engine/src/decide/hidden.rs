@@ -17,9 +17,9 @@ use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_step::Action;
 use aerodb_proto::{Effect, HiddenClear, HiddenStep, HiddenWrites, SqlResults, outcome};
 
-use super::Decider;
 use super::base::error::{DecideError, refuse_concurrent};
 use super::base::{CommitStamp, OperationDecision};
+use super::decider::Decider;
 use super::overlay::disk_demand::refuse_for_disk_space;
 use super::overlay::index_entries::{IndexFieldReader, compute_changes};
 use super::overlay::{Overlay, has_stamps};

@@ -1,6 +1,13 @@
 //! Scenario tests of decide (see [`crate::testing::check`]). A test of one of the nine rules in
 //! `docs/design/replication.md` names the code that enforces the rule, without which it fails.
 
+use std::sync::Arc;
+
+use aerodb_proto as proto;
+use prost::Message;
+use proto::command::Op;
+use proto::{Command, Outcome, Refusal};
+
 use super::*;
 use crate::Limits;
 use crate::apply::ApplyResult;
@@ -39,7 +46,6 @@ mod delays;
 mod detached;
 mod disk_space;
 mod idempotency;
-mod interactive;
 mod lacking;
 mod levels;
 mod quota;
@@ -49,5 +55,6 @@ mod snapshots;
 mod sql_host;
 mod sql_transactions;
 mod stepped;
+mod transactions;
 mod triggers;
 mod work_limits;

@@ -10,10 +10,10 @@
 
 use aerodb_proto::{SqlResults, outcome};
 
-use super::Decider;
 use super::base::OperationDecision;
 use super::base::error::DecideError;
-use super::detached::WriteHold;
+use super::conflicts::journal::WriteHold;
+use super::decider::Decider;
 use super::work_shares::CommandDeferral;
 use super::write::writer::OverlayWriter;
 

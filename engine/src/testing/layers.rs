@@ -59,22 +59,23 @@ const DECIDE: LayeredModule = LayeredModule {
     prefix: "decide::",
     layers: &[
         "base",
+        "conflicts",
         "overlay locks hidden xmin",
         "admission",
         "access write",
         "sql",
         "commands",
         "definitions maintenance",
-        "detached work_shares",
+        "decider detached transactions work_shares",
     ],
     exceptions: &[
         // These add methods to the decider.
-        ("locks hidden xmin sql::statistics detached work_shares", "Decider"),
+        ("locks hidden xmin sql::statistics", "decider::Decider"),
         // The overlay holds the pending state of every layer.
-        ("overlay", "admission::sessions::SessionCache detached::DetachedState sql::OverlaySql"),
-        ("overlay", "detached::RecordingSnapshot write::audit write::references"),
-        // Commands also wait for detached runs.
-        ("locks xmin", "detached::WriteHold detached::WriteJournal work_shares::CommandDeferral"),
+        ("overlay", "admission::sessions::SessionCache sql::OverlaySql"),
+        ("overlay", "write::audit write::references"),
+        // A command that waits is deferred like an expensive one.
+        ("locks xmin", "work_shares::CommandDeferral"),
         // Sequences and reserved revisions are stored like other writes.
         ("locks::admission locks::sequences xmin", "write"),
         // Writes are recursive: they run triggers and policies, and write system documents.

@@ -13,7 +13,7 @@ use crate::decide::write::writer::OverlayWriter;
 
 /// The work that a transaction's DDL steps leave for its commit, besides the new catalog.
 #[derive(Clone, Default)]
-pub(super) struct DefinitionSteps {
+pub(in crate::decide) struct DefinitionSteps {
     /// The collections that may lose data, and so need an automatic snapshot before the commit.
     pub(super) at_risk: BTreeSet<u32>,
     /// The effects that add unchanged rows to new indexes. They are set after the last step.

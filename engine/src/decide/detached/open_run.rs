@@ -18,25 +18,25 @@ use aerodb_proto::{
 use aerodb_sql::{SessionState, SqlLimits};
 
 use super::definitions::{self, DefinitionSteps};
-use super::read_set::ReadSet;
 use super::staged_catalog::StagedCatalog;
 use super::stepped::StepPlan;
 use super::{
-    DetachedState, LockingFailure, RecordingSnapshot, RunResult, StagedRun, builds,
-    check_entry_size, is_large_result, measure_effects,
+    LockingFailure, RunResult, StagedRun, builds, check_entry_size, is_large_result,
+    measure_effects,
 };
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::to_refusal;
-use crate::decide::Decider;
 use crate::decide::admission::caller;
 use crate::decide::base::detachable::{BATCH_ADVICE, may_write_large};
 use crate::decide::base::error::DecideError;
 use crate::decide::base::{CommitStamp, refusal};
+use crate::decide::conflicts::read_set::{ReadSet, RecordingSnapshot};
+use crate::decide::decider::Decider;
 use crate::decide::hidden::ENTRY_BYTES_MAX;
 use crate::decide::locks::{CommandLocks, LockRole};
-use crate::decide::overlay::{Overlay, SpillState};
+use crate::decide::overlay::{DetachedState, Overlay, SpillState};
 use crate::decide::sql::StatementSteps;
 use crate::decide::write::writer::OverlayWriter;
 use crate::engine::Engine;
@@ -52,26 +52,26 @@ const UNLIMITED_WORK: u64 = u64::MAX / 4;
 const INLINE_WORK_MAX: u64 = 1_000_000;
 
 /// A run that has begun and not finished.
-pub(super) struct OpenRun {
-    pub(super) context: StepContext,
-    pub(super) statements: StatementSteps,
+pub(in crate::decide) struct OpenRun {
+    pub(in crate::decide) context: StepContext,
+    pub(in crate::decide) statements: StatementSteps,
     /// What the statements of a connection leave for later ones, such as deferred triggers.
-    pub(super) connection: SessionState,
+    pub(in crate::decide) connection: SessionState,
     /// Set by the first step that has definitions.
-    pub(super) definitions: Option<DefinitionSteps>,
+    pub(in crate::decide) definitions: Option<DefinitionSteps>,
     /// The ID of the first collection that the run creates.
-    pub(super) first_collection_id: u32,
+    pub(in crate::decide) first_collection_id: u32,
 }
 
 /// The snapshot, overlay, clock and caller that the steps of a run share.
-pub(super) struct StepContext {
-    pub(super) decider: Decider,
-    pub(super) view: Arc<StateView>,
+pub(in crate::decide) struct StepContext {
+    pub(in crate::decide) decider: Decider,
+    pub(in crate::decide) view: Arc<StateView>,
     /// The provisional revision and time of all steps.
-    pub(super) stamp: CommitStamp,
+    pub(in crate::decide) stamp: CommitStamp,
     /// The leader's wall clock, for checking credentials and policies. `stamp.time_ms` is the time
     /// that writes get, which is adjusted for a clock that has moved backwards.
-    pub(super) now_ms: u64,
+    pub(in crate::decide) now_ms: u64,
     caller: Option<aerodb_proto::Caller>,
     pub(super) principal: Option<Principal>,
     has_raised_limits: bool,
@@ -79,7 +79,10 @@ pub(super) struct StepContext {
 
 impl StepContext {
     /// Calls `run` with a writer that has a fresh work budget.
-    pub(super) fn write<T>(&mut self, run: impl FnOnce(&mut OverlayWriter<'_>) -> T) -> T {
+    pub(in crate::decide) fn write<T>(
+        &mut self,
+        run: impl FnOnce(&mut OverlayWriter<'_>) -> T,
+    ) -> T {
         let work_max = if self.decider.overlay.is_inline() {
             INLINE_WORK_MAX
         } else if self.decider.overlay.spill.is_allowed {
@@ -133,7 +136,7 @@ impl StepContext {
 }
 
 impl OpenRun {
-    pub(super) fn begin(
+    pub(in crate::decide) fn begin(
         engine: &Arc<Engine>,
         view: Arc<StateView>,
         now_ms: u64,
@@ -175,16 +178,16 @@ impl OpenRun {
         }
     }
 
-    pub(super) fn overlay(&mut self) -> &mut Overlay {
+    pub(in crate::decide) fn overlay(&mut self) -> &mut Overlay {
         &mut self.context.decider.overlay
     }
 
-    pub(super) fn set_secret(&mut self, secret: [u8; 32]) {
+    pub(in crate::decide) fn set_secret(&mut self, secret: [u8; 32]) {
         self.context.decider.set_secret(secret);
     }
 
     /// Makes the steps run with the rights and limits of the caller of `command`.
-    pub(super) fn authorize(&mut self, command: &Command) -> Result<(), DecideError> {
+    pub(in crate::decide) fn authorize(&mut self, command: &Command) -> Result<(), DecideError> {
         let context = &mut self.context;
         context.principal = caller::check(&context.decider.overlay, command, context.now_ms)??;
         context.caller.clone_from(&command.caller);
@@ -233,7 +236,7 @@ impl OpenRun {
     }
 
     /// Fires the triggers that the steps have deferred, with the settings that they have left.
-    pub(super) fn fire_deferred_triggers(&mut self) -> Result<(), DecideError> {
+    pub(in crate::decide) fn fire_deferred_triggers(&mut self) -> Result<(), DecideError> {
         if !self.statements.session.has_deferred_triggers() {
             return Ok(());
         }
@@ -242,7 +245,7 @@ impl OpenRun {
     }
 
     /// Runs the next step of a SQL transaction.
-    pub(super) fn step(&mut self, step: &SqlTransactionStep) -> Result<(), DecideError> {
+    pub(in crate::decide) fn step(&mut self, step: &SqlTransactionStep) -> Result<(), DecideError> {
         match &step.action {
             Some(Action::Run(run)) => self.context.write(|writer| self.statements.run(writer, run)),
             Some(Action::Truncate(truncation)) => {
@@ -278,7 +281,7 @@ impl OpenRun {
     }
 
     /// Completes the steps of a SQL transaction, and returns their results.
-    pub(super) fn end_steps(
+    pub(in crate::decide) fn end_steps(
         &mut self,
         audit: Option<&SystemWrite>,
     ) -> Result<outcome::Result, DecideError> {
@@ -303,7 +306,7 @@ impl OpenRun {
     }
 
     /// Collects the reads and the staged changes, for validation on the decide task.
-    pub(super) fn finish(
+    pub(in crate::decide) fn finish(
         self,
         result: Result<outcome::Result, DecideError>,
     ) -> Result<RunResult, Error> {

@@ -25,7 +25,7 @@ use crate::decide::write::writer::OverlayWriter;
 use crate::storage::state::keys;
 
 /// The catalog changes of a run.
-pub(super) struct StagedCatalog {
+pub(in crate::decide) struct StagedCatalog {
     /// The catalog after the run. Its records have the provisional revision.
     catalog: Catalog,
     /// The IDs of the collections that the run has created, even if it has dropped them again.
@@ -180,7 +180,7 @@ fn replace_record(
 }
 
 /// Gives the records that an open transaction has changed another provisional revision.
-pub(super) fn restamp_staged(
+pub(in crate::decide) fn restamp_staged(
     overlay: &mut Overlay,
     from: CommitStamp,
     to: CommitStamp,

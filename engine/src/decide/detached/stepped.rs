@@ -12,12 +12,13 @@
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Command, Effect, documents_of, outcome};
 
-use super::{StagedRun, WriteHold};
+use super::StagedRun;
 use crate::base::hash_maps::{DocKey, DocRef, HashMap};
 use crate::catalog::credential::Principal;
-use crate::decide::Decider;
 use crate::decide::base::error::{DecideError, refuse_lost_transaction};
 use crate::decide::base::{CommandVerdict, CommitStamp, OperationDecision};
+use crate::decide::conflicts::journal::WriteHold;
+use crate::decide::decider::Decider;
 use crate::decide::hidden::{PlannedStep, StepAction};
 use crate::decide::locks::{ClaimedSequences, TransactionLocks};
 use crate::decide::overlay::Overlay;
@@ -86,7 +87,7 @@ impl SteppedRun {
         }
     }
 
-    pub(super) fn reads(&self) -> &super::ReadSet {
+    pub(in crate::decide) fn reads(&self) -> &super::ReadSet {
         &self.run.reads
     }
 

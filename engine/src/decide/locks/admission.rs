@@ -27,10 +27,10 @@ use super::{
 };
 use crate::base::hash_maps::IndexMap;
 use crate::catalog::sql::{MIGRATIONS, SQL_COLLECTION};
-use crate::decide::Decider;
 use crate::decide::base::detachable::can_detach;
 use crate::decide::base::error::refuse_with_sqlstate;
 use crate::decide::base::{CommandVerdict, OperationDecision, refusal};
+use crate::decide::decider::Decider;
 use crate::decide::hidden::list_marked_targets;
 use crate::decide::work_shares::CommandDeferral;
 use crate::decide::write::numbers::SEQUENCES;

@@ -18,7 +18,7 @@ use super::hidden_steps::HiddenQueue;
 use super::sequences::{SequenceState, SetvalState};
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, is_command};
 use crate::base::hash_maps::{DocKey, HashMap};
-use crate::decide::detached::WriteJournal;
+use crate::decide::conflicts::journal::WriteJournal;
 use crate::planted;
 
 /// The maximum number of remembered releases. A snapshot that needs an older one is stale.

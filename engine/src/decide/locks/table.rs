@@ -14,7 +14,7 @@ use super::hidden_steps::RUN_OWNER;
 use super::queues::{LockState, TransactionUsage};
 use super::{LockRequest, LockTarget, LockWait, is_command};
 use crate::decide::base::error::refuse_with_sqlstate;
-use crate::decide::detached::{WriteHold, WriteJournal};
+use crate::decide::conflicts::journal::{WriteHold, WriteJournal};
 
 /// The maximum memory that all open transactions can keep between their statements.
 pub(in crate::decide) const TRANSACTIONS_BYTES_MAX: usize = 512 << 20;

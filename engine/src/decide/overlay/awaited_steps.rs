@@ -16,7 +16,7 @@ use super::Overlay;
 use crate::base::hash_maps::{DocKey, DocRef};
 use crate::catalog::Catalog;
 use crate::decide::base::error::{DecideError, refuse_lost_transaction};
-use crate::decide::detached::RecordingSnapshot;
+use crate::decide::conflicts::read_set::RecordingSnapshot;
 use crate::decide::locks::StepWatch;
 use crate::engine::Engine;
 use crate::query::view::StateView;

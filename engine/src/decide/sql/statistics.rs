@@ -10,8 +10,8 @@ use aerodb_sql::SqlLimits;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::is_system;
-use crate::decide::Decider;
 use crate::decide::base::detachable::{can_detach, may_write_large};
+use crate::decide::decider::Decider;
 use crate::query::sql::SqlOrigin;
 
 impl Decider {

@@ -1,7 +1,7 @@
 //! Detached runs: their limits, their validation, and the holds that let them commit.
 
-use super::interactive::hidden::apply_hidden_steps;
 use super::sql_host::{describe, script};
+use super::transactions::hidden::apply_hidden_steps;
 use super::*;
 use crate::storage::state::keys;
 use crate::testing::{delete, insert, keyed, replay, user_caller};

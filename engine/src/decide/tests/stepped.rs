@@ -7,10 +7,11 @@
 use proto::precondition::Kind as Condition;
 
 use super::detached::{open_shop, race};
-use super::interactive::hidden::{apply_hidden_steps, take_over};
 use super::quota::set_quota;
 use super::sql_host::{describe, script};
+use super::transactions::hidden::{apply_hidden_steps, take_over};
 use super::*;
+use crate::decide::base::without_bodies;
 use crate::testing::{create, delete, insert, keyed, replay, transact, when};
 
 const THREE_DOCUMENTS: &str = r#"[{"id":"x"},{"id":"y"},{"id":"z"}]"#;

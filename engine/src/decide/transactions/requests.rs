@@ -17,20 +17,12 @@ use aerodb_proto::{
 };
 use aerodb_sql::ConnectionSettings;
 
-use super::open_run::OpenRun;
-use super::staged_catalog::restamp_staged;
 use crate::catalog::policy::SettingScope;
 use crate::decide::base::error::{DecideError, refuse_concurrent};
-use crate::decide::overlay::Overlay;
+use crate::decide::detached::open_run::OpenRun;
+use crate::decide::detached::staged_catalog::restamp_staged;
 use crate::decide::sql;
 use crate::query::view::StateView;
-
-impl Overlay {
-    /// Whether the attempt runs on an async task. If it fails, it is repeated on a thread.
-    pub(in crate::decide) fn is_inline(&self) -> bool {
-        self.detached.as_ref().is_some_and(|state| state.is_inline)
-    }
-}
 
 impl OpenRun {
     /// Continues on `view`, which can be the current one. The staged writes stay valid, because

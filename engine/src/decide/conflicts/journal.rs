@@ -68,7 +68,7 @@ impl WriteJournal {
         }
     }
 
-    pub(super) fn hold(&self) -> &WriteHold {
+    pub(in crate::decide) fn hold(&self) -> &WriteHold {
         &self.hold
     }
 
@@ -98,14 +98,14 @@ impl WriteJournal {
     }
 
     /// Whether a row or index entry of `collection` may have changed since the journal began.
-    pub(super) fn may_have_changed(&self, collection: u32) -> bool {
+    pub(in crate::decide) fn may_have_changed(&self, collection: u32) -> bool {
         self.barrier > 0
             || self.hidden_commits.contains_key(&collection)
             || self.keys.keys().any(|(_, written)| *written == collection)
     }
 
     /// Whether a command with these effects would conflict with `reads`.
-    pub(super) fn would_conflict(&self, effects: &[Effect], reads: &ReadSet) -> bool {
+    pub(in crate::decide) fn would_conflict(&self, effects: &[Effect], reads: &ReadSet) -> bool {
         let revision = 1;
         let mut probe = Self::new(WriteHold::Nothing, self.filtered);
         probe.record(effects, revision);
@@ -213,7 +213,7 @@ impl WriteJournal {
     /// Returns the hold that would have prevented all conflicts with `reads`, or
     /// [`WriteHold::Nothing`] if there are none. `first_revision` is the first revision that the
     /// run did not see.
-    pub(super) fn find_conflicts(
+    pub(in crate::decide) fn find_conflicts(
         &self,
         reads: &ReadSet,
         first_revision: u64,

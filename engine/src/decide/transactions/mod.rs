@@ -1,5 +1,5 @@
-//! An interactive transaction: a run that stays open between the statements of a connection, and
-//! is protected by [locks](crate::decide::locks).
+//! An interactive transaction: a [run](super::detached) that stays open between the statements of a
+//! connection, and is protected by [locks](super::locks).
 //!
 //! A step reads a snapshot plus the transaction's staged writes. If it meets a lock, or its
 //! snapshot turns out to be stale, it is undone and attempted again, and keeps its locks meanwhile.
@@ -14,6 +14,10 @@
 //! A *step* is one request of the connection: a data statement (`Action::Run`), DDL
 //! (`Action::Define`), a request for the catalog lock, or only savepoint commands.
 
+mod commit;
+mod requests;
+mod savepoints;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,11 +30,11 @@ use aerodb_proto::{
 };
 use aerodb_sql::base::sqlstate;
 
-use super::commit::PreparedCommit;
-use super::open_run::OpenRun;
-use super::savepoints::SavepointStack;
+pub use self::commit::PreparedCommit;
+use self::savepoints::SavepointStack;
 use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
 use crate::decide::base::refusal;
+use crate::decide::detached::open_run::OpenRun;
 use crate::decide::locks::{
     CommandLocks, LockConflict, LockTable, LockWait, ScriptDraws, StatementSnapshot,
     TransactionLocks,

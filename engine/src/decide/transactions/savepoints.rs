@@ -7,8 +7,8 @@
 
 use aerodb_sql::SessionState;
 
-use super::definitions::DefinitionSteps;
-use super::open_run::OpenRun;
+use crate::decide::detached::definitions::DefinitionSteps;
+use crate::decide::detached::open_run::OpenRun;
 use crate::decide::locks::{PrivateChanges, UsedSequences};
 use crate::decide::overlay::{CatalogSavepoint, OverlayCheckpoint, OverlaySavepoint};
 use crate::decide::sql::{DeferredChecks, DeferredSavepoint};

@@ -34,7 +34,7 @@ pub(super) fn role_key(index: u32, role: EntryRole) -> Vec<u8> {
 
 /// What a run has read.
 #[derive(Default)]
-pub(super) struct ReadSet {
+pub(in crate::decide) struct ReadSet {
     spaces: HashMap<KeySpace, ReadRanges>,
     bytes: usize,
     /// The collection and the filter of a write by filter. A document that starts to match it is a
@@ -93,23 +93,23 @@ impl ReadRanges {
 }
 
 impl ReadSet {
-    pub(super) fn add_document(&mut self, collection: u32, id: &str) {
+    pub(in crate::decide) fn add_document(&mut self, collection: u32, id: &str) {
         self.add_key((DOC, collection), &keys::doc(collection, id.as_bytes()));
     }
 
     /// Makes every write to `collection` a conflict.
-    pub(super) fn add_collection(&mut self, collection: u32) {
+    pub(in crate::decide) fn add_collection(&mut self, collection: u32) {
         self.add_whole((DOC, collection));
     }
 
     /// Makes every change of the rows or index entries of `table` a conflict.
-    pub(super) fn add_cleared_table(&mut self, table: u32) {
+    pub(in crate::decide) fn add_cleared_table(&mut self, table: u32) {
         self.add_whole((DOC, table));
         self.add_whole((INDEX, table));
     }
 
     /// Forgets the reads of the documents of `collection`.
-    pub(super) fn remove_collection(&mut self, collection: u32) {
+    pub(in crate::decide) fn remove_collection(&mut self, collection: u32) {
         self.bytes -= self.spaces.remove(&(DOC, collection)).map_or(0, |it| it.size_bytes());
     }
 
@@ -156,7 +156,7 @@ impl ReadSet {
     }
 
     /// Whether the run has read anything of `collection`.
-    pub(super) fn has_collection(&self, collection: u32) -> bool {
+    pub(in crate::decide) fn has_collection(&self, collection: u32) -> bool {
         self.spaces.keys().any(|(_, read)| *read == collection)
             || self.filter.as_ref().is_some_and(|(filtered, _)| *filtered == collection)
     }
@@ -191,7 +191,7 @@ impl Drop for SavedReads<'_> {
 }
 
 impl RecordingSnapshot {
-    pub(super) fn new(
+    pub(in crate::decide) fn new(
         inner: Arc<dyn KvSnapshot>,
         revision: u64,
         is_cancelled: Arc<AtomicBool>,
@@ -201,12 +201,12 @@ impl RecordingSnapshot {
     }
 
     /// A copy that records nothing, and neither do the snapshots that are derived from it.
-    pub(super) fn without_recording(&self) -> Self {
+    pub(in crate::decide) fn without_recording(&self) -> Self {
         Self { reads: None, ..self.with_inner(self.inner.clone()) }
     }
 
     /// The snapshot of a transaction's next step, which adds to the same read set.
-    pub(super) fn followed_by(
+    pub(in crate::decide) fn followed_by(
         &self,
         inner: Arc<dyn KvSnapshot>,
         revision: u64,
@@ -216,7 +216,7 @@ impl RecordingSnapshot {
         Self { inner, revision, reads, is_cancelled, index_gaps: Mutex::default() }
     }
 
-    pub(super) fn is_recording(&self) -> bool {
+    pub(in crate::decide) fn is_recording(&self) -> bool {
         self.reads.is_some()
     }
 
@@ -242,11 +242,11 @@ impl RecordingSnapshot {
         self.take_reads();
     }
 
-    pub(super) fn take_reads(&self) -> ReadSet {
+    pub(in crate::decide) fn take_reads(&self) -> ReadSet {
         self.reads.as_ref().map(|reads| std::mem::take(&mut *reads.lock())).unwrap_or_default()
     }
 
-    pub(super) fn set_reads(&self, reads: ReadSet) {
+    pub(in crate::decide) fn set_reads(&self, reads: ReadSet) {
         self.record(|current| *current = reads);
     }
 
@@ -256,7 +256,7 @@ impl RecordingSnapshot {
         read()
     }
 
-    pub(super) fn measure_reads(&self) -> usize {
+    pub(in crate::decide) fn measure_reads(&self) -> usize {
         self.reads.as_ref().map_or(0, |reads| reads.lock().bytes)
     }
 

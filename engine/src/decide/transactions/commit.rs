@@ -8,22 +8,20 @@ use aerodb_proto::effect::Kind;
 use aerodb_proto::{Command, Effect, IsolationLevel, Outcome, SqlResults, outcome};
 use aerodb_sql::base::sqlstate;
 
-use super::open_run::OpenRun;
-use super::{RunResult, StagedRun, WriteHold};
-use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
-use crate::catalog::sql::SQL_COLLECTION;
-use crate::decide::Decider;
 use crate::decide::admission::idempotency;
 use crate::decide::base::OperationDecision;
 use crate::decide::base::error::{
     DecideError, refuse_concurrent, refuse_lost_transaction, refuse_with_sqlstate,
 };
 use crate::decide::base::stored::parse_members;
+use crate::decide::conflicts::journal::WriteHold;
+use crate::decide::decider::Decider;
+use crate::decide::detached::open_run::OpenRun;
+use crate::decide::detached::{RunResult, StagedRun, is_large_result};
 use crate::decide::hidden::list_marked_targets;
 use crate::decide::locks::{ScriptDraws, TransactionLocks};
 use crate::decide::overlay::Overlay;
-use crate::decide::write::numbers::SEQUENCES;
 use crate::planted;
 
 /// A transaction that only needs its commit. It still holds its locks; dropping it is a rollback.
@@ -37,15 +35,6 @@ pub struct PreparedCommit {
     last_revision: u64,
     /// Present if the transaction is a script.
     pub(super) script_draws: Option<ScriptDraws>,
-}
-
-impl StagedRun {
-    /// Sequences are not transactional, so concurrent `nextval` calls do not conflict.
-    pub(super) fn forget_sequence_reads(&mut self, catalog: &Catalog) {
-        for sequences in [SEQUENCES, SQL_COLLECTION].into_iter().filter_map(|it| catalog.get(it)) {
-            self.reads.remove_collection(sequences.id);
-        }
-    }
 }
 
 impl PreparedCommit {
@@ -185,7 +174,7 @@ impl Decider {
     }
 
     /// Stages `run` together with the effects that commit its hidden steps.
-    pub(super) fn stage_with_hidden_writes(
+    pub(in crate::decide) fn stage_with_hidden_writes(
         &mut self,
         command: &Command,
         principal: Option<&Principal>,
@@ -228,7 +217,7 @@ impl Decider {
             return Ok(OperationDecision::Noop { revision: self.revision, result });
         };
         if command.idempotency.is_some()
-            && super::is_large_result(&run.result)
+            && is_large_result(&run.result)
             && !self.overlay.has_capacity_for_large_result()
         {
             return Err(idempotency::refuse_large_result().into());

@@ -33,6 +33,16 @@ pub struct ApplyEntry {
     pub payload: ApplyPayload,
 }
 
+impl ApplyEntry {
+    /// The size of its commands in the log.
+    pub(crate) fn batch_bytes(&self) -> usize {
+        match &self.payload {
+            ApplyPayload::Batch(bytes) => bytes.len(),
+            ApplyPayload::Blank | ApplyPayload::Membership(_) => 0,
+        }
+    }
+}
+
 /// Payload of a committed entry.
 #[derive(Clone, Debug)]
 pub enum ApplyPayload {

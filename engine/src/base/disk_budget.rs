@@ -1,6 +1,6 @@
 //! How many more bytes the leader may let the cluster write.
 //!
-//! The budget is an input of decide, like the clock. Apply never reads it, so the replicas stay
+//! The budget is an input of decide, like the clock. It never affects apply, so the replicas stay
 //! identical however full their disks are (A1).
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,11 +55,14 @@ impl DiskDemand {
 }
 
 /// The headroom as last reported, less what has been written since. Reports are too rare to stop a
-/// fast writer in time, so each write is subtracted when it is decided.
+/// fast writer in time, so each write is subtracted when it is decided. A follower subtracts what
+/// it applies, because it may become the leader before the next report.
 #[derive(Debug)]
 pub struct DiskBudget {
-    /// The estimated size of all writes that this node has decided. It never decreases.
+    /// The estimated size of all writes since this node started.
     spent_bytes: AtomicU64,
+    /// The last term in which this node has decided, and so has counted the writes already.
+    decided_term: AtomicU64,
     /// The values of `spent_bytes` at which each kind of headroom is used up.
     growth_end: AtomicU64,
     deletion_end: AtomicU64,
@@ -67,12 +70,17 @@ pub struct DiskBudget {
 
 impl Default for DiskBudget {
     fn default() -> Self {
-        Self { spent_bytes: 0.into(), growth_end: u64::MAX.into(), deletion_end: u64::MAX.into() }
+        Self {
+            spent_bytes: 0.into(),
+            decided_term: 0.into(),
+            growth_end: u64::MAX.into(),
+            deletion_end: u64::MAX.into(),
+        }
     }
 }
 
 impl DiskBudget {
-    /// The estimated size of all writes that this node has decided as the leader.
+    /// The estimated size of all writes since this node started.
     pub fn spent_bytes(&self) -> u64 {
         self.spent_bytes.load(Ordering::Relaxed)
     }
@@ -91,6 +99,15 @@ impl DiskBudget {
             growth_bytes: self.growth_end.load(Ordering::Relaxed).saturating_sub(spent_bytes),
             deletion_bytes: self.deletion_end.load(Ordering::Relaxed).saturating_sub(spent_bytes),
         }
+    }
+
+    pub(crate) fn begin_deciding(&self, term: u64) {
+        self.decided_term.store(term, Ordering::Relaxed);
+    }
+
+    /// Whether the writes of `term` were spent when they were decided.
+    pub(crate) fn has_counted(&self, term: u64) -> bool {
+        self.decided_term.load(Ordering::Relaxed) == term
     }
 
     pub(crate) fn spend(&self, bytes: u64) {

@@ -71,6 +71,7 @@ impl Decider {
     /// When the storage fails.
     pub fn begin(engine: Arc<Engine>, term: u64) -> Result<Self, Error> {
         engine.transaction_ids.lock().term = term;
+        engine.disk_budget().begin_deciding(term);
         let current = engine.current();
         let decider = Self::begin_at(engine, term, &current.meta, current.catalog.clone());
         decider.revert_abandoned_marks()?;

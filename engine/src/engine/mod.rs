@@ -241,6 +241,11 @@ impl Engine {
             // level.
             self.state_dir.lock_out_older_binaries(level)?;
         }
+        let run = &entries[..plan.applied.len()];
+        if run.iter().any(|entry| !self.disk_budget.has_counted(entry.log_id.term)) {
+            let log_bytes: usize = run.iter().map(ApplyEntry::batch_bytes).sum();
+            self.disk_budget.spend((log_bytes + plan.batch.bytes_max()) as u64);
+        }
         // Update the in-memory structures before writing the batch, so that they are never behind a
         // view that already sees the batch.
         current.document_cache.set_catalog_revision(plan.meta.catalog_revision);

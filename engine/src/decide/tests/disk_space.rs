@@ -162,3 +162,20 @@ fn a_running_index_build_waits_for_space() {
     let collection = leader.node.view().collection("c").unwrap();
     assert_eq!(collection.indexes[0].state(), proto::IndexState::Ready);
 }
+
+/// A follower may become the leader before it hears what these writes have left of the disks.
+#[test]
+fn leaders_and_followers_count_each_write_once() {
+    const DOCUMENT_BYTES: u64 = 100_000;
+    let mut leader = TestLeader::new();
+    leader.submit(&put("c", "a", &build_document(DOCUMENT_BYTES)));
+    leader.apply();
+    let follower = TestEngine::new();
+    follower.apply(&leader.log, leader.log.len() as u64);
+    // The log and the state each have the document.
+    let expected = 2 * DOCUMENT_BYTES..3 * DOCUMENT_BYTES;
+    for engine in [leader.node.engine(), follower.engine()] {
+        let spent_bytes = engine.disk_budget().spent_bytes();
+        assert!(expected.contains(&spent_bytes), "{spent_bytes}");
+    }
+}

@@ -66,6 +66,7 @@ pub const SETS: &[CellSet] = &[
             "model:corrupt:30",
             "set:corrupt-false-tail:20",
             "set:replace:25",
+            "set:disk-full:20",
             "seats:kill-leader:20",
             "users:kill-leader:20",
             "bank-postgres:kill-leader:20",

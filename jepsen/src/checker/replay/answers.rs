@@ -13,7 +13,7 @@ use crate::client::{HISTORY_PAGE, JepsenOperation, OperationConsistency, is_defi
 use crate::history::JepsenEventKind;
 
 /// Errors that say something about the node or the moment, and nothing about the data.
-const NODE: [&str; 14] = [
+const NODE: [&str; 15] = [
     "no_leader",
     "quorum_lost",
     "overloaded",
@@ -21,6 +21,7 @@ const NODE: [&str; 14] = [
     "too_stale",
     "fenced",
     "storage_error",
+    "storage_full",
     "shutting_down",
     "starting",
     "idempotency_full",

@@ -174,9 +174,10 @@ impl Nemesis {
                 format!("the leader has purged only up to {purged:?}, and n{victim} had {mark}"),
             ),
             ScenarioStep::ExpectNoSnapshot => self.expect(
-                installs == 0,
+                // A slow victim can still be writing entries that it received before a purge.
+                installs == 0 && purged.is_none_or(|it| it <= self.locate_log(victim).last),
                 |coverage| &mut coverage.caught_up_from_log,
-                format!("n{victim} got a snapshot, although the log should have been kept for it"),
+                format!("n{victim} needs a snapshot, although the log should have been kept"),
             ),
             ScenarioStep::ExpectOneSnapshot => {
                 let mut logged = SimCoverage::default();

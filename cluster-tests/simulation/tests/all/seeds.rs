@@ -228,7 +228,7 @@ fn hidden_writes_are_atomic() {
 
 #[test]
 fn bounded_disks_refuse_growth_in_time() {
-    let summary = run(7, 8, &["--workload=disk"]);
+    let summary = run(15, 8, &["--workload=disk"]);
     assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), (&summary.failed, &summary.unknown));
     for counter in ["growth_refused", "deletions_from_reserve", "deletions_refused"] {
         assert!(summary.seen[counter] > 0, "no {counter}: {}", summary.text());

@@ -144,7 +144,7 @@ async fn a_streaming_query_stops_when_it_is_cancelled_or_times_out() -> Result<(
 async fn a_cursor_computes_ahead_only_within_the_statement_timeout() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let client = login.connect(cluster.node(1)).await?;
-    // No row follows the first hundred, but the query goes on looking for one.
+    // No row follows the first hundred, but the query continues to scan.
     let query = format!(
         "select g, repeat('x', 1000) from generate_series(1, 100) g
         union all {ENDLESS} where a + b + c < 0"

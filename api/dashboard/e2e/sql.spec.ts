@@ -16,7 +16,8 @@ begin
   new.title := trim(both ' ' from replace(new.title, 'sesame', ''));
   return new;
 end $$;
-create trigger tidy before insert on gigs for each row execute function tidy_gig();`;
+create trigger tidy before insert on gigs for each row execute function tidy_gig();
+grant select on gigs to anon;`;
 
 const runSql = async (sql: string) => (await ask('POST', '/admin/sql', { sql })).json();
 const countGigs = async () => (await runSql('select count(*) from gigs')).results[0].rows[0][0];

@@ -120,7 +120,7 @@ impl SqlSession<'_> {
         Ok(Some(0))
     }
 
-    fn find_temporary(
+    pub(super) fn find_temporary(
         &mut self,
         name: &QualifiedName,
         path: SearchPath<'_>,
@@ -130,8 +130,8 @@ impl SqlSession<'_> {
         Ok(self.catalog.find_temporary(&tables, name, path).cloned())
     }
 
-    fn remove_temporary(&mut self, table: &SqlTable) -> SqlResult<TableProperties> {
-        self.authorize_temporary(table)?;
+    pub(super) fn remove_temporary(&mut self, table: &SqlTable) -> SqlResult<TableProperties> {
+        self.authorize_temporary_owner(table)?;
         self.temporary.remove(table)
     }
 
@@ -220,6 +220,7 @@ impl SqlSession<'_> {
             standalone_indexes: BTreeMap::new(),
             on_commit: syntax.on_commit,
             owner: self.current_role().to_owned(),
+            grantees: BTreeMap::new(),
         };
         // A function in the query can have taken the name.
         if self.find_temporary(&name, None)?.is_some() {

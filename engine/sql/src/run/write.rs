@@ -33,6 +33,7 @@ use crate::catalog::{SqlTable, SqlTrigger, TableField, TriggerAction};
 use crate::plan::host::{HttpRequest, StoredRow};
 use crate::plan::{ConflictPlan, FieldAssignments};
 use crate::run::SqlSession;
+use crate::syntax::commands::table_grants::RowPrivilege;
 use crate::syntax::keywords::{ColumnSource, RowOperation};
 use crate::value::{JsonValue, SqlType, SqlValue};
 
@@ -475,7 +476,8 @@ impl SqlSession<'_> {
     ) -> SqlResult<Vec<SqlValue>> {
         if write.table.is_temporary {
             let new = write.new.as_deref();
-            self.authorize_temporary(write.table)?;
+            let operation = RowOperation::classify(write.old.as_ref(), new);
+            self.authorize_temporary_rows(write.table, RowPrivilege::of_write(operation))?;
             let written =
                 self.temporary.write_row(write.table, write.old.as_ref(), new, &mut self.meter);
             written.map_err(|error| {

@@ -13,6 +13,7 @@ use crate::plan::ProgramCache;
 use crate::plan::host::{BlockQuery, QueryResult};
 use crate::run::{QueryContext, SqlSession};
 use crate::syntax::commands::table_commands::TableCommand;
+use crate::syntax::commands::table_grants::TableGrant;
 use crate::syntax::memory::reserve_parsing;
 use crate::syntax::plpgsql::{ProgramParser, separate_ranges};
 use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax};
@@ -215,6 +216,11 @@ impl SqlSession<'_> {
                 ..*outer
             };
             row_count = self.run_table_command(&context, &command)?;
+        } else if outer.program.delegated.is_empty()
+            && self.postponed.is_empty()
+            && let Some(grant) = TableGrant::read(TokenCursor::new(&tokens))
+        {
+            row_count = self.grant_temporary(&grant, outer.path)?.then_some(0);
         }
         if row_count.is_none() {
             self.define_dynamic(outer, query.source)?;

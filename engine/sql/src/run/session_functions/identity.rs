@@ -57,6 +57,10 @@ impl SqlCatalog {
         }
         Ok(())
     }
+
+    pub(crate) fn has_role(&self, role: &str) -> bool {
+        role == OWNER_ROLE || self.check_assumable(role).is_ok()
+    }
 }
 
 impl SqlSession<'_> {

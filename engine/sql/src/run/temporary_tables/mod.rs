@@ -7,6 +7,7 @@
 pub(crate) mod keys;
 pub(crate) mod listing;
 mod packing;
+mod privileges;
 pub(crate) mod saved;
 pub(crate) mod segments;
 pub(crate) mod serials;
@@ -16,6 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use self::listing::ExtendedCatalog;
+use self::privileges::TableGrantees;
 use self::saved::SavedTable;
 use self::segments::RowSegment;
 use self::serials::{SerialColumn, SerialCounters};
@@ -25,6 +27,7 @@ use crate::catalog::{IndexDefinition, SqlTable, TableField};
 use crate::plan::host::{ScanCondition, ScanOperator, ScanPage, ScanRequest, StoredRow};
 use crate::plan::{BoundQuery, ScanPlan};
 use crate::run::SqlSession;
+use crate::syntax::commands::table_grants::RowPrivilege;
 use crate::syntax::keywords::{CommitAction, IndexKind, IndexOptions, RowOperation};
 use crate::syntax::program::QueryId;
 use crate::value::{SqlMeter, SqlValue};
@@ -53,6 +56,7 @@ pub(crate) struct TableProperties {
     pub(crate) on_commit: CommitAction,
     /// The role that has created it.
     pub(crate) owner: String,
+    pub(crate) grantees: TableGrantees,
 }
 
 struct RowVersion {
@@ -403,30 +407,17 @@ impl TemporaryTables {
 }
 
 impl SqlSession<'_> {
-    /// Fails unless the current role can use the temporary `table`. A pooled connection serves
-    /// several roles, which must not get each other's rows.
-    pub(crate) fn authorize_temporary(&self, table: &SqlTable) -> SqlResult<()> {
-        self.refuse_other_authors("use a temporary table")?;
-        // A login role must not substitute its table for one that a definer function names.
-        if self.confinement.login.is_none()
-            && (self.connection.is_none() || self.has_owner_rights())
-        {
-            return Ok(());
-        }
-        let rows = &self.temporary.tables[self.temporary.locate(table)?];
-        if rows.properties.owner != self.current_role() {
-            let name = &table.definition.name;
-            bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for table {name}");
-        }
-        Ok(())
-    }
-
     pub(crate) fn scan_temporary(
         &mut self,
         scan: &ScanPlan,
         request: &ScanRequest<'_>,
     ) -> SqlResult<ScanPage> {
-        self.authorize_temporary(&scan.table)?;
+        if let Some(operation) = scan.purpose {
+            self.authorize_temporary_rows(&scan.table, RowPrivilege::of_write(operation))?;
+        }
+        if scan.purpose.is_none() || !scan.is_blind_write {
+            self.authorize_temporary_rows(&scan.table, RowPrivilege::Select)?;
+        }
         // A `DELETE` that reads no column can also remove the rows whose values are lost.
         if !scan.is_blind_write || scan.purpose != Some(RowOperation::Delete) {
             self.temporary.tables[self.temporary.locate(&scan.table)?].require_values()?;

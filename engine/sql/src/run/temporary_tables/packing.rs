@@ -1,7 +1,7 @@
 //! The definition of a temporary table as bytes, in the format of [`pack_rows`].
 //!
 //! The first row has the owner, and a record of nulls that carries the names and types of the
-//! columns. Each later row has one constraint, expression or counter ID, and starts with its tag.
+//! columns. Each later row has one constraint, expression, counter ID or grant, after its tag.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use super::{SerialColumns, TableProperties};
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::temporary_definitions::{TEMPORARY_SCHEMA, TEMPORARY_TABLE_ID};
 use crate::catalog::{ColumnDefinition, IndexDefinition, SqlTable, TableDefinition, TableField};
+use crate::syntax::commands::table_grants::RowPrivilege;
 use crate::syntax::keywords::{ColumnSource, IndexKind, IndexOptions, SerialKind};
 use crate::value::SqlType;
 use crate::value::SqlValue::{self, Bool, Int, Text};
@@ -25,6 +26,7 @@ mod tag {
     pub(super) const CHECK: i64 = 4;
     pub(super) const INDEX: i64 = 5;
     pub(super) const STANDALONE_INDEX: i64 = 6;
+    pub(super) const GRANT: i64 = 7;
 }
 
 /// Each is written as its position.
@@ -77,6 +79,10 @@ pub(super) fn pack_definition(table: &SqlTable, properties: &TableProperties) ->
         part.extend(options.descending.iter().copied().map(Bool));
         parts.push(part);
     }
+    for (position, privilege) in (0..).zip(&RowPrivilege::ALL) {
+        let roles = properties.grantees.get(privilege).into_iter().flatten();
+        parts.extend(roles.map(|role| vec![Int(tag::GRANT), Int(position), text(role)]));
+    }
     let mut packed = Vec::new();
     pack_rows(&parts, &mut packed);
     packed
@@ -113,6 +119,7 @@ pub(super) fn unpack_definition(
         standalone_indexes: BTreeMap::new(),
         on_commit: saved.on_commit,
         owner: owner.to_string(),
+        grantees: BTreeMap::new(),
     };
     for part in &parts[1..] {
         add_part(&mut table, &mut properties, part).ok_or_else(report_malformed)?;
@@ -159,6 +166,10 @@ fn add_part(
             let descending = keys.iter().map(SqlValue::is_true).collect();
             let options = IndexOptions { is_hash: *is_hash, descending };
             properties.standalone_indexes.insert(name.to_string(), options);
+        }
+        [Int(tag::GRANT), Int(position), Text(role)] => {
+            let privilege = *RowPrivilege::ALL.get(*position as usize)?;
+            properties.grantees.entry(privilege).or_default().insert(role.to_string());
         }
         _ => return None,
     }

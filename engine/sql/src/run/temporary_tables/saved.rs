@@ -19,6 +19,7 @@ use crate::run::connection::ConnectionContext;
 use crate::run::session_state::convert_value;
 use crate::syntax::commands::table_commands::TableCommand;
 use crate::syntax::commands::table_copies::read_permanent_copy;
+use crate::syntax::commands::table_grants::TableGrant;
 use crate::syntax::facts::CodeFacts;
 use crate::syntax::keywords::CommitAction;
 use crate::syntax::rewrite::write_tokens;
@@ -137,8 +138,8 @@ impl SavedTables {
         }
     }
 
-    /// If the DDL `source` creates, drops, truncates, extends or indexes a temporary table, returns
-    /// a block that runs it in the interpreter. Likewise if it copies one to a permanent table.
+    /// If the DDL `source` creates, drops, changes or grants a temporary table, returns a block
+    /// that runs it in the interpreter. Likewise if it copies one to a permanent table.
     ///
     /// # Errors
     /// If it uses one in another way, because the DDL planner would look for a permanent table.
@@ -150,13 +151,17 @@ impl SavedTables {
                 TableCommand::Truncate(syntax) => &syntax.tables[..],
                 other => other.list_temporary_targets(),
             };
-            let body = format!("begin execute {}; end", quote_string(source));
             let is_temporary = matches!(command, TableCommand::Create(_))
                 || targets.iter().any(|name| self.contains(name));
-            return Ok(is_temporary.then(|| format!("do {}", quote_string(&body))));
+            return Ok(is_temporary.then(|| enclose_in_block(source)));
         }
         if self.0.is_empty() {
             return Ok(None);
+        }
+        if TableGrant::read(cursor.clone())
+            .is_some_and(|grant| grant.tables.iter().all(|name| self.contains(name)))
+        {
+            return Ok(Some(enclose_in_block(source)));
         }
         let mut names: Vec<QualifiedName> = Vec::new();
         if cursor.eat("alter table") {
@@ -191,6 +196,12 @@ impl SavedTables {
         }
         Ok(None)
     }
+}
+
+/// Returns a `DO` block in which the interpreter runs the DDL `source`.
+fn enclose_in_block(source: &str) -> String {
+    let body = format!("begin execute {}; end", quote_string(source));
+    format!("do {}", quote_string(&body))
 }
 
 /// Packs those of `versions` that are current, in the form of [`SavedTable::rows`].

@@ -10,3 +10,4 @@ pub(crate) mod session_commands;
 pub(super) mod settings;
 pub(crate) mod table_commands;
 pub(crate) mod table_copies;
+pub(crate) mod table_grants;

@@ -107,6 +107,7 @@ impl DatabaseSession {
             self.change_setting(&SettingChange { name, value: Some(value), lifetime }).await?;
         }
         self.variables.settings.end_transaction();
+        self.variables.settings.keep_initial_role();
         self.initial_settings = self.variables.settings.clone();
         Ok(())
     }

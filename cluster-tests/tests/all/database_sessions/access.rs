@@ -298,3 +298,13 @@ async fn an_rpc_without_writes_sees_the_advisory_lock_of_a_connection() -> Resul
     assert_eq!(response?.body, 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_block_resets_the_role_to_that_of_the_startup_message() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let url = format!("{}?options=-c%20role%3Dauthenticated", login.url(cluster.node(1)));
+    let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await?;
+    tokio::spawn(connection);
+    expect(&client, "do $$ begin set local role anon; reset role; end $$", OK).await?;
+    expect(&client, "select current_user", "authenticated").await
+}

@@ -9,6 +9,7 @@ use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::SqlCatalog;
 use crate::run::session_functions::SessionSettings;
 use crate::run::session_functions::identity::{ROLE, SESSION_ROLE, find_assumed_role};
+use crate::syntax::commands::settings::INITIAL_ROLE;
 use crate::syntax::keywords::SettingLifetime;
 use crate::value::SessionZone;
 use crate::value::datetime::styles::ValueStyles;
@@ -150,6 +151,13 @@ impl ConnectionSettings {
     /// The role whose privileges replace those of the login.
     pub fn assumed_role(&self) -> Option<&str> {
         find_assumed_role(&self.0).map(|role| &**role)
+    }
+
+    /// Makes `RESET ROLE` in a function return to the current role, if one is set.
+    pub fn keep_initial_role(&mut self) {
+        if let Some(role) = self.0.get(ROLE).cloned() {
+            self.store(INITIAL_ROLE, &role, SettingLifetime::Session);
+        }
     }
 
     /// Fails unless the connection can have its role.

@@ -7,7 +7,7 @@ pub(super) mod firing;
 pub(crate) mod jobs;
 pub mod protocol_commands;
 pub(crate) mod session_commands;
-pub(super) mod settings;
+pub(crate) mod settings;
 pub(crate) mod table_commands;
 pub(crate) mod table_copies;
 pub(crate) mod table_grants;

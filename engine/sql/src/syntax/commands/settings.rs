@@ -5,6 +5,9 @@ use crate::base::quoting::quote_string;
 use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::TokenCursor;
 
+/// The setting with the role that a connection has started with, which `RESET ROLE` restores.
+pub(crate) const INITIAL_ROLE: &str = "aerodb.initial_role";
+
 /// A `SET` statement.
 pub(in crate::syntax) struct SettingSyntax {
     pub(in crate::syntax) name: String,
@@ -40,10 +43,24 @@ impl SettingSyntax {
         Ok(Self { name, values, is_local })
     }
 
+    /// Reads `RESET` of the role or of a custom setting, if that is next.
+    pub(in crate::syntax) fn eat_reset(cursor: &mut TokenCursor<'_>) -> Option<Self> {
+        let mut ahead = cursor.clone();
+        ahead.expect("reset").ok()?;
+        let name = ahead.read_list(".", TokenCursor::read_name).ok()?.join(".");
+        if name != "role" && !name.contains('.') {
+            return None;
+        }
+        *cursor = ahead;
+        Some(Self { name, values: Vec::new(), is_local: false })
+    }
+
     pub(in crate::syntax) fn write_call(&self) -> String {
         let name = quote_string(&self.name);
-        // A null resets the setting.
-        let value = if self.values.is_empty() {
+        let value = if self.values.is_empty() && self.name == "role" {
+            format!("coalesce(pg_catalog.current_setting('{INITIAL_ROLE}', true), 'none')")
+        } else if self.values.is_empty() {
+            // A null resets the setting.
             "null".to_owned()
         } else {
             quote_string(&self.values.join(", "))

@@ -179,14 +179,19 @@ impl ProgramParser<'_> {
         is_no_op
     }
 
-    /// Reads `SET` of the time zone or of an application's own setting as a call of `set_config`.
-    pub(super) fn read_local_setting(&mut self) -> SqlResult<StatementKind> {
-        let setting = SettingSyntax::read(&mut self.cursor)?;
+    /// Reads `SET` of the role, the time zone or a custom setting as a call of `set_config`, or
+    /// else any other SQL statement.
+    pub(super) fn read_setting_or_sql(&mut self) -> SqlResult<StatementKind> {
+        let setting = match SettingSyntax::eat_reset(&mut self.cursor) {
+            Some(reset) => reset,
+            None if SettingSyntax::is_next(&self.cursor) => SettingSyntax::read(&mut self.cursor)?,
+            None => return self.read_sql(),
+        };
         let name = &setting.name;
         if name == "search_path" {
             return self.set_search_path(setting.values);
         }
-        if !name.contains('.') && name != "timezone" {
+        if !name.contains('.') && name != "timezone" && name != "role" {
             refuse!(format!("SET {name}"), "Set only names with a prefix, such as app.mode.");
         }
         self.add_expression(&tokenize(&setting.write_call())?).map(StatementKind::Utility)

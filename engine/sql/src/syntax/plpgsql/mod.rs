@@ -462,10 +462,7 @@ impl<'a> ProgramParser<'a> {
             {
                 StatementKind::Definition(write_tokens(self.cursor.take_until(&[])))
             }
-            None if super::commands::settings::SettingSyntax::is_next(&self.cursor) => {
-                self.read_local_setting()?
-            }
-            None => self.read_sql()?,
+            None => self.read_setting_or_sql()?,
         })
     }
 

@@ -11,7 +11,6 @@
 #![allow(clippy::disallowed_methods)]
 
 mod adopt;
-mod assumed_calls;
 mod block;
 mod builds;
 mod changes;
@@ -112,7 +111,6 @@ pub fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(migrations::list, migrations::change, migrations::upload))
         .routes(routes!(restore::restore))
         .routes(routes!(adopt::adopt))
-        .routes(routes!(assumed_calls::call))
         .routes(routes!(dump::dump))
         .routes(routes!(vacuum_requests::read, vacuum_requests::start))
 }

@@ -120,7 +120,6 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("GET", "/admin/sql/failures", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/sql/failures", [401, 403, 403, IN, IN]),
     ("POST", "/admin/sql/failures/{id}/resend", [401, 403, 403, IN, IN]),
-    ("POST", "/admin/sql/calls", [401, 403, 403, IN, IN]),
     ("GET", "/admin/backups/dump", [401, 403, 403, IN, IN]),
     ("POST", "/admin/sql/adopt", [401, 403, 403, IN, IN]),
     ("POST", "/admin/backups/now", [401, 403, 403, IN, IN]),

@@ -57,7 +57,7 @@ pub use migration::restore_checks::{RestoreCheck, list_restore_checks};
 pub use migration::row_selections::{GeneratedColumn, render_reindex};
 pub use migration::script_parts::{ScriptPart, ScriptSplitter, ScriptSummary};
 pub use migration::test_script::{
-    TestAction, TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
+    TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
 };
 pub use migration::{
     CheckReport, CodeFindings, FileOutline, MigrationInputs, MigrationStep, MigrationSteps,

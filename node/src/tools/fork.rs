@@ -1,10 +1,10 @@
-//! Forks: temporary copies of a cluster, for `aerodb dev --from` and for rehearsals.
+//! Forks: temporary copies of a cluster, for `aerodb dev --from`, rehearsals and tests.
 //!
 //! A fork is a restored backup without its secrets. Its node is a child process, because it cannot
 //! open connections (`server/isolation.rs`) and this process must.
 
 use std::fs::{self, File, Permissions};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -42,9 +42,17 @@ enum ForkSource<'a> {
     Backup { file: &'a Path, key_file: Option<&'a Path> },
 }
 
+/// The protocols that a fork serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ForkPorts {
+    Http,
+    HttpAndPostgres,
+}
+
 /// A running fork. Dropping it stops the node and deletes the data.
 pub(crate) struct TemporaryFork {
     pub(crate) url: String,
+    pub(crate) postgres_address: Option<SocketAddr>,
     pub(crate) key: Secret,
     /// Describes the source.
     backup: BackupHeader,
@@ -53,23 +61,27 @@ pub(crate) struct TemporaryFork {
 }
 
 impl TemporaryFork {
-    /// Forks a cluster, on a free port.
+    /// Forks a cluster, on free ports.
     pub(crate) async fn start(
         source: &ClusterClient,
+        ports: ForkPorts,
         output: CommandOutput,
     ) -> anyhow::Result<Self> {
-        Self::start_on(ForkSource::Cluster(source), 0, &[], output).await
+        Self::start_on(ForkSource::Cluster(source), ports, 0, &[], output).await
     }
 
     async fn start_on(
         source: ForkSource<'_>,
+        ports: ForkPorts,
         http_port: u16,
         cors_origins: &[String],
         output: CommandOutput,
     ) -> anyhow::Result<Self> {
         // A port that is in use must not be noticed only after the copy.
-        let listeners = [reserve_port(http_port)?, reserve_port(0)?];
+        let listeners = [reserve_port(http_port)?, reserve_port(0)?, reserve_port(0)?];
         let (http, peer) = (listeners[0].local_addr()?, listeners[1].local_addr()?);
+        let postgres_address =
+            (ports == ForkPorts::HttpAndPostgres).then_some(listeners[2].local_addr()?);
         let directory = tempfile::Builder::new()
             .prefix("aerodb-fork-")
             .permissions(Permissions::from_mode(0o700))
@@ -94,6 +106,7 @@ impl TemporaryFork {
         let mut command = Command::new(os::find_installed_binary());
         command.args(["server", "--insecure", "--log=warn", "--log-format=human", "--data-dir"]);
         command.arg(&data_dir).args([format!("--http-addr={http}"), format!("--peer-addr={peer}")]);
+        command.args(postgres_address.map(|address| format!("--postgres-addr={address}")));
         command.args(cors_origins.iter().map(|origin| format!("--cors-origins={origin}")));
         // The environment can hold the source's token and configuration.
         command.env_clear().env("AERODB_SERVICE_KEY", key.expose());
@@ -104,7 +117,8 @@ impl TemporaryFork {
         os::die_with_parent(&mut command);
         drop(listeners);
         let node = command.as_std_mut().spawn().context("cannot start the node of the fork")?;
-        let mut fork = Self { url: format!("http://{http}"), key, backup, node, directory };
+        let mut fork =
+            Self { url: format!("http://{http}"), postgres_address, key, backup, node, directory };
         fork.wait_until_ready().await?;
         Ok(fork)
     }
@@ -196,7 +210,9 @@ pub(crate) async fn serve(
     };
     until_stopped::<()>(async {
         let started = Instant::now();
-        let mut fork = TemporaryFork::start_on(source, http_port, cors_origins, output).await?;
+        let mut fork =
+            TemporaryFork::start_on(source, ForkPorts::Http, http_port, cors_origins, output)
+                .await?;
         announce(&fork, started, output).await?;
         loop {
             tokio::time::sleep(EXIT_POLL_INTERVAL).await;

@@ -1665,26 +1665,6 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/admin/sql/calls": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Calls a SQL function as a client with the given claims. The call can write.
-         * @description Only a fork serves this route, and only to the service key. `aerodb test db` calls it.
-         */
-        post: operations["callSqlWithClaims"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
     "/admin/sql/definitions": {
         parameters: {
             query?: never;
@@ -8024,20 +8004,6 @@ export interface components {
             /** @description Empty if the parameter has no name. */
             name: string;
             type: string;
-        };
-        /** @description A call, and its caller. */
-        SqlAssumedCall: {
-            /** @description The named arguments. */
-            arguments: Record<string, never>;
-            /** @description The caller's JWT claims. `role` is `anon`, `service_role` or the role of a user. */
-            claims: Record<string, never>;
-            name: string;
-            schema: string;
-        };
-        /** @description The result of a call. */
-        SqlAssumedResult: {
-            /** @description What the function returned. */
-            result: unknown;
         };
         /** @description SQL definitions from a backup. */
         SqlBackupScripts: {
@@ -18040,82 +18006,6 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["SqlAdoptionResult"];
-                };
-            };
-            /** @description The API key or access token is missing or invalid */
-            401: {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The request was rejected; see `code` for the reason */
-            "4XX": {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
-            "5XX": {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description Seconds to wait before retrying. Sent with every 503 response */
-                    "Retry-After"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    callSqlWithClaims: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["SqlAssumedCall"];
-            };
-        };
-        responses: {
-            200: {
-                headers: {
-                    /** @description The ID of the node that handled the request */
-                    "Aerodb-Node"?: string;
-                    /** @description The revision that the request wrote or read */
-                    "Aerodb-Revision"?: string;
-                    /** @description The request ID supplied by the client, or a generated ID */
-                    "X-Request-Id"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["SqlAssumedResult"];
                 };
             };
             /** @description The API key or access token is missing or invalid */

@@ -126,15 +126,15 @@ async fn tests_run_on_a_fork_with_their_roles() -> Result<()> {
     node.run("migration up", 0).await?;
     let setup = "create extension pgtap; create extension supabase_test_helpers;
         select plan(1);\n\\ir shared/outer.inc";
-    let switch = "begin; select plan(1);
-        select set_config('role', 'anon', true), is_empty('select 1 where false');";
+    let aborted = "begin; select plan(2); update players set age = 1; select pass();\nselect 1 / 0";
     let files = [
         ("0_setup.sql", setup),
         ("shared/outer.inc", "/*\n\\ir missing.inc\n*/\n\\ir 'inner.inc'"),
         ("shared/inner.inc", "select pass()"),
         ("1_passing.sql", include_str!("passing.sql")),
         ("2_failing.sql", include_str!("failing.sql")),
-        ("3_switch.sql", switch),
+        ("3_aborted.sql", aborted),
+        ("4_session.sql", include_str!("session.sql")),
     ];
     for (name, content) in files {
         node.write(&format!("supabase/tests/{name}"), content)?;
@@ -145,15 +145,14 @@ async fn tests_run_on_a_fork_with_their_roles() -> Result<()> {
         let assertions = report["files"][file]["assertions"].as_array().into_iter().flatten();
         assertions.filter(|it| it["passed"] == has_passed && it["directive"].is_null()).count()
     };
-    let counts = [0, 1, 2, 3].map(|file| (count(file, true), count(file, false)));
-    assert_eq!(counts, [(1, 0), (36, 0), (1, 22), (0, 0)], "{output}");
+    let counts = [0, 1, 2, 3, 4].map(|file| (count(file, true), count(file, false)));
+    assert_eq!(counts, [(1, 0), (36, 0), (1, 22), (1, 0), (12, 0)], "{output}");
     assert_eq!(report["files"][1]["error"], Value::Null);
+    assert_eq!(report["files"][4]["error"], Value::Null);
     assert_eq!(report["files"][2]["assertions"][1]["diagnostic"], "have: 1\nwant: 2");
-    assert_contains(&report["files"][3]["error"].to_string(), &["line 2", "follows a new role"]);
+    assert_contains(&report["files"][3]["error"].to_string(), &["line 2", "division by zero"]);
 
     let service = node.cluster.client(1);
     assert_eq!(service.query_rows("select count(*) from teams").await?, json!([[2]]));
-    let call = json!({ "schema": "public", "name": "totals", "arguments": {}, "claims": {} });
-    service.post("/admin/sql/calls", &call).await?.expect_status(403)?;
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Impersonation for database tests and operators' SQL scripts. The claims are not verified,
-//! because the real caller can already write any row.
+//! Impersonation for `SET ROLE`. The claims are not verified, because the real caller can already
+//! write any row.
 
 use super::third_party::{ClaimSource, build_claims_user};
 use super::{ADMIN, CredentialError, Principal};

@@ -385,10 +385,8 @@ pub(crate) fn identify<E: From<Error>>(
     } = caller;
     if !key_id.is_empty() {
         return Ok(match find(SERVICE_KEYS.name, key_id)? {
-            None => Err(CredentialError::Key),
             Some(_) if external_claims.is_empty() => Ok(Principal::Service),
-            // A service key with claims impersonates the caller that they describe.
-            Some(_) => assumed::assume_claims(external_claims),
+            _ => Err(CredentialError::Key),
         });
     }
     if !password_id.is_empty() {

@@ -36,7 +36,6 @@ use self::parts::PART_PREFIX;
 use self::project::MigrationProject;
 use self::session::MigrationSession;
 pub(crate) use self::single::CheckedMigration;
-pub(super) use self::single::apply_script;
 use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::local_node::{SUPABASE_DIRECTORY, find_project_directory};

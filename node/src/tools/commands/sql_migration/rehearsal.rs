@@ -16,7 +16,7 @@ use crate::shared::output::{Align, TextTable};
 use crate::shared::units;
 use crate::tools::admin_requests::read_json;
 use crate::tools::commands::items;
-use crate::tools::fork::{TemporaryFork, until_stopped};
+use crate::tools::fork::{ForkPorts, TemporaryFork, until_stopped};
 
 /// What the files did to one table. A renamed table counts as dropped and created.
 #[derive(Serialize)]
@@ -42,7 +42,7 @@ pub(super) async fn rehearse(
     }
     let rehearsal = until_stopped(async {
         output.hint("copying the cluster; everything below happens on the copy");
-        let fork = TemporaryFork::start(source.client, output).await?;
+        let fork = TemporaryFork::start(source.client, ForkPorts::Http, output).await?;
         let client = fork.client(CHECK_TIME)?;
         let session = MigrationSession { client: &client, output };
         let (snapshot, started) = (session.take_run_snapshot().await?, Instant::now());

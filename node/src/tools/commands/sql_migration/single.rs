@@ -21,11 +21,6 @@ fn open_session(client: &ClusterClient) -> MigrationSession<'_> {
     MigrationSession { client, output: CommandOutput::new(OutputFormat::Json) }
 }
 
-/// Runs `script` as a migration that belongs to no file, and prints nothing.
-pub(crate) async fn apply_script(client: &ClusterClient, script: &str) -> anyhow::Result<()> {
-    open_session(client).apply(&MigrationFile::of_script(script)).await
-}
-
 /// The current time, unless an applied version is not older.
 fn choose_version(status: &MigrationStatus, now: jiff::Timestamp) -> String {
     let applied = status.applied.iter().filter_map(|it| it.version.parse::<u64>().ok());

@@ -1,5 +1,27 @@
 -- Chooses the form of a catalog assertion as PostgreSQL chooses among pgTAP's overloads.
 
+-- The schema in which the search path finds the function, relation or type `object`.
+create function tap.find_schema(parameter text, object text) returns text language plpgsql as $$
+declare
+  path text[] := array_remove(current_schemas(true)::text[], 'pg_catalog');
+  space text;
+begin
+  if parameter in ('tables', 'views')
+    and not current_schemas(false)::text[] <@ '{public,extensions}' then
+    raise feature_not_supported using message = 'this assertion does not use the search path',
+      hint = 'Pass the schema and a description.';
+  end if;
+  foreach space in array path loop
+    if exists (select 1 from tap.list_functions(space, object, null) where parameter = 'function')
+      or parameter <> 'function' and (tap.find_relation(space, object) is not null or exists (
+        select 1 from pg_type where typname = object and tap.is_in_schema(typnamespace, space)))
+    then
+      return space;
+    end if;
+  end loop;
+  return 'public';
+end $$;
+
 -- One argument for each of `parameters`, and then the description; null if they do not fit.
 create function tap.match_arguments(parameters text[], given text[], has_schema boolean)
 returns text[] language plpgsql as $$
@@ -15,7 +37,8 @@ begin
       or parameter = '[table]' and next > cardinality(given)
       or parameter = '[types]' and not is_array
       or parameter = '[columns]' and not is_array and cardinality(given) <= next then
-      completed := array_append(completed, case when parameter = 'schema' then 'public' end);
+      completed := array_append(completed, case when parameter = 'schema'
+        then tap.find_schema(parameters[cardinality(completed) + 2], given[next]) end);
     elsif next > cardinality(given) or parameter not in ('columns', '[columns]', 'default')
       and is_array <> (parameter ~ 's\]?$') then
       return null;
@@ -31,7 +54,7 @@ begin
 end $$;
 
 -- `kinds` has a letter for each argument: `n` for a cast to `name`, `c` for a column, whose type is
--- unknown here, and `t` otherwise. It ends with `!` if the test has extended the search path.
+-- unknown here, and `t` otherwise.
 create function tap.complete_arguments(assertion text, listed text, kinds text, given text[])
 returns text[] language plpgsql as $$
 declare
@@ -51,7 +74,7 @@ begin
     if assertion = 'has_index' and (cardinality(given) = 4 or kind = 'n' or given[3] like '%(%')
     then
       -- Only here does pgTAP look at the schemas. The last name is a column.
-      return case when not starts_with_schema then array['public'] || given
+      return case when not starts_with_schema then tap.find_schema('table', given[1]) || given
         when kind = 'n' then given else long end;
     elsif kind = 'c' and starts_with_schema then
       raise feature_not_supported using message = format('the form of %s is ambiguous', assertion),
@@ -63,9 +86,6 @@ begin
   if short is null and long is null then
     raise feature_not_supported using message = 'this form of the assertion is not supported',
       hint = format('Pass %s, and a description.', replace(listed, ' ', ', '));
-  elsif short is not null and listed like '%schema%' and kinds like '%!' then
-    raise feature_not_supported using message = 'assertions do not use the search path',
-      hint = 'Pass the schema and a description.';
   end if;
   return coalesce(short, long);
 end $$;

@@ -17,20 +17,6 @@ create function tap.todo_start(reason text default null) returns text language s
 create function tap.todo_end() returns text language sql as
   $$ select tap.emit('todo', 0, null, null) $$;
 
-create function tap.set_config(setting text, content text, is_local boolean) returns text
-language plpgsql as $$
-begin
-  setting := lower(setting);
-  if setting = 'role' or setting like 'request.jwt.claim%' then
-    perform tap.store('switches', (coalesce(tap.recall('switches'), '0')::integer + 1)::text);
-    perform set_config('tap.has_switched', 'on', true);
-  else
-    perform set_config(setting, content, is_local);
-  end if;
-  perform tap.store(setting, coalesce(content, ''));
-  return content;
-end $$;
-
 create function tap.ok(passed boolean, description text default null) returns text language sql as
   $$ select tap.report(passed, description, case when passed is null then 'it is NULL' end) $$;
 create function tap.pass(description text default null) returns text language sql as

@@ -1,7 +1,7 @@
 create schema if not exists tests;
-grant usage on schema tests to public;
+grant usage on schema tests to public, anon, authenticated, service_role;
 
-create function tests.create_supabase_user(identifier text, email text default null,
+create or replace function tests.create_supabase_user(identifier text, email text default null,
   phone text default null, metadata jsonb default null)
 returns uuid language plpgsql security definer as $$
 declare
@@ -13,7 +13,7 @@ begin
   return created;
 end $$;
 
-create function tests.get_supabase_user(identifier text) returns json
+create or replace function tests.get_supabase_user(identifier text) returns json
 language plpgsql security definer as $$
 declare
   account json := (
@@ -27,29 +27,32 @@ begin
   return account;
 end $$;
 
-create function tests.get_supabase_uid(identifier text) returns uuid language sql as
-  $$ select (tests.get_supabase_user(identifier) ->> 'id')::uuid $$;
+create or replace function tests.get_supabase_uid(identifier text) returns uuid
+language sql as $$ select (tests.get_supabase_user(identifier) ->> 'id')::uuid $$;
 
-create function tests.authenticate_as(identifier text) returns void language plpgsql as $$
+create or replace function tests.authenticate_as(identifier text) returns void
+language plpgsql as $$
 declare
   account json := tests.get_supabase_user(identifier);
 begin
-  perform tap.set_config('role', 'authenticated', true);
-  perform tap.set_config('request.jwt.claims', json_build_object('sub', account -> 'id',
-    'email', account -> 'email', 'user_metadata', account -> 'raw_user_meta_data',
+  perform set_config('role', 'authenticated', true);
+  perform set_config('request.jwt.claims', json_build_object('sub', account -> 'id',
+    'email', account -> 'email', 'phone', account -> 'phone',
+    'user_metadata', account -> 'raw_user_meta_data',
     'app_metadata', account -> 'raw_app_meta_data')::text, true);
 end $$;
 
-create function tests.authenticate_as_service_role() returns void language plpgsql as $$
+create or replace function tests.authenticate_as_service_role() returns void
+language plpgsql as $$
 begin
-  perform tap.set_config('role', 'service_role', true);
-  perform tap.set_config('request.jwt.claims', null, true);
+  perform set_config('role', 'service_role', true);
+  perform set_config('request.jwt.claims', '', true);
 end $$;
 
-create function tests.clear_authentication() returns void language plpgsql as $$
+create or replace function tests.clear_authentication() returns void language plpgsql as $$
 begin
-  perform tap.set_config('role', 'anon', true);
-  perform tap.set_config('request.jwt.claims', null, true);
+  perform set_config('role', 'anon', true);
+  perform set_config('request.jwt.claims', '', true);
 end $$;
 
-grant execute on all functions in schema tests to public;
+grant execute on all functions in schema tests to public, anon, authenticated, service_role;

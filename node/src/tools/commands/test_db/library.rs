@@ -5,7 +5,7 @@ use aerodb_engine::sql::{quote_always, quote_string};
 use serde_json::Value;
 
 /// The functions of the extension `supabase_test_helpers`.
-pub(super) const HELPERS: &str = include_str!("helpers.sql");
+const HELPERS: &str = include_str!("helpers.sql");
 /// The functions that tests do not call.
 const RUNTIME: &str = concat!(include_str!("runtime.sql"), include_str!("arguments.sql"));
 const ASSERTIONS: &str = include_str!("assertions.sql");
@@ -55,7 +55,7 @@ impl CatalogAssertion {
     }
 }
 
-pub(super) fn list_names() -> TestLibrary {
+pub(super) fn describe_library() -> TestLibrary {
     let heads = [ASSERTIONS, COMPARISONS].into_iter();
     let heads = heads.flat_map(|script| script.split("create function tap.").skip(1));
     let functions = heads.filter_map(|head| Some(head.split_once('(')?.0.replace('"', "")));
@@ -63,7 +63,7 @@ pub(super) fn list_names() -> TestLibrary {
     TestLibrary {
         functions: functions.collect(),
         catalog_functions: catalog_functions.collect(),
-        has_search_path: false,
+        helpers: HELPERS,
     }
 }
 

@@ -1,27 +1,25 @@
 //! `aerodb test db`: runs pgTAP tests.
 //!
-//! AeroDB has no transactions that span requests. So each file runs on a temporary fork of the
-//! cluster, which `ROLLBACK` discards.
+//! All files run on one temporary fork of the cluster, each over a connection of its own.
 
+mod database;
 mod includes;
 mod library;
 mod report;
-mod session;
 
 use std::path::{Path, PathBuf};
 
-use aerodb_ddl::{TestAction, read_test_script};
-use anyhow::Context;
+use aerodb_ddl::read_test_script;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::shared::client::{ClusterClient, ConnectArgs};
+use crate::shared::client::ConnectArgs;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::fork::until_stopped;
+use database::TestDatabase;
 use includes::ExpandedScript;
 use report::FileReport;
-use session::TestSession;
 
 /// The nesting of directories of tests, which symbolic links could make endless.
 const DIRECTORY_DEPTH_MAX: usize = 16;
@@ -29,7 +27,7 @@ const DIRECTORY_DEPTH_MAX: usize = 16;
 /// The kinds of tests.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TestCommand {
-    /// Run pgTAP tests on temporary copies of the database
+    /// Run pgTAP tests on a temporary copy of the database
     Db(TestDbCommand),
 }
 
@@ -64,10 +62,10 @@ async fn run_tests(command: TestDbCommand, output: CommandOutput) -> anyhow::Res
     }
     command.connect.refuse_ambiguous_target()?;
     let source = command.connect.client()?;
-    let mut suite = TestSuite { source: &source, committed: Vec::new(), output };
+    let database = TestDatabase::start(&source, output).await?;
     let mut reports = Vec::new();
     for path in &files {
-        let report = suite.run_file(path).await?;
+        let report = run_file(&database, path).await?;
         if !output.is_json() {
             output.line(report.render(command.verbose))?;
         }
@@ -101,80 +99,35 @@ fn collect_files(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> anyhow:
     entries.iter().try_for_each(|entry| collect_files(entry, depth + 1, files))
 }
 
-struct TestSuite<'a> {
-    source: &'a ClusterClient,
-    /// The statements that were not rolled back. Each fork repeats them.
-    committed: Vec<TestAction>,
-    output: CommandOutput,
-}
-
-impl TestSuite<'_> {
-    /// Fails only if no fork can be prepared. Any other error is part of the report.
-    async fn run_file(&mut self, path: &Path) -> anyhow::Result<FileReport> {
-        let mut report = FileReport::new(path);
-        let script = match ExpandedScript::read(path) {
-            Ok(script) => script,
-            Err(error) => return Ok(report.abort(1, format!("{error:#}"))),
-        };
-        let statements = match read_test_script(&script.text, &library::list_names()) {
-            Ok(statements) => statements,
+/// Fails only if the fork accepts no connection. Any other error is part of the report.
+async fn run_file(database: &TestDatabase, path: &Path) -> anyhow::Result<FileReport> {
+    let mut report = FileReport::new(path);
+    let script = match ExpandedScript::read(path) {
+        Ok(script) => script,
+        Err(error) => return Ok(report.abort(1, format!("{error:#}"))),
+    };
+    let statements = match read_test_script(&script.text, &library::describe_library()) {
+        Ok(statements) => statements,
+        Err(error) => {
+            let hint =
+                error.hint.as_ref().map(|hint| format!("\nHINT:  {hint}")).unwrap_or_default();
+            return Ok(report.abort(
+                error.position.map_or(1, |it| script.find_origin(it.line)),
+                format!("{}{hint}", error.message),
+            ));
+        }
+    };
+    let connection = database.connect().await?;
+    for statement in statements {
+        let line = script.find_origin(statement.line);
+        match connection.run(&statement.sql).await {
+            Ok(results) => report.add_results(line, &results),
             Err(error) => {
-                let hint =
-                    error.hint.as_ref().map(|hint| format!("\nHINT:  {hint}")).unwrap_or_default();
-                return Ok(report.abort(
-                    error.position.map_or(1, |it| script.find_origin(it.line)),
-                    format!("{}{hint}", error.message),
-                ));
-            }
-        };
-        let (mut running, mut transaction) = (None, None::<Vec<TestAction>>);
-        for statement in statements {
-            let line = script.find_origin(statement.line);
-            match statement.action {
-                TestAction::Begin => drop(transaction.get_or_insert_with(Vec::new)),
-                TestAction::RollbackTo(name) => {
-                    let savepoint = TestAction::Savepoint(name);
-                    let kept = transaction
-                        .iter()
-                        .find_map(|all| all.iter().rposition(|it| *it == savepoint));
-                    let Some((actions, last)) = transaction.as_mut().zip(kept) else {
-                        return Ok(report.abort(line, "no such savepoint".to_owned()));
-                    };
-                    actions.truncate(last + 1);
-                    running = None;
-                }
-                TestAction::Commit => self.committed.extend(transaction.take().unwrap_or_default()),
-                TestAction::Rollback => (running, transaction) = (None, None),
-                action => {
-                    let session = match &mut running {
-                        Some(session) => session,
-                        None => {
-                            let repeated = transaction.as_deref().unwrap_or_default();
-                            running.insert(self.start_session(repeated).await?)
-                        }
-                    };
-                    match session.run(&action).await {
-                        Ok(results) => report.add_results(line, &results),
-                        Err(error) => return Ok(report.abort(line, format!("{error:#}"))),
-                    }
-                    transaction.as_mut().unwrap_or(&mut self.committed).push(action);
-                }
+                connection.close().await;
+                return Ok(report.abort(line, error));
             }
         }
-        Ok(report.finish())
     }
-
-    /// Starts a fork, and repeats the committed statements and those of the open `transaction`.
-    async fn start_session(&self, transaction: &[TestAction]) -> anyhow::Result<TestSession> {
-        const FAILURE: &str = "cannot repeat an earlier statement of the tests";
-        let mut session = TestSession::start(self.source, self.output).await?;
-        for action in &self.committed {
-            session.run(action).await.context(FAILURE)?;
-        }
-        session.reset().await?;
-        for action in transaction {
-            session.run(action).await.context(FAILURE)?;
-        }
-        Ok(session)
-    }
+    connection.close().await;
+    Ok(report.finish())
 }

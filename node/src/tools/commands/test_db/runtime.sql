@@ -1,24 +1,17 @@
 create schema tap;
 grant usage on schema tap to public;
 
--- The session: its role, claims, custom settings and prepared statements.
-create table tap.settings (name text primary key, value text not null);
+-- The text of each prepared statement.
+create table tap.prepared (name text primary key, source text not null);
 
-create function tap.store(setting text, content text) returns text
+create function tap.store(statement text, content text) returns text
 language sql security definer as $$
-  insert into tap.settings values (setting, content)
-  on conflict (name) do update set value = excluded.value returning null::text
+  insert into tap.prepared values (statement, content)
+  on conflict (name) do update set source = excluded.source returning null::text
 $$;
 
-create function tap.recall(setting text) returns text language sql stable security definer as
-  $$ select value from tap.settings where name = setting $$;
-
-create function tap.restore_settings() returns void language plpgsql security definer as $$
-begin
-  perform set_config(name, value, true) from tap.settings
-  where name = 'timezone'
-    or name like '%.%' and name not like 'request.%' and name not like 'prepared %';
-end $$;
+create function tap.recall(statement text) returns text language sql stable security definer as
+  $$ select source from tap.prepared where name = statement $$;
 
 create function tap.emit(kind text, amount integer, first text, second text) returns text
 language sql as $$
@@ -30,11 +23,6 @@ $$;
 create function tap.report(passed boolean, description text, diagnostic text) returns text
 language plpgsql as $$
 begin
-  if current_setting('tap.has_switched', true) = 'on' then
-    raise feature_not_supported using
-      message = 'an assertion follows a new role or claim in the same statement',
-      hint = 'They take effect with the next statement, so set them in a statement of their own.';
-  end if;
   if passed then
     return tap.emit('ok', 1, description, null);
   end if;
@@ -64,8 +52,7 @@ begin
   if prepared is null then
     return statement;
   end if;
-  return coalesce(tap.recall('prepared ' || prepared), tap.recall('prepared ' || lower(prepared)),
-    statement);
+  return coalesce(tap.recall(prepared), tap.recall(lower(prepared)), statement);
 end $$;
 
 -- The rows of a statement as text. With `has_header`, the types of their columns precede them.
@@ -104,25 +91,6 @@ language sql as $$
     format(e'extra: %s\nmissing: %s', array_to_string(extra, ' '), array_to_string(missing, ' ')))
 $$;
 
-create function tap.run(statement text) returns text[] language plpgsql as $$
-declare
-  caller text := concat(current_setting('role'), auth.jwt());
-  all_rows text[];
-begin
-  perform tap.restore_settings();
-  all_rows := tap.list_rows(statement);
-  -- The next statement would run as the owner again.
-  if caller <> concat(current_setting('role'), auth.jwt()) then
-    raise feature_not_supported using
-      message = 'a function of the migrations has set the role or the claims',
-      hint = 'Define that function in a test file.';
-  end if;
-  return all_rows;
-end $$;
-
-create function tap.run_as_owner(statement text) returns text[] language sql security definer as
-  $$ select tap.run(statement) $$;
-
 create function tap.compare_rows(have text[], want text[], description text)
 returns text language sql as $$
   select tap.report(have = want, description,
@@ -131,11 +99,8 @@ $$;
 
 -- The SQLSTATE and the message with which a statement fails, or null.
 create function tap.find_error(statement text) returns text[] language plpgsql as $$
-declare
-  had_switched text := coalesce(current_setting('tap.has_switched', true), '');
 begin
   perform tap.list_rows(statement);
-  perform set_config('tap.has_switched', had_switched, true);
   return null;
 exception when others or assert_failure then
   return array[sqlstate, sqlerrm];
@@ -174,9 +139,9 @@ $$;
 create function tap.is_same_set(have text[], want text) returns boolean language sql as
   $$ select have @> tap.list_names(want) and have <@ tap.list_names(want) $$;
 
--- Without a `wanted` schema, those on Supabase's search path count.
+-- Without a `wanted` schema, those on the search path count. Supabase's includes `extensions`.
 create function tap.is_in_schema(space oid, wanted text) returns boolean language sql as $$
-  select coalesce(nspname = wanted, nspname in ('public', 'extensions', 'pg_catalog'))
+  select coalesce(nspname = wanted, nspname = 'extensions' or nspname = any (current_schemas(true)))
   from pg_namespace where oid = space
 $$;
 

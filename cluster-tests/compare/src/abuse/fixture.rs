@@ -92,6 +92,11 @@ impl AbusedCluster {
         self.aerodb.cluster.nodes().iter()
     }
 
+    pub(super) async fn find_leader(&self) -> Result<&TestNode> {
+        let nodes = &self.aerodb.cluster;
+        Ok(nodes.node(nodes.wait_leader(READY_WITHIN).await?.id))
+    }
+
     /// Waits until the nodes have finished the requests that abusers left behind.
     pub(super) async fn wait_until_idle(&self) -> Result<()> {
         for node in self.nodes() {

@@ -4,6 +4,7 @@
 mod fixture;
 mod memory_cap;
 mod postgres;
+mod roles;
 mod scenarios;
 mod sql_functions;
 mod traffic;
@@ -18,6 +19,7 @@ use serde_json::json;
 use crate::table::{ComparisonReport, ComparisonTable};
 use fixture::AbusedCluster;
 use memory_cap::NODE_BYTES_MAX;
+use roles::ROLES_SERVICE;
 use scenarios::{Abuse, Scenario};
 use traffic::WriteLatency;
 
@@ -36,7 +38,7 @@ pub(crate) struct AbuseArgs {
     /// The abuses to run [default: all]
     #[arg(long, value_delimiter = ',')]
     abuse: Vec<Abuse>,
-    /// Only these services, such as api, rest, auth, storage or postgres [default: all]
+    /// Only these services, such as api, rest, auth, storage, postgres or roles [default: all]
     #[arg(long, value_delimiter = ',')]
     service: Vec<String>,
     /// Seconds of each abuse against each service
@@ -71,6 +73,7 @@ pub(crate) async fn run(args: &AbuseArgs, report: &mut ComparisonReport) -> Resu
         "write p99, ms",
         "unloaded p99, ms",
         "failed writes",
+        "other role's slowest visit, ms",
     ];
     let mut table = ComparisonTable::new(&format!("Abuse ({cap})"), &columns);
     let done = run_scenarios(args, &mut table, report).await;
@@ -101,7 +104,15 @@ async fn run_scenarios(
         };
         cluster.reset_peak_memory()?;
         let abusers = traffic::start_abuse(&cluster, &scenario, args.connections).await?;
-        let loaded = traffic::measure_writes(&cluster, time).await?;
+        let leader = cluster.find_leader().await?;
+        let visits = async {
+            if scenario.service != ROLES_SERVICE {
+                return Ok(None);
+            }
+            cluster.logins.roles.measure_visits(leader, time).await.map(Some)
+        };
+        let (loaded, visit) = tokio::join!(traffic::measure_writes(&cluster, time), visits);
+        let loaded = loaded?;
         let responses = abusers.stop().await;
         let (exited, peak_bytes) = (cluster.count_exited(), cluster.peak_bytes());
         let (abuse, target) = (scenario.abuse.name(), scenario.abbreviate_line());
@@ -119,6 +130,11 @@ async fn run_scenarios(
         let is_large = scenario.abuse == Abuse::LargeTransactions;
         let p99_max = if is_large { usual_max.max(LARGE_WAIT_MS_MAX) } else { usual_max };
         check(loaded.p99_ms < p99_max, format!("write p99 of {:.0} ms", loaded.p99_ms));
+        let visit = visit.map(|slowest| slowest.map(|it| it.as_millis().to_string()));
+        let visit = visit.unwrap_or_else(|error| {
+            check(false, format!("the other role's visit failed: {error:#}"));
+            Some("failed".to_owned())
+        });
         table.row(vec![
             abuse,
             target,
@@ -128,6 +144,7 @@ async fn run_scenarios(
             format!("{:.1}", loaded.p99_ms),
             format!("{:.1}", unloaded.p99_ms),
             failed,
+            visit.unwrap_or_default(),
         ]);
         // A damaged or busy cluster would fail the next scenario too.
         let is_usable =

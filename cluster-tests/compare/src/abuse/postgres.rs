@@ -1,5 +1,5 @@
-//! Abuses of the PostgreSQL port: by a client without a login, by a read-only login, and by an
-//! application that leaves transactions open.
+//! Abuses of the PostgreSQL port: by a client without a login, by a read-only login, by a login
+//! role, and by an application that leaves transactions open.
 
 use anyhow::Result;
 use cluster_tests::{Cluster, DatabaseLogin, TestNode};
@@ -7,6 +7,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
+use super::roles::{CompetingRoles, ROLES_SERVICE, stall};
 use super::scenarios::{Abuse, Scenario};
 
 /// The name of the service in scenarios.
@@ -24,15 +25,18 @@ const SCHEMA: &str = "
 pub(super) struct AbusingLogins {
     reader: DatabaseLogin,
     service: DatabaseLogin,
+    pub(super) roles: CompetingRoles,
 }
 
 impl AbusingLogins {
     /// Creates the logins, and the table that they use.
     pub(super) async fn create(cluster: &Cluster) -> Result<Self> {
         cluster.define_sql(SCHEMA).await?;
+        let service = cluster.create_login("abusing_app", "service").await?;
         Ok(Self {
             reader: cluster.create_login("abusing_reader", "read_only").await?,
-            service: cluster.create_login("abusing_app", "service").await?,
+            roles: CompetingRoles::create(cluster, &service).await?,
+            service,
         })
     }
 }
@@ -52,6 +56,7 @@ impl AbusiveSession {
                 DatabaseLogin { password: "wrong".to_owned(), ..logins.reader.clone() }
             }
             Abuse::PostgresTransactions => logins.service.clone(),
+            _ if scenario.service == ROLES_SERVICE => logins.roles.abuser.clone(),
             _ => logins.reader.clone(),
         };
         Self {
@@ -83,11 +88,8 @@ impl AbusiveSession {
 
     async fn send_statements(&self, client: &Client) -> Result<(), tokio_postgres::Error> {
         match self.abuse {
-            Abuse::PostgresUnreadRows => {
-                let _rows = client.query_raw(self.sql, std::iter::empty::<i32>()).await?;
-                std::future::pending().await
-            }
-            Abuse::PostgresTransactions => {
+            Abuse::PostgresUnreadRows | Abuse::RoleStalls => stall(client, self.sql).await,
+            Abuse::PostgresTransactions | Abuse::RoleTransactions | Abuse::RoleConnections => {
                 client.batch_execute(self.sql).await?;
                 std::future::pending().await
             }

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use serde_json::json;
 
 use super::postgres::POSTGRES_SERVICE;
+use super::roles::ROLES_SERVICE;
 
 const MB: usize = 1_000_000;
 const SHOWN_LINE_BYTES_MAX: usize = 80;
@@ -74,6 +75,14 @@ pub(super) enum Abuse {
     PostgresSavepoints,
     /// Transactions that stay open, and wait for each other's locks
     PostgresTransactions,
+    /// A login role's reads and writes that compute or sleep without an end
+    RoleStatements,
+    /// A login role's idle transactions, which have a write, a definition or an open cursor
+    RoleTransactions,
+    /// A login role's endless results that it does not read, and loads whose rows it does not send
+    RoleStalls,
+    /// More connections of a login role than a node accepts
+    RoleConnections,
 }
 
 /// One abuse against one route.
@@ -112,6 +121,7 @@ impl Abuse {
         };
         let call = |line| at("rest", line, "{}".to_owned());
         let connect = |line| at(POSTGRES_SERVICE, line, String::new());
+        let as_role = |line| at(ROLES_SERVICE, line, String::new());
         let blanks = |bytes| " ".repeat(bytes);
         let rows = || format!("[{}{{}}]", "{},".repeat(2 * MB));
         let rows_in = |member: &str| format!(r#"{{"{member}":{}}}"#, rows());
@@ -265,6 +275,25 @@ impl Abuse {
             }
             Self::PostgresSavepoints => vec![connect("set app.note = '{n}'; savepoint kept")],
             Self::PostgresTransactions => vec![connect("begin; update slots set n = id")],
+            Self::RoleStatements => vec![
+                as_role("select count(*) from slots a, slots b, slots c where a.n + b.n > c.n"),
+                as_role(
+                    "insert into events select count(*) from slots a, slots b, slots c \
+                     where a.n + b.n > c.n",
+                ),
+                as_role("select pg_sleep(3600)"),
+                as_role("begin; insert into events values (1); select pg_sleep(3600)"),
+            ],
+            Self::RoleTransactions => vec![
+                as_role("begin; insert into events values (1)"),
+                as_role("begin; create table unfinished (id int)"),
+                as_role("begin; declare c cursor for select * from slots a, slots b; fetch c"),
+            ],
+            Self::RoleStalls => vec![
+                as_role("select * from slots a, slots b, slots c"),
+                as_role("copy events from stdin"),
+            ],
+            Self::RoleConnections => vec![as_role("select 1")],
             Self::FileMetadata => {
                 let metadata = STANDARD.encode(json!({ "note": "x".repeat(40_000) }).to_string());
                 let upload = |line| {

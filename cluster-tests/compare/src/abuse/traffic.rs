@@ -16,6 +16,7 @@ use tokio::time::{Instant, interval, sleep};
 
 use super::fixture::AbusedCluster;
 use super::postgres::{AbusiveSession, POSTGRES_SERVICE};
+use super::roles::{ROLES_SERVICE, choose_connection_factor};
 use super::scenarios::{Abuse, Scenario};
 
 /// The time between two writes of the other user.
@@ -23,7 +24,6 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause before an abuser reconnects. It stands for a network's round trip, and keeps the
 /// abusers from taking the CPU that the nodes share with them.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(20);
-const LEADER_WITHIN: Duration = Duration::from_secs(30);
 
 /// Runs the PostgreSQL abusers. A client hashes its password for each login, which would otherwise
 /// block the tasks that time the writes.
@@ -114,11 +114,12 @@ pub(super) async fn start_abuse(
     scenario: &Scenario,
     connections: usize,
 ) -> Result<Abusers> {
-    let nodes = &cluster.aerodb.cluster;
-    let leader = nodes.node(nodes.wait_leader(LEADER_WITHIN).await?.id);
+    let leader = cluster.find_leader().await?;
     let mut abusers = Abusers { connections: JoinSet::new(), statuses: StatusCounts::default() };
-    if scenario.service == POSTGRES_SERVICE {
-        for _ in 0..2 * connections {
+    let is_role = scenario.service == ROLES_SERVICE;
+    if is_role || scenario.service == POSTGRES_SERVICE {
+        let factor = if is_role { choose_connection_factor(scenario.abuse) } else { 2 };
+        for _ in 0..factor * connections {
             let session = AbusiveSession::new(scenario, &cluster.logins, leader);
             let abuse = repeat_session(session, abusers.statuses.clone());
             abusers.connections.spawn_on(abuse, SESSION_RUNTIME.handle());

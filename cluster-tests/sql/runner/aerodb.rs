@@ -8,6 +8,7 @@ use cluster_tests::{Cluster, Options, SERVICE_KEY};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::connection;
 use crate::outcome::{Outcome, SqlError, SqlResult, fill_record};
 use crate::rest::{Request, Response};
 use crate::role::{PASSWORD, Role, User};
@@ -23,6 +24,8 @@ pub(crate) struct Node {
     http: reqwest::Client,
     /// The access token of each user.
     tokens: BTreeMap<User, String>,
+    /// Set if SQL goes over connections.
+    connection_url: Option<String>,
 }
 
 /// A response of `/admin/sql`.
@@ -39,7 +42,9 @@ impl Node {
     pub(crate) async fn start(users: &BTreeSet<User>, flags: &[&str]) -> Result<Self> {
         let env = vec![("AERODB_VAULT_KEY".to_owned(), "0".repeat(32))];
         let args = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        let cluster = Cluster::start(1, Options { args, env, ..Options::unproxied() }).await?;
+        let cluster =
+            Cluster::start(1, Options { args, env, postgres: true, ..Options::unproxied() })
+                .await?;
         cluster.define_sql("select 1").await?;
         let mut tokens = BTreeMap::new();
         for user in users {
@@ -51,7 +56,16 @@ impl Node {
             tokens.insert(*user, token.with_context(|| session.to_string())?.to_owned());
         }
         let http = cluster_tests::http().no_proxy().timeout(REQUEST_TIMEOUT).build()?;
-        Ok(Self { cluster, http, tokens })
+        Ok(Self { cluster, http, tokens, connection_url: None })
+    }
+
+    /// Sends all later SQL over connections, where a record allows that.
+    pub(crate) async fn use_connections(&mut self) -> Result<()> {
+        let setting = "alter database postgres set aerodb.expose_connection_objects = on";
+        self.cluster.client(1).query_rows(setting).await?;
+        let login = self.cluster.create_login("postgres", "service").await?;
+        self.connection_url = Some(login.url(self.cluster.node(1)));
+        Ok(())
     }
 
     /// Reports every failing record up to the first failing `statement`, on which the rest depends.
@@ -73,6 +87,10 @@ impl Node {
     async fn check_step(&self, step: &Step, expected: &Record) -> Result<()> {
         let mut note = String::new();
         let actual = match &step.action {
+            _ if step.is_for_connection && self.connection_url.is_some() => {
+                let url = self.connection_url.as_deref().unwrap_or_default();
+                connection::run_step(url, step, expected).await?
+            }
             Action::Statement(sql) if step.role != Role::Owner => {
                 fill_record(expected, self.run_in_function(step.role, sql).await?)?
             }

@@ -6,6 +6,7 @@
 //! whitespace in values.
 
 mod aerodb;
+mod connection;
 mod outcome;
 mod postgres;
 mod rest;
@@ -73,6 +74,10 @@ async fn run_case(path: &Path) -> Result<()> {
     let script = Script::parse(&name, &text)?;
     let users = script.list_users();
     aerodb::Node::start(&users, &[]).await?.replay(&script).await?;
+    let mut node = aerodb::Node::start(&users, &[]).await?;
+    node.use_connections().await?;
+    node.replay(&script).await.context("over connections")?;
+    drop(node);
     let mut flags = Vec::new();
     if has_transaction_block(&text) {
         flags.extend([SPILL_EARLY_FLAG, MIXED_ROWS_FLAG]);

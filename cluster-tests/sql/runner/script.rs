@@ -33,6 +33,8 @@ pub(crate) struct Step {
     pub(crate) is_for_aerodb: bool,
     /// Whether it is recorded.
     pub(crate) is_for_postgres: bool,
+    /// Whether a connection to AeroDB must give the same result.
+    pub(crate) is_for_connection: bool,
 }
 
 pub(crate) enum Action {
@@ -86,11 +88,13 @@ fn parse_step(index: usize, location: String, record: &Record) -> Result<Step> {
     };
     ensure!(retry.is_none(), "unsupported option `retry`");
     let (mut is_for_aerodb, mut is_for_postgres) = (true, true);
+    let mut needs_script = false;
     for condition in conditions {
         let (Condition::OnlyIf { label } | Condition::SkipIf { label }) = condition;
         match (label.as_str(), matches!(condition, Condition::OnlyIf { .. })) {
             ("aerodb", true) | ("postgres", false) => is_for_postgres = false,
             ("postgres", true) | ("aerodb", false) => is_for_aerodb = false,
+            ("connection", false) => needs_script = true,
             _ => bail!("unknown database {label:?}: expected aerodb or postgres"),
         }
     }
@@ -108,7 +112,17 @@ fn parse_step(index: usize, location: String, record: &Record) -> Result<Step> {
         }
     }
     let role = Role::from_connection(connection)?;
-    Ok(Step { index, location, role, action, is_for_aerodb, is_for_postgres })
+    // What PostgreSQL does not run can depend on the JSON of scripts. `perform` needs a function.
+    let is_for_connection = !needs_script
+        && match action {
+            Action::Statement(ref sql) if role != Role::Owner => {
+                is_for_postgres && !sql.lines().any(|line| line.starts_with("perform "))
+            }
+            Action::Statement(_) => true,
+            Action::Query(_) => is_for_postgres,
+            Action::Request(_) => false,
+        };
+    Ok(Step { index, location, role, action, is_for_aerodb, is_for_postgres, is_for_connection })
 }
 
 fn parse_action(record: &Record) -> Result<Action> {

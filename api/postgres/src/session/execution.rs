@@ -139,7 +139,15 @@ impl DatabaseSession {
             declared_parameters: vec![DeclaredType::default(); declared.len()],
             columns: None,
         };
-        let StatementAction::Command(command) = &statement.action else { return Ok(description) };
+        let command = match &statement.action {
+            StatementAction::Command(command) => command,
+            StatementAction::DefiningCall { query, .. } => {
+                return self
+                    .describe_query(query, declared, details, DescriptionUse::Lasting)
+                    .await;
+            }
+            _ => return Ok(description),
+        };
         match command {
             SessionCommand::Query(verb) => {
                 description =
@@ -233,6 +241,14 @@ impl DatabaseSession {
                     sink
                 };
                 StatementOutcome { sink, tag: tag.clone(), row_count: 0, running: None }
+            }
+            StatementAction::DefiningCall { definition, query } => {
+                self.authorize_definition("SELECT")?;
+                let planned = Box::pin(self.plan_definition(definition)).await?;
+                Box::pin(self.stage_definition(planned)).await?;
+                let query =
+                    BoundQuery { text: query, statement: None, ..BoundQuery::new("SELECT", run) };
+                Box::pin(self.run_query(&query, sink)).await?
             }
             StatementAction::Vacuum { is_full } => {
                 self.refuse_in_transaction("VACUUM")?;

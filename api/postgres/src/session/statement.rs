@@ -40,6 +40,11 @@ pub(super) enum StatementAction {
     Command(SessionCommand),
     /// DDL or `TRUNCATE`, with its command tag.
     Definition(String),
+    /// A function call that changes the schema, such as `SELECT pgmq.create('jobs')`.
+    DefiningCall {
+        definition: String,
+        query: String,
+    },
     Vacuum {
         is_full: bool,
     },
@@ -117,16 +122,17 @@ fn classify_planned(text: &str) -> SqlResult<StatementAction> {
     let query = |tag| StatementAction::Command(SessionCommand::Query(tag));
     let statement = classify_script(text)?.pop();
     let Some(statement) = statement else { return Ok(query("SELECT")) };
+    if statement.command == "SELECT"
+        && let Some([definition, query]) = split_mixed_statement(text)
+    {
+        return Ok(StatementAction::DefiningCall { definition, query });
+    }
     let is_definition = statement.kind == StatementKind::Definition;
     Ok(match statement.command.as_str() {
         "VACUUM" => StatementAction::Vacuum { is_full: read_full_vacuum(text)?.is_some() },
         "ANALYZE" => StatementAction::Analyze,
         "DO" if !is_definition || is_plain_block(text) => query("DO"),
         "TRUNCATE" => StatementAction::Definition("TRUNCATE TABLE".to_owned()),
-        // Some function calls change the schema, such as `SELECT pgmq.create('jobs')`.
-        "SELECT" if split_mixed_statement(text).is_some() => {
-            StatementAction::Definition("SELECT 0".to_owned())
-        }
         tag if is_definition || statement.is_planned_write() => {
             StatementAction::Definition(tag.to_owned())
         }

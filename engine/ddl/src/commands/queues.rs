@@ -27,7 +27,7 @@ pub(super) fn split_queue_call(text: &str) -> Option<[String; 2]> {
         [
             // `NOTIFY pgrst` makes the block a definition, which the planner runs.
             format!("do $$ begin perform pgmq.{define}({name}); notify pgrst; end $$"),
-            format!("select pgmq.{record}({name})"),
+            format!("select pgmq.{record}({name}) as \"{function}\""),
         ]
     })
 }

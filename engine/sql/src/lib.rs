@@ -41,6 +41,7 @@ pub use base::{
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::{BuiltInSignature, HIDDEN_PASSWORD_HASH, list_built_in_signatures};
 pub use catalog::temporary_functions::TemporaryFunctions;
+pub use catalog::temporary_views::TemporaryView;
 pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
     EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA,

@@ -39,7 +39,7 @@ pub(crate) struct CatalogSnapshot {
     pub(super) service_tables: Vec<FullName>,
     /// Tells a session whether its copy with temporary tables is still current.
     pub(super) version: CatalogVersion,
-    /// In such a copy, the owner of each temporary table and sequence.
+    /// In such a copy, the owner of each temporary table, view and sequence.
     pub(super) temporary_owners: BTreeMap<FullName, String>,
     /// The ordinary tables that stand for the temporary tables of a running migration.
     pub(super) migration_tables: OnceLock<BTreeSet<FullName>>,

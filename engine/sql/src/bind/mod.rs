@@ -26,7 +26,7 @@ pub(crate) use query::view::{describe_view, trace_origins};
 
 use crate::base::limits::{PLAN_NODES_MAX, too_complex};
 use crate::base::{SqlResult, sqlstate};
-use crate::catalog::{SearchPath, SqlCatalog, SqlTable};
+use crate::catalog::{SearchPath, SqlCatalog, SqlTable, SqlView};
 use crate::optimize::{SlotAllocator, optimize, optimize_subquery};
 use crate::plan::ProgramCache;
 use crate::plan::*;
@@ -398,12 +398,21 @@ impl<'a> QueryBinder<'a> {
         }
     }
 
-    /// The temporary table `name`. A view never reads one.
+    /// The temporary table or view `name`. A stored view never reads one, and a temporary view
+    /// names their schema.
     fn find_temporary(&self, name: &QualifiedName) -> Option<&'a Arc<SqlTable>> {
-        if self.view.depth > 0 {
+        if self.view.depth > 0 || (self.view.temporary_depth > 0 && name.schema.is_none()) {
             return None;
         }
         self.catalog.find_temporary(self.temporary_tables, name, self.path)
+    }
+
+    /// The temporary or stored view `name`, unless a table hides it.
+    fn find_view(&self, name: &QualifiedName) -> Option<&'a Arc<SqlView>> {
+        match self.find_temporary(name) {
+            Some(temporary) => temporary.view.as_ref(),
+            None => self.catalog.find_view(name, self.path),
+        }
     }
 
     fn is_written(&self, table: &SqlTable) -> bool {

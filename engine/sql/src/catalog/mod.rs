@@ -23,6 +23,7 @@ pub mod system;
 pub(crate) mod table;
 pub(crate) mod temporary_definitions;
 pub(crate) mod temporary_functions;
+pub(crate) mod temporary_views;
 pub(crate) mod trigger_modes;
 mod type_variant;
 mod vector_trigger;

@@ -71,7 +71,7 @@ pub struct ListedSetting {
 /// The name of `pg_temp` in the system catalog. No session sees the tables of another one.
 pub const LISTED_TEMPORARY_SCHEMA: &str = "pg_temp_1";
 
-/// A temporary table as the system catalog sees it.
+/// A temporary table or view as the system catalog sees it.
 pub struct TemporaryRelation {
     /// Its OID, which no permanent relation has.
     pub oid: u32,
@@ -83,6 +83,8 @@ pub struct TemporaryRelation {
     pub serials: BTreeMap<usize, SerialKind>,
     /// The indexes that belong to no constraint, by name.
     pub standalone_indexes: BTreeMap<String, IndexOptions>,
+    /// Set if it is a view.
+    pub view: Option<super::temporary_views::TemporaryView>,
 }
 
 impl PartialEq for TemporaryRelation {
@@ -91,6 +93,7 @@ impl PartialEq for TemporaryRelation {
             && self.owner == other.owner
             && self.serials == other.serials
             && self.standalone_indexes == other.standalone_indexes
+            && self.view == other.view
     }
 }
 

@@ -163,6 +163,8 @@ pub struct SqlTable {
     pub(crate) printed_columns: Vec<usize>,
     /// Whether its rows are kept by the session instead of the host.
     pub(crate) is_temporary: bool,
+    /// Set if it has no rows, and stands for this temporary view.
+    pub(crate) view: Option<Arc<super::SqlView>>,
 }
 
 impl SqlTable {
@@ -215,6 +217,7 @@ impl SqlTable {
             is_system: false,
             printed_columns: Vec::new(),
             is_temporary: false,
+            view: None,
         })
     }
 

@@ -22,6 +22,7 @@ pub(crate) mod stream;
 mod system_catalog;
 mod table_commands;
 pub(crate) mod temporary_tables;
+mod temporary_views;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ use crate::base::{SqlResult, sqlstate};
 use crate::bind::bind_in_context;
 use crate::catalog::SearchPath;
 use crate::catalog::logins::ConfinedRole;
+use crate::catalog::temporary_views::list_with_dependencies;
 use crate::plan::host::QueryResult;
 use crate::plan::{BoundExpr, BoundQuery, PlanNode, ProgramCache};
 use crate::syntax::program::{ProgramSyntax, QueryId};
@@ -150,13 +152,15 @@ impl SqlSession<'_> {
         context: &QueryContext<'_>,
         id: QueryId,
     ) -> SqlResult<Option<Arc<BoundQuery>>> {
-        let mut tables = self.temporary.list();
+        let tables = self.temporary.list();
         if tables.is_empty() {
             return Ok(None);
         }
         let relations = &context.program.summary.relations;
         self.meter.spend(tables.len() * (1 + relations.len() / 16))?;
-        tables.retain(|table| relations.iter().any(|it| it.name == table.definition.name));
+        let tables = list_with_dependencies(tables, |table| {
+            relations.iter().any(|it| it.name == table.definition.name)
+        });
         if tables.is_empty() || context.program.is_resolved_early {
             return Ok(None);
         }

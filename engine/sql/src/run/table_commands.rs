@@ -1,9 +1,9 @@
-//! Runs `TRUNCATE`, and the statements that create, extend, index and drop temporary tables.
+//! Runs `TRUNCATE`, and the statements that create, extend, index and drop temporary relations.
 //!
 //! These statements run inside functions, which cannot change the catalog. A temporary table is
 //! changed by removing it from the session and creating it again with a new definition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::QueryContext;
@@ -12,6 +12,7 @@ use crate::base::quoting::quote_ident;
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::names::quote_key;
 use crate::catalog::temporary_definitions::{add_key, name_key};
+use crate::catalog::temporary_views::list_with_dependents;
 use crate::catalog::{SearchPath, SqlTable, TableDefinition, TriggerAction};
 use crate::plan::host::FieldUse;
 use crate::run::SqlSession;
@@ -24,12 +25,20 @@ use crate::syntax::tree::QualifiedName;
 use crate::value::{ObjectClass, SqlValue};
 
 /// The memory that is counted for each column, index and byte of an expression in a definition.
-const DEFINITION_PART_BYTES: usize = 128;
+pub(super) const DEFINITION_PART_BYTES: usize = 128;
 /// The fixed cost of resolving the name of a temporary table.
 const TABLE_LOOKUP_STEPS: usize = 16;
 
 fn quote_table(table: &SqlTable) -> String {
     quote_key(&table.full_name())
+}
+
+pub(super) fn require_kind(relation: &SqlTable, kind: RelationKind) -> SqlResult<()> {
+    if relation.kind() != kind {
+        let name = &relation.definition.name;
+        bail!(sqlstate::WRONG_OBJECT_TYPE, "\"{name}\" is not a {}", kind.name());
+    }
+    Ok(())
 }
 
 /// Creates a counter, starting at 0, for each `serial` column that `syntax` declares.
@@ -70,18 +79,29 @@ impl SqlSession<'_> {
             TableCommand::Create(syntax) => {
                 return self.create_temporary(context, syntax).map(Some);
             }
+            TableCommand::CreateView(syntax) => {
+                self.create_temporary_view(syntax, context.path).map_err(|mut error| {
+                    // The position refers to the view's query and not to the program.
+                    error.position = None;
+                    error
+                })?;
+            }
+            TableCommand::Drop(syntax) => {
+                let is_dropped = self.drop_temporary(syntax, context.path)?;
+                return Ok(is_dropped.then_some(0));
+            }
             TableCommand::Truncate(syntax) => {
                 let is_truncated = self.truncate(context, syntax)?;
                 return Ok(is_truncated.then_some(0));
             }
             TableCommand::Extend { table, added } => {
-                let Some(table) = self.find_temporary(table, context.path)? else {
+                let Some(table) = self.find_temporary_table(table, context.path)? else {
                     return Ok(None);
                 };
                 self.extend_temporary(&table, added, context.path)?;
             }
             TableCommand::Index { table, key, options } => {
-                let Some(table) = self.find_temporary(table, context.path)? else {
+                let Some(table) = self.find_temporary_table(table, context.path)? else {
                     return Ok(None);
                 };
                 let mut definition = table.definition.clone();
@@ -102,22 +122,58 @@ impl SqlSession<'_> {
                 }
                 self.temporary.create(indexed, rows, properties, &mut self.meter)?;
             }
-            TableCommand::Drop { tables, is_optional } => {
-                let start = self.temporary.now();
-                for name in tables {
-                    if let Some(table) = self.find_temporary(name, context.path)? {
-                        self.remove_temporary(&table)?;
-                    } else if self.catalog.has_relation(name, context.path) {
-                        // The whole statement runs again, and must not find a permanent namesake.
-                        self.temporary.roll_back(start);
-                        return Ok(None);
-                    } else if !is_optional {
-                        bail!(sqlstate::UNDEFINED_TABLE, "table \"{name}\" does not exist");
-                    }
-                }
-            }
         }
         Ok(Some(0))
+    }
+
+    /// Returns false, without dropping anything, if `syntax` names a permanent relation.
+    fn drop_temporary(&mut self, syntax: &DropSyntax, path: SearchPath<'_>) -> SqlResult<bool> {
+        let kind = syntax.kind.name();
+        let mut named = BTreeSet::new();
+        for name in &syntax.relations {
+            if let Some(relation) = self.find_temporary(name, path)? {
+                require_kind(&relation, syntax.kind)?;
+                self.authorize_temporary_owner(&relation)?;
+                named.insert(&name.name);
+            } else if self.catalog.has_relation(name, path) {
+                return Ok(false);
+            } else if !syntax.is_optional {
+                bail!(sqlstate::UNDEFINED_TABLE, "{kind} \"{name}\" does not exist");
+            }
+        }
+        let dropped =
+            list_with_dependents(self.temporary.list(), |it| named.contains(&it.definition.name));
+        let (roots, dependents) = dropped.split_at(named.len());
+        if let Some(view) = dependents.first()
+            && let Some(root) = roots.iter().find(|root| view.depends_on(root))
+            && !syntax.cascades
+        {
+            let name = &root.definition.name;
+            let mut error = error!(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                "cannot drop {kind} {name} because other objects depend on it"
+            );
+            error.detail = Some(format!("view {} depends on {kind} {name}", view.definition.name));
+            error.hint = Some("Use DROP ... CASCADE to drop the dependent objects too.".to_owned());
+            return Err(error);
+        }
+        for relation in &dropped {
+            self.temporary.remove(relation)?;
+        }
+        Ok(true)
+    }
+
+    /// Like [`Self::find_temporary`], but fails for a view.
+    fn find_temporary_table(
+        &mut self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> SqlResult<Option<Arc<SqlTable>>> {
+        let found = self.find_temporary(name, path)?;
+        if let Some(relation) = &found {
+            require_kind(relation, RelationKind::Table)?;
+        }
+        Ok(found)
     }
 
     pub(super) fn find_temporary(
@@ -221,6 +277,7 @@ impl SqlSession<'_> {
             on_commit: syntax.on_commit,
             owner: self.current_role().to_owned(),
             grantees: BTreeMap::new(),
+            view: None,
         };
         // A function in the query can have taken the name.
         if self.find_temporary(&name, None)?.is_some() {
@@ -262,7 +319,7 @@ impl SqlSession<'_> {
         }
         let mut tables = Vec::new();
         for name in &syntax.tables {
-            if let Some(table) = self.find_temporary(name, context.path)? {
+            if let Some(table) = self.find_temporary_table(name, context.path)? {
                 let mut properties = self.remove_temporary(&table)?;
                 if syntax.restarts {
                     for serial in properties.serials.values_mut() {

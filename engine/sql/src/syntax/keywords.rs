@@ -143,6 +143,17 @@ pub enum CommitAction {
     Drop,
 }
 
+/// The `WITH CHECK OPTION` clause of a temporary view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckOption {
+    /// There is no such clause.
+    Absent,
+    /// `LOCAL`.
+    Local,
+    /// `CASCADED`, which is the default.
+    Cascaded,
+}
+
 /// How long the new value of a setting lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingLifetime {

@@ -37,7 +37,7 @@ pub(crate) struct SyntaxSummary {
     pub(crate) relations: BTreeSet<QualifiedName>,
     /// The relations that follow `ONLY`, and where they do.
     pub(crate) only_relations: BTreeSet<(QualifiedName, SourcePosition)>,
-    /// The temporary tables that it creates.
+    /// The temporary tables and views that it creates.
     pub(crate) temporary_tables: BTreeSet<String>,
     /// Whether it has `EXECUTE`, which can compute any name.
     pub(crate) is_dynamic: bool,

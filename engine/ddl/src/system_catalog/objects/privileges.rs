@@ -136,8 +136,11 @@ impl CatalogSnapshot {
             return grant_all(&["public"], &["select"]);
         }
         if let Some(owner) = self.temporary_owners.get(key) {
-            let privileges: &[&str] =
-                if relation.kind.is_table() { &TABLE_PRIVILEGES } else { &SEQUENCE_PRIVILEGES };
+            let privileges: &[&str] = if relation.kind.is_table_or_view() {
+                &TABLE_PRIVILEGES
+            } else {
+                &SEQUENCE_PRIVILEGES
+            };
             return grant_all(&[owner.as_str()], privileges);
         }
         // The model records those privileges of a custom owner that can be revoked.

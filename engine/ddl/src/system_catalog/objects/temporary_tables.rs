@@ -1,5 +1,5 @@
-//! Lists the temporary tables of a session. They are added to a private copy of the definitions, so
-//! every system relation and function describes them like other tables.
+//! Lists the temporary tables and views of a session. They are added to a private copy of the
+//! definitions, so every system relation and function describes them like other relations.
 //!
 //! Those of a migration are ordinary tables with a mark, and are only listed under another schema.
 
@@ -7,15 +7,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_sql::catalog::system::{LISTED_TEMPORARY_SCHEMA, SerialKind, TemporaryRelation};
-use aerodb_sql::{ColumnSource, FullName, IndexKind, SqlResult, SystemCatalog, SystemContext};
+use aerodb_sql::{
+    ColumnSource, FullName, IndexKind, SqlResult, SqlStatement, SystemCatalog, SystemContext,
+    TemporaryView,
+};
 
 use super::indexes::describe_compiled_index;
 use super::namespaces::{SearchPath, list_search_schemas};
 use super::relations::RelationEntry;
 use crate::model::grants::GrantSet;
 use crate::model::{
-    AnnotationKind, ColumnType, ElementType, ModelCheck, ModelColumn, ModelSequence, ObjectName,
-    ObjectPart, PartKind, TableDeclaration, ValueSource, choose_name,
+    AnnotationKind, ColumnType, ElementType, ModelCheck, ModelColumn, ModelSequence, ModelView,
+    ObjectName, ObjectPart, PartKind, TableDeclaration, ValueSource, choose_name,
 };
 use crate::rendering::settings::TEMPORARY_MARK;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
@@ -97,9 +100,53 @@ impl CatalogSnapshot {
             ..Self::default()
         };
         for relation in relations {
-            copy.add_temporary_table(relation, declare_table(self, relation));
+            match &relation.view {
+                Some(view) => copy.add_temporary_view(relation, view),
+                None => copy.add_temporary_table(relation, declare_table(self, relation)),
+            }
+        }
+        if relations.iter().any(|relation| relation.view.is_some()) {
+            copy.compile_temporary(relations);
         }
         Arc::new(copy)
+    }
+
+    fn add_temporary_view(&mut self, relation: &TemporaryRelation, view: &TemporaryView) {
+        let declared = view.declare(&relation.table.definition, &relation.owner);
+        let key = qualify(&declared.name);
+        let listed = ModelView {
+            query: view.query.clone(),
+            columns: declared.columns,
+            has_check_option: declared.has_check_option,
+            is_check_local: declared.is_check_local,
+            ..ModelView::default()
+        };
+        let object = ObjectName::Relation(key.clone());
+        self.identities.update(&object, |identity| identity.set_id(relation.oid));
+        self.temporary_owners.insert(key.clone(), relation.owner.clone());
+        self.model.views.insert(key, listed);
+    }
+
+    /// Adds `relations` to the compiled catalog, from which the columns and dependencies of views
+    /// come. A view whose permanent table is gone fails to compile, and is listed without them.
+    fn compile_temporary(&mut self, relations: &[TemporaryRelation]) {
+        // A relation's position says nothing about what it reads, so repeat until none is added.
+        let mut pending: Vec<_> = relations.iter().collect();
+        loop {
+            let count = pending.len();
+            pending.retain(|relation| self.compile_relation(relation).is_err());
+            if pending.len() == count {
+                return;
+            }
+        }
+    }
+
+    fn compile_relation(&mut self, relation: &TemporaryRelation) -> SqlResult<()> {
+        let mut table = relation.table.definition.clone();
+        LISTED_TEMPORARY_SCHEMA.clone_into(&mut table.schema);
+        let Some(view) = &relation.view else { return self.compiled.add_table(table).map(drop) };
+        let query = Arc::new(SqlStatement::parse(&view.query)?);
+        self.compiled.add_view(view.declare(&table, &relation.owner), query)
     }
 
     fn add_temporary_table(&mut self, relation: &TemporaryRelation, mut table: TableDeclaration) {

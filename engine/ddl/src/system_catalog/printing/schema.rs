@@ -2,6 +2,7 @@
 //! `aerodb_sql::print` uses it to look up relations, types and functions, and to decide which
 //! names need a schema prefix.
 
+use aerodb_sql::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use aerodb_sql::print::{
     DeclaredField, DefinitionSchema, FunctionSignature, RelationShape, UserTypeShape,
 };
@@ -117,6 +118,7 @@ impl DefinitionSchema for VisibleSchema<'_> {
         };
         // If nothing matches, the schema alone decides, because the catalog does not list the
         // operators and some of the types of extensions.
-        is_on_path(schema, self.path) && (visible_keys.is_empty() || visible_keys.contains(&key))
+        let is_searched = schema == LISTED_TEMPORARY_SCHEMA || is_on_path(schema, self.path);
+        is_searched && (visible_keys.is_empty() || visible_keys.contains(&key))
     }
 }

@@ -226,11 +226,11 @@ pub(super) fn add_standard_table(
     rows: &mut RowSet,
 ) {
     if relation.kind.is_table_or_view() {
-        let table_type = if relation.is_temporary() { "LOCAL TEMPORARY" } else { "BASE TABLE" };
+        let kind = if relation.kind.is_table() { "BASE TABLE" } else { "VIEW" };
         add_row!(rows, {
             table_schema: relation.schema(),
             table_name: relation.name(),
-            table_type: if relation.kind.is_table() { table_type } else { "VIEW" },
+            table_type: if relation.is_temporary() { "LOCAL TEMPORARY" } else { kind },
             is_insertable_into: is_updatable(catalog, relation),
         });
     }

@@ -249,7 +249,9 @@ impl<'a> BodyWalker<'a> {
                 add_key(&mut definition, &key)?;
                 definition
             }
-            TableCommand::Drop { .. } | TableCommand::Truncate(_) => return Ok(()),
+            TableCommand::CreateView(_) | TableCommand::Drop(_) | TableCommand::Truncate(_) => {
+                return Ok(());
+            }
         };
         self.temporary_tables.insert(0, Arc::new(SqlTable::new_temporary(definition)?));
         Ok(())

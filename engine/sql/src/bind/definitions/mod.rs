@@ -7,13 +7,15 @@ pub(super) mod pinning;
 pub(super) mod recorder;
 mod views;
 
+use std::sync::Arc;
+
 use super::expr::casts::convert;
 use super::query::from::BoundFrom;
 use super::{NameScope, QueryBinder};
 use crate::base::{FullName, SqlResult, contain_panics, sqlstate};
 use crate::catalog::names::{BoundNames, CatalogObject, NameForm};
 use crate::catalog::view::find_program;
-use crate::catalog::{SearchPath, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
+use crate::catalog::{SearchPath, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, TriggerAction};
 use crate::plan::PlanNode;
 use crate::syntax::commands::definitions::{SqlStatement, parse_standalone};
 use crate::syntax::program::ProgramSyntax;
@@ -39,18 +41,33 @@ impl SqlCatalog {
     /// Rewrites the query of a new view so that columns which are added to its tables later do not
     /// change its meaning: each `*` is expanded, and columns of joins are qualified.
     pub fn pin_view_query(&self, query: &str) -> SqlResult<String> {
-        contain_panics(|| self.record_query(query, RecordedSource::NewView, None)?.pin_view(query))
+        contain_panics(|| {
+            self.record_query(query, RecordedSource::NewView, None, &[])?.pin_view(query)
+        })
+    }
+
+    /// Applies [`Self::pin_view_query`] and [`Self::qualify_query`] to the query of a new temporary
+    /// view, which can name the `temporary` tables and views.
+    pub(crate) fn pin_temporary_query(
+        &self,
+        query: &str,
+        path: SearchPath<'_>,
+        temporary: &[Arc<SqlTable>],
+    ) -> SqlResult<String> {
+        let record = |it: &str| self.record_query(it, RecordedSource::NewView, path, temporary);
+        let pinned = record(query)?.pin_view(query)?;
+        record(&pinned)?.qualify(&pinned)
     }
 
     /// Resolves the names in the query of a view.
     pub fn bind_query_names(&self, query: &str) -> SqlResult<BoundNames> {
-        contain_panics(|| self.record_query(query, RecordedSource::Expression, None))
+        contain_panics(|| self.record_query(query, RecordedSource::Expression, None, &[]))
     }
 
     /// Rewrites a query so that it means under the default search path what it means under `path`.
     pub fn qualify_query(&self, query: &str, path: &[String]) -> SqlResult<String> {
         contain_panics(|| {
-            self.record_query(query, RecordedSource::NewView, Some(path))?.qualify(query)
+            self.record_query(query, RecordedSource::NewView, Some(path), &[])?.qualify(query)
         })
     }
 
@@ -81,10 +98,12 @@ impl SqlCatalog {
         query: &str,
         source: RecordedSource,
         path: SearchPath<'_>,
+        temporary_tables: &[Arc<SqlTable>],
     ) -> SqlResult<BoundNames> {
         let statement = SqlStatement::parse(query)?;
         let program = find_program(&statement)?;
         let mut binder = QueryBinder::new(self, path, program, &[]);
+        binder.temporary_tables = temporary_tables;
         binder.recorder = Some(NameRecorder::new(source));
         let (syntax, _) = &program.queries[0];
         let can_write = false;

@@ -10,6 +10,7 @@ use crate::base::{FullName, SourcePosition, SqlError, SqlResult};
 use crate::bind::{BoundRelation, QueryBinder};
 use crate::catalog::SqlTable;
 use crate::catalog::names::{BoundNames, CatalogObject, NameForm, NameTarget, NameUse};
+use crate::catalog::system::LISTED_TEMPORARY_SCHEMA;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::{ModifyAction, ModifySyntax, QualifiedName, SyntaxExpr, TypeSyntax};
 use crate::value::{RowType, SqlType, SqlValue};
@@ -158,15 +159,22 @@ impl QueryBinder<'_> {
             base: relation.base,
             marker: relation.marker,
             row_type: row_type.clone(),
-            key: self.catalog.find_type_key(&SqlType::Row(row_type.clone())).cloned(),
+            key: None,
             is_own_table: false,
         });
+        self.note_item_type(&SqlType::Row(row_type.clone()));
     }
 
     /// Records that the columns of the latest item are those of `row_type`.
     pub(in crate::bind) fn note_item_type(&mut self, row_type: &SqlType) {
         if let Some(item) = self.recorder.as_mut().and_then(|recorder| recorder.items.last_mut()) {
-            item.key = self.catalog.find_type_key(row_type).cloned();
+            let temporary = self.temporary_tables.iter().find(
+                |table| matches!(row_type, SqlType::Row(it) if Arc::ptr_eq(it, &table.row_type)),
+            );
+            item.key = match temporary {
+                Some(table) => Some(FullName::new(LISTED_TEMPORARY_SCHEMA, &table.definition.name)),
+                None => self.catalog.find_type_key(row_type).cloned(),
+            };
         }
     }
 

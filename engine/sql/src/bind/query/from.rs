@@ -336,9 +336,7 @@ impl QueryBinder<'_> {
         }
         let catalog = self.catalog;
         let temporary = self.find_temporary(name);
-        if temporary.is_none()
-            && let Some(view) = catalog.find_view(name, self.path)
-        {
+        if let Some(view) = self.find_view(name) {
             self.next_query_lock =
                 self.find_locking_clause(alias.map_or(&name.name, |it| &it.name));
             return self.bind_view(view, alias);

@@ -18,8 +18,11 @@ use crate::value::{RowType, SqlType};
 /// The view whose query is being bound.
 #[derive(Clone, Copy, Default)]
 pub(in crate::bind) struct ViewContext<'a> {
-    /// Zero outside of views.
+    /// Zero outside of stored views.
     pub(in crate::bind) depth: usize,
+    /// The number of enclosing temporary views. They are not part of `depth`, because nothing has
+    /// checked the privileges for their queries, which are therefore bound like subqueries.
+    pub(in crate::bind) temporary_depth: usize,
     /// Whether relations are read with the owner's rights. As in PostgreSQL, only the innermost
     /// view decides, so a `security_invoker` view applies policies even inside a definer view.
     as_owner: bool,
@@ -147,7 +150,7 @@ impl<'a> QueryBinder<'a> {
         bind: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> SqlResult<T> {
         let outer = self.view;
-        if outer.depth >= VIEW_DEPTH_MAX {
+        if outer.depth + outer.temporary_depth >= VIEW_DEPTH_MAX {
             return Err(too_complex("view_depth_max", VIEW_DEPTH_MAX));
         }
         let program = std::mem::replace(&mut self.program, find_program(&view.query)?);
@@ -158,8 +161,12 @@ impl<'a> QueryBinder<'a> {
         let recorder = self.recorder.take();
         let catalog = self.catalog;
         let owner = catalog.logins.find_owner(&view.table).map(|owner| owner.role.as_str());
-        self.view =
-            ViewContext { depth: outer.depth + 1, owner, as_owner: !view.definition.is_invoker };
+        self.view = ViewContext { owner, as_owner: !view.definition.is_invoker, ..outer };
+        if view.table.is_temporary {
+            self.view.temporary_depth += 1;
+        } else {
+            self.view.depth += 1;
+        }
         let result = with_stack(|| bind(self));
         self.view = outer;
         self.program = program;

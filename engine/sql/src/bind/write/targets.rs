@@ -193,9 +193,9 @@ impl<'a> QueryBinder<'a> {
     ) -> SqlResult<BoundTarget> {
         let catalog = self.catalog;
         let mut partition = None;
-        let table = match (self.find_temporary(name), catalog.find_view(name, self.path)) {
-            (Some(temporary), _) => temporary,
-            (None, Some(view)) => return self.bind_view_target(view, alias, action),
+        let table = match (self.find_temporary(name), self.find_view(name)) {
+            (_, Some(view)) => return self.bind_view_target(view, alias, action),
+            (Some(temporary), None) => temporary,
             (None, None) => match catalog.find_table(name, self.path) {
                 Ok(table) => table,
                 Err(error) => {
@@ -314,6 +314,11 @@ impl<'a> QueryBinder<'a> {
         let conditions = self.bind_condition(select.filter.as_ref(), "argument of WHERE")?;
         // The view is valid, so this fails only for an aggregate, window or set-returning call.
         let columns = self.bind_items(&select.items).map_err(|_| report_read_only(view))?;
+        // Nothing keeps a permanent table from changing under a temporary view.
+        let mut types = columns.iter().zip(&view.table.field_types);
+        if view.table.is_temporary && types.any(|((_, now), then)| now.result.or_text() != *then) {
+            refuse!("writing to a view whose column types have changed", "Create the view again.");
+        }
         // A write ignores the order, but such a call in `ORDER BY` also makes the view read-only.
         for (key, _) in order {
             if find_output(key, &columns)?.is_none() {

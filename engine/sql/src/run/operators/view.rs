@@ -13,6 +13,10 @@ impl<'a> SqlSession<'a> {
     pub(in crate::run) fn authorize_views(&self, views: &[ViewUse]) -> SqlResult<()> {
         for ViewUse { view, is_nested, as_owner, write, writes_as_owner } in views {
             let definition = &view.definition;
+            if view.table.is_temporary {
+                self.authorize_temporary_view(view)?;
+                continue;
+            }
             if !is_nested && !self.is_in_stored_expression {
                 self.authorize_schema(&definition.schema)?;
             }

@@ -333,6 +333,10 @@ impl SqlCatalog {
                 named.push(contain_panics(|| table.compile(self))?);
             }
         }
+        // A view can read any of the others.
+        if named.iter().any(|table| table.view.is_some()) {
+            named = contain_panics(|| tables.0.iter().map(|table| table.compile(self)).collect())?;
+        }
         // Few plans depend on the details, so the others are cached without them.
         let needs_details = !details.is_empty()
             && shared.find_bound_query().is_none_or(|query| query.needs_declared_types);

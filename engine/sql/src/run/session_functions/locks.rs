@@ -139,7 +139,11 @@ fn lock_table(context: &mut SessionCall<'_, '_>, arguments: &[SqlValue]) -> SqlR
     let mode = read_option(&LockMode::ALL, &arguments[2])?;
     let policy = read_option(&[LockPolicy::Wait, LockPolicy::NoWait], &arguments[3])?;
     let catalog = context.session.catalog;
-    if catalog.find_temporary(&context.session.temporary.list(), &name, context.path).is_some() {
+    let temporary = context.session.temporary.list();
+    if let Some(table) = catalog.find_temporary(&temporary, &name, context.path) {
+        if table.view.is_some() {
+            refuse!("locking a view", "Lock its tables.");
+        }
         return Ok(SqlValue::Null);
     }
     let table = match catalog.find_storing_table(&name, context.path) {

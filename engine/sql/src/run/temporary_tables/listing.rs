@@ -39,6 +39,7 @@ fn describe_relation(rows: &TableRows) -> TemporaryRelation {
         owner: properties.owner.clone(),
         serials: properties.serials.iter().map(|(at, serial)| (*at, serial.kind)).collect(),
         standalone_indexes: properties.standalone_indexes.clone(),
+        view: properties.view.clone(),
     }
 }
 

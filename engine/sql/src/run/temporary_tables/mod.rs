@@ -23,6 +23,7 @@ use self::segments::RowSegment;
 use self::serials::{SerialColumn, SerialCounters};
 use crate::base::profile::ScanPath;
 use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::catalog::temporary_views::TemporaryView;
 use crate::catalog::{IndexDefinition, SqlTable, TableField};
 use crate::plan::host::{ScanCondition, ScanOperator, ScanPage, ScanRequest, StoredRow};
 use crate::plan::{BoundQuery, ScanPlan};
@@ -32,7 +33,7 @@ use crate::syntax::keywords::{CommitAction, IndexKind, IndexOptions, RowOperatio
 use crate::syntax::program::QueryId;
 use crate::value::{SqlMeter, SqlValue};
 
-/// The temporary tables that can exist at one time.
+/// The temporary tables and views that can exist at one time.
 const TEMPORARY_TABLES_MAX: usize = 64;
 /// The steps for writing a row, and for each of its index entries.
 const WRITE_STEPS: usize = 8;
@@ -57,6 +58,8 @@ pub(crate) struct TableProperties {
     /// The role that has created it.
     pub(crate) owner: String,
     pub(crate) grantees: TableGrantees,
+    /// Set if the table stands for a view.
+    pub(crate) view: Option<TemporaryView>,
 }
 
 struct RowVersion {
@@ -248,6 +251,10 @@ impl TemporaryTables {
 
     pub(crate) fn list(&self) -> Vec<Arc<SqlTable>> {
         self.tables.iter().map(|rows| rows.table.clone()).collect()
+    }
+
+    pub(crate) fn properties(&self, table: &SqlTable) -> SqlResult<&TableProperties> {
+        Ok(&self.tables[self.locate(table)?].properties)
     }
 
     fn locate(&self, table: &SqlTable) -> SqlResult<usize> {

@@ -1,7 +1,8 @@
 //! The definition of a temporary table as bytes, in the format of [`pack_rows`].
 //!
 //! The first row has the owner, and a record of nulls that carries the names and types of the
-//! columns. Each later row has one constraint, expression, counter ID or grant, after its tag.
+//! columns. Each later row has one constraint, expression, counter ID, grant or query of a view,
+//! after its tag.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +11,10 @@ use super::serials::SerialColumn;
 use super::{SerialColumns, TableProperties};
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::temporary_definitions::{TEMPORARY_SCHEMA, TEMPORARY_TABLE_ID};
+use crate::catalog::temporary_views::TemporaryView;
 use crate::catalog::{ColumnDefinition, IndexDefinition, SqlTable, TableDefinition, TableField};
 use crate::syntax::commands::table_grants::RowPrivilege;
-use crate::syntax::keywords::{ColumnSource, IndexKind, IndexOptions, SerialKind};
+use crate::syntax::keywords::{CheckOption, ColumnSource, IndexKind, IndexOptions, SerialKind};
 use crate::value::SqlType;
 use crate::value::SqlValue::{self, Bool, Int, Text};
 use crate::value::wire::{pack_rows, unpack_rows};
@@ -27,6 +29,7 @@ mod tag {
     pub(super) const INDEX: i64 = 5;
     pub(super) const STANDALONE_INDEX: i64 = 6;
     pub(super) const GRANT: i64 = 7;
+    pub(super) const VIEW: i64 = 8;
 }
 
 /// Each is written as its position.
@@ -34,6 +37,9 @@ const INDEX_KINDS: [IndexKind; 3] = [IndexKind::Plain, IndexKind::Unique, IndexK
 /// Each is written as its position.
 const SERIAL_KINDS: [SerialKind; 3] =
     [SerialKind::Serial, SerialKind::IdentityByDefault, SerialKind::IdentityAlways];
+/// Each is written as its position.
+const CHECK_OPTIONS: [CheckOption; 3] =
+    [CheckOption::Absent, CheckOption::Local, CheckOption::Cascaded];
 
 pub(super) fn pack_definition(table: &SqlTable, properties: &TableProperties) -> Vec<u8> {
     let text = |text: &str| SqlValue::text(text);
@@ -83,6 +89,10 @@ pub(super) fn pack_definition(table: &SqlTable, properties: &TableProperties) ->
         let roles = properties.grantees.get(privilege).into_iter().flatten();
         parts.extend(roles.map(|role| vec![Int(tag::GRANT), Int(position), text(role)]));
     }
+    if let Some(view) = &properties.view {
+        let option = CHECK_OPTIONS.iter().position(|it| *it == view.check_option).unwrap_or(0);
+        parts.push(vec![Int(tag::VIEW), text(&view.query), Int(option as i64)]);
+    }
     let mut packed = Vec::new();
     pack_rows(&parts, &mut packed);
     packed
@@ -120,6 +130,7 @@ pub(super) fn unpack_definition(
         on_commit: saved.on_commit,
         owner: owner.to_string(),
         grantees: BTreeMap::new(),
+        view: None,
     };
     for part in &parts[1..] {
         add_part(&mut table, &mut properties, part).ok_or_else(report_malformed)?;
@@ -170,6 +181,10 @@ fn add_part(
         [Int(tag::GRANT), Int(position), Text(role)] => {
             let privilege = *RowPrivilege::ALL.get(*position as usize)?;
             properties.grantees.entry(privilege).or_default().insert(role.to_string());
+        }
+        [Int(tag::VIEW), Text(query), Int(option)] => {
+            let check_option = *CHECK_OPTIONS.get(*option as usize)?;
+            properties.view = Some(TemporaryView { query: query.to_string(), check_option });
         }
         _ => return None,
     }

@@ -17,7 +17,8 @@ pub(crate) type TableGrantees = BTreeMap<RowPrivilege, BTreeSet<String>>;
 
 fn deny_table(table: &SqlTable) -> SqlError {
     let name = &table.definition.name;
-    error!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for table {name}")
+    let kind = table.kind().name();
+    error!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for {kind} {name}")
 }
 
 impl SqlSession<'_> {
@@ -30,7 +31,7 @@ impl SqlSession<'_> {
         {
             return Ok(None);
         }
-        let properties = &self.temporary.tables[self.temporary.locate(table)?].properties;
+        let properties = self.temporary.properties(table)?;
         Ok((properties.owner != self.current_role()).then_some(properties))
     }
 
@@ -74,6 +75,9 @@ impl SqlSession<'_> {
         self.allow_large_tables();
         for name in &grant.tables {
             let Some(table) = self.find_temporary(name, path)? else { continue };
+            if table.view.is_some() {
+                refuse!("a grant on a temporary view", "Create the view as the role that uses it.");
+            }
             let rows = self.temporary.copy_rows(&table, &mut self.meter)?;
             let mut properties = self.remove_temporary(&table)?;
             for privilege in &grant.privileges {

@@ -17,8 +17,10 @@ use crate::catalog::{SqlCatalog, SqlTable, TableDefinition};
 use crate::run::SqlSession;
 use crate::run::connection::ConnectionContext;
 use crate::run::session_state::convert_value;
-use crate::syntax::commands::table_commands::TableCommand;
-use crate::syntax::commands::table_copies::read_permanent_copy;
+use crate::syntax::commands::table_commands::{CHECK_OPTIONS, TableCommand};
+use crate::syntax::commands::table_copies::{
+    make_view_temporary, may_declare_cte, read_permanent_copy,
+};
 use crate::syntax::commands::table_grants::TableGrant;
 use crate::syntax::facts::CodeFacts;
 use crate::syntax::keywords::CommitAction;
@@ -58,7 +60,7 @@ const TABLE_ATTACHMENTS: [&str; 12] = [
     "revoke",
 ];
 
-/// A temporary table between two statements.
+/// A temporary table or view between two statements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedTable {
     /// Its name.
@@ -91,7 +93,11 @@ impl SavedTable {
         for column in &mut definition.columns {
             column.column_type = catalog.refresh_enum(&column.column_type);
         }
-        let mut rows = TableRows::new(Arc::new(SqlTable::new_temporary(definition)?), properties);
+        let table = match &properties.view {
+            Some(view) => view.compile(definition, &properties.owner)?,
+            None => SqlTable::new_temporary(definition)?,
+        };
+        let mut rows = TableRows::new(Arc::new(table), properties);
         rows.unloaded = Some(self.clone());
         Ok(rows)
     }
@@ -138,8 +144,9 @@ impl SavedTables {
         }
     }
 
-    /// If the DDL `source` creates, drops, changes or grants a temporary table, returns a block
-    /// that runs it in the interpreter. Likewise if it copies one to a permanent table.
+    /// If the DDL `source` creates, drops, changes or grants a temporary relation, returns a block
+    /// that runs it in the interpreter. Likewise if it copies one to a permanent table, or creates
+    /// a view of one.
     ///
     /// # Errors
     /// If it uses one in another way, because the DDL planner would look for a permanent table.
@@ -151,8 +158,8 @@ impl SavedTables {
                 TableCommand::Truncate(syntax) => &syntax.tables[..],
                 other => other.list_temporary_targets(),
             };
-            let is_temporary = matches!(command, TableCommand::Create(_))
-                || targets.iter().any(|name| self.contains(name));
+            let is_temporary =
+                command.created_name().is_some() || targets.iter().any(|name| self.contains(name));
             return Ok(is_temporary.then(|| enclose_in_block(source)));
         }
         if self.0.is_empty() {
@@ -164,7 +171,7 @@ impl SavedTables {
             return Ok(Some(enclose_in_block(source)));
         }
         let mut names: Vec<QualifiedName> = Vec::new();
-        if cursor.eat("alter table") {
+        if cursor.eat_any(&["alter table", "alter view"]).is_some() {
             cursor.eat("if exists");
             cursor.eat("only");
             names.extend(cursor.read_qualified());
@@ -174,7 +181,8 @@ impl SavedTables {
         } else if cursor.eat_any(&QUERY_DEFINITIONS).is_some() {
             cursor.take_until(&["as"]);
             if cursor.eat("as") {
-                let query = cursor.take_until(&["with no data", "with data", "with check option"]);
+                let query = cursor
+                    .take_until(&[&["with no data", "with data"][..], &CHECK_OPTIONS].concat());
                 names.extend(CodeFacts::of_script(&write_tokens(query)).reads);
             }
         } else if cursor.eat_any(&TABLE_ATTACHMENTS).is_some() {
@@ -184,6 +192,12 @@ impl SavedTables {
             }
         }
         if let Some(name) = names.iter().find(|name| self.contains(name)) {
+            // `names` include CTEs, and a view that only reads one must not become temporary.
+            if let Some(block) = make_view_temporary(TokenCursor::new(&tokens))
+                && !may_declare_cte(TokenCursor::new(&tokens), &name.name)
+            {
+                return Ok(Some(block));
+            }
             if let Some((table, block)) = read_permanent_copy(TokenCursor::new(&tokens))
                 && !self.contains(&table)
             {

@@ -124,6 +124,11 @@ impl SavedTables {
             });
             let is_read = facts.reads.iter().any(|it| it.name == table.name);
             let is_written = facts.writes.iter().any(|it| it.name == table.name);
+            let is_named = is_used_by_function || is_read || is_written;
+            // A view can read any of the tables.
+            if is_named && unpack_definition(table)?.1.view.is_some() {
+                return Ok(self.list_transfers());
+            }
             let only_appends = is_plain_insert && table.can_append(catalog)?;
             if is_used_by_function || is_read || (is_written && !only_appends) {
                 needed.extend(table.list_transfers());

@@ -1,10 +1,12 @@
 //! Parses the statements about whole tables that a function can run: `TRUNCATE`, and those that
-//! create, extend, index and drop temporary tables.
+//! create, extend, index and drop temporary tables and views.
 
 use sqlparser::tokenizer::TokenWithSpan;
 
 use crate::base::SqlResult;
-use crate::syntax::keywords::{ColumnSource, CommitAction, IndexKind, IndexOptions, SerialKind};
+use crate::syntax::keywords::{
+    CheckOption, ColumnSource, CommitAction, IndexKind, IndexOptions, SerialKind,
+};
 use crate::syntax::program::QueryId;
 use crate::syntax::rewrite::write_tokens;
 use crate::syntax::tokens::TokenCursor;
@@ -14,10 +16,14 @@ use crate::value::SqlType;
 /// The words that end the expression of `DEFAULT`.
 const DEFAULT_ENDS: [&str; 8] =
     [",", ")", "not null", "primary", "unique", "check", "constraint", "references"];
+/// The clauses that can follow the query of a view.
+pub(crate) const CHECK_OPTIONS: [&str; 3] =
+    ["with check option", "with cascaded check option", "with local check option"];
 
 #[derive(Debug)]
 pub(crate) enum TableCommand {
     Create(TemporaryTableSyntax),
+    CreateView(TemporaryViewSyntax),
     /// `ALTER TABLE ... ADD`, with the column or constraint of each `ADD`.
     Extend {
         table: QualifiedName,
@@ -28,11 +34,23 @@ pub(crate) enum TableCommand {
         key: KeySyntax,
         options: IndexOptions,
     },
-    Drop {
-        tables: Vec<QualifiedName>,
-        is_optional: bool,
-    },
+    Drop(DropSyntax),
     Truncate(TruncateSyntax),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RelationKind {
+    Table,
+    View,
+}
+
+#[derive(Debug)]
+pub(crate) struct DropSyntax {
+    pub(crate) kind: RelationKind,
+    pub(crate) relations: Vec<QualifiedName>,
+    /// `IF EXISTS`.
+    pub(crate) is_optional: bool,
+    pub(crate) cascades: bool,
 }
 
 #[derive(Debug)]
@@ -56,6 +74,18 @@ pub(crate) struct TemporaryTableSyntax {
     /// The query of `AS`, and the names that replace those of its first columns.
     pub(crate) query: Option<QueryId>,
     pub(crate) column_names: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct TemporaryViewSyntax {
+    pub(crate) name: QualifiedName,
+    /// `OR REPLACE`.
+    pub(crate) replaces: bool,
+    /// The names that replace those of the query's first columns.
+    pub(crate) column_names: Vec<String>,
+    /// The source of the query.
+    pub(crate) query: String,
+    pub(crate) check_option: CheckOption,
 }
 
 #[derive(Debug)]
@@ -90,19 +120,33 @@ pub(crate) struct KeySyntax {
     pub(crate) kind: IndexKind,
 }
 
-/// Parses the query of `CREATE TABLE AS`, and adds it to the program.
+/// Parses the query of `CREATE TABLE AS` or `CREATE VIEW`, and adds it to the program.
 type QueryReader<'r> = &'r mut dyn FnMut(Vec<TokenWithSpan>) -> SqlResult<QueryId>;
+
+impl RelationKind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Table => "table",
+            Self::View => "view",
+        }
+    }
+}
 
 impl TableCommand {
     /// Reads such a statement. Consumes nothing if there is none, or if it has unsupported clauses.
     pub(crate) fn read(cursor: &mut TokenCursor<'_>, add_query: QueryReader<'_>) -> Option<Self> {
         let mut ahead = cursor.clone();
-        let command = match ahead.eat_any(&["create", "alter table", "drop table", "truncate"])? {
+        let verbs = ["create", "alter table", "drop table", "drop view", "truncate"];
+        let command = match ahead.eat_any(&verbs)? {
+            "create" if is_at_view(ahead.clone()) => {
+                read_view(&mut ahead, add_query).map(Self::CreateView)
+            }
             "create" if ahead.is_at("index") || ahead.is_at("unique") => read_index(&mut ahead),
             "create" => read_creation(&mut ahead, add_query).map(Self::Create),
             "alter table" => read_extension(&mut ahead),
             "truncate" => read_truncation(&mut ahead).map(Self::Truncate),
-            _ => read_drop(&mut ahead),
+            "drop view" => read_drop(&mut ahead, RelationKind::View),
+            _ => read_drop(&mut ahead, RelationKind::Table),
         };
         let command = command.ok()?;
         if !ahead.is_done() && !ahead.is_at(";") {
@@ -114,19 +158,28 @@ impl TableCommand {
 
     pub(crate) fn verb(&self) -> &'static str {
         match self {
-            Self::Create(_) | Self::Index { .. } => "create",
+            Self::Create(_) | Self::CreateView(_) | Self::Index { .. } => "create",
             Self::Extend { .. } => "alter",
-            Self::Drop { .. } => "drop",
+            Self::Drop(_) => "drop",
             Self::Truncate(_) => "truncate",
         }
     }
 
-    /// The tables that must be temporary for it to run.
+    /// The name of the temporary relation that it creates.
+    pub(crate) fn created_name(&self) -> Option<&str> {
+        match self {
+            Self::Create(table) => Some(&table.name),
+            Self::CreateView(view) => Some(&view.name.name),
+            _ => None,
+        }
+    }
+
+    /// The relations that must be temporary for it to run.
     pub(crate) fn list_temporary_targets(&self) -> &[QualifiedName] {
         match self {
-            Self::Create(_) | Self::Truncate(_) => &[],
+            Self::Create(_) | Self::CreateView(_) | Self::Truncate(_) => &[],
             Self::Index { table, .. } | Self::Extend { table, .. } => std::slice::from_ref(table),
-            Self::Drop { tables, .. } => tables,
+            Self::Drop(syntax) => &syntax.relations,
         }
     }
 }
@@ -146,11 +199,11 @@ fn read_extension(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
     Ok(TableCommand::Extend { table, added })
 }
 
-fn read_drop(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
+fn read_drop(cursor: &mut TokenCursor<'_>, kind: RelationKind) -> SqlResult<TableCommand> {
     let is_optional = cursor.eat("if exists");
-    let tables = cursor.read_list(",", TokenCursor::read_qualified)?;
-    cursor.eat_any(&["cascade", "restrict"]);
-    Ok(TableCommand::Drop { tables, is_optional })
+    let relations = cursor.read_list(",", TokenCursor::read_qualified)?;
+    let cascades = cursor.eat_any(&["cascade", "restrict"]) == Some("cascade");
+    Ok(TableCommand::Drop(DropSyntax { kind, relations, is_optional, cascades }))
 }
 
 fn read_truncation(cursor: &mut TokenCursor<'_>) -> SqlResult<TruncateSyntax> {
@@ -224,6 +277,48 @@ fn read_creation(
         table.query = Some(add_query(query)?);
     }
     Ok(table)
+}
+
+/// Whether the words after `CREATE` start a temporary view.
+fn is_at_view(mut cursor: TokenCursor<'_>) -> bool {
+    cursor.eat("or replace");
+    cursor.eat_any(&["local", "global"]);
+    cursor.eat_any(&["temp view", "temporary view", "view pg_temp ."]).is_some()
+}
+
+fn read_view(
+    cursor: &mut TokenCursor<'_>,
+    add_query: QueryReader<'_>,
+) -> SqlResult<TemporaryViewSyntax> {
+    let replaces = cursor.eat("or replace");
+    cursor.take_until(&["view"]);
+    cursor.expect("view")?;
+    let name = cursor.read_qualified()?;
+    let mut column_names = Vec::new();
+    if cursor.is_at("(") {
+        column_names = cursor.read_group(TokenCursor::read_name)?;
+    }
+    // A temporary view always reads with the rights of its caller, so it has nothing to hide.
+    if cursor.eat("with") {
+        cursor.read_group(|cursor| {
+            if !cursor.eat("security_invoker") {
+                cursor.expect("security_barrier")?;
+            }
+            cursor.take_until(&[",", ")"]);
+            Ok(())
+        })?;
+    }
+    cursor.expect("as")?;
+    let tokens = cursor.take_until(&CHECK_OPTIONS);
+    // The program's summary must include what the view reads and calls.
+    add_query(tokens.to_vec())?;
+    let check_option = match cursor.eat_any(&CHECK_OPTIONS) {
+        None => CheckOption::Absent,
+        Some("with local check option") => CheckOption::Local,
+        Some(_) => CheckOption::Cascaded,
+    };
+    let query = write_tokens(tokens);
+    Ok(TemporaryViewSyntax { name, replaces, column_names, query, check_option })
 }
 
 fn read_like_parts(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<LikePart>> {

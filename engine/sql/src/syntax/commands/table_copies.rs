@@ -1,5 +1,5 @@
-//! Rewrites two statements that create a table from a query on a connection:
-//! `SELECT INTO TEMPORARY`, and a permanent `CREATE TABLE AS` that reads temporary tables.
+//! Rewrites statements that create a relation from a query on a connection:
+//! `SELECT INTO TEMPORARY`, and a `CREATE TABLE AS` or `CREATE VIEW` that reads temporary tables.
 
 use crate::base::quoting::{quote_always, quote_string};
 use crate::syntax::rewrite::write_tokens;
@@ -33,6 +33,34 @@ pub fn rewrite_select_into(source: &str) -> Option<String> {
 fn quote_name(name: &QualifiedName) -> String {
     let parts = name.schema.iter().chain([&name.name]);
     parts.map(|part| quote_always(part)).collect::<Vec<_>>().join(".")
+}
+
+/// Reads `CREATE VIEW`, and returns a `DO` block that creates the view as a temporary one.
+pub(crate) fn make_view_temporary(mut cursor: TokenCursor<'_>) -> Option<String> {
+    let verb = cursor.eat_any(&["create or replace", "create"])?;
+    cursor.expect("view").ok()?;
+    let name = cursor.clone().read_qualified().ok()?.name;
+    let notice = quote_string(&format!("view \"{name}\" will be a temporary view"));
+    let rest = write_tokens(cursor.take_until(&[]));
+    let create = quote_string(&format!("{verb} temporary view {rest}"));
+    let body = format!("begin execute {create}; raise notice '%', {notice}; end");
+    Some(format!("do {}", quote_string(&body)))
+}
+
+/// Whether the statement may declare a CTE `name`, which hides a relation of that name.
+pub(crate) fn may_declare_cte(mut cursor: TokenCursor<'_>, name: &str) -> bool {
+    while !cursor.is_done() {
+        let mut ahead = cursor.clone();
+        if ahead.eat_any(&["with recursive", "with", ","]).is_some()
+            && ahead.read_name().is_ok_and(|it| it == name)
+            && (!ahead.is_at("(") || ahead.read_group(TokenCursor::read_name).is_ok())
+            && ahead.eat_any(&["as (", "as materialized", "as not materialized"]).is_some()
+        {
+            return true;
+        }
+        cursor.advance();
+    }
+    false
 }
 
 /// Reads `CREATE TABLE name AS query`, and returns the name and an equivalent `DO` block, because

@@ -34,6 +34,16 @@ pub(super) fn describe_sql(
     Some(StatementSql { source: source.into(), activity })
 }
 
+/// The starts of the statements that create a temporary relation.
+const TEMPORARY_CREATIONS: [&str; 6] = [
+    "create temp table",
+    "create temporary table",
+    "create temp view",
+    "create temporary view",
+    "create or replace temp view",
+    "create or replace temporary view",
+];
+
 impl ProgramParser<'_> {
     /// Reads a SQL statement, and extracts its `INTO variables` clause, which can be anywhere in
     /// it.
@@ -122,7 +132,7 @@ impl ProgramParser<'_> {
         let head = ahead.eat_string().and_then(|source| source.split(['\'', '"', '$']).next());
         let tokens = tokenize(head.unwrap_or_default()).unwrap_or_default();
         let mut statement = TokenCursor::new(&tokens);
-        if statement.eat_any(&["create temp table", "create temporary table"]).is_some() {
+        if statement.eat_any(&TEMPORARY_CREATIONS).is_some() {
             statement.eat("if not exists");
             self.program.summary.temporary_tables.extend(statement.read_name());
         } else if !statement.is_at("truncate") {

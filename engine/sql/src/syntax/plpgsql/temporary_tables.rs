@@ -15,8 +15,8 @@ impl ProgramParser<'_> {
         let command = TableCommand::read(&mut cursor, &mut |query| self.add_query(query))?;
         self.cursor = cursor;
         let summary = &mut self.program.summary;
-        if let TableCommand::Create(table) = &command {
-            summary.temporary_tables.insert(table.name.clone());
+        if let Some(name) = command.created_name() {
+            summary.temporary_tables.insert(name.to_owned());
         } else if let TableCommand::Truncate(truncation) = &command {
             summary.has_writes = true;
             summary.relations.extend(truncation.tables.iter().cloned());

@@ -169,3 +169,53 @@ async fn an_online_file_truncates_a_large_table_at_one_revision() {
     assert_eq!(api.run_sql(counts).await, json!([[0, 0]]));
     assert_eq!(api.run_sql("select count(*) from fees").await, json!([[5]]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn buckets_commit_with_the_other_statements_of_their_file() {
+    let api = TestApi::start().await;
+    api.run_sql("create table prices (amount int); insert into prices values (5), (null)").await;
+    for id in ["kept", "full", "old"] {
+        let bucket = json!({ "id": id, "quota_bytes": 100 }).to_string();
+        let created = api.send(Method::POST, "/storage/v1/bucket", &[], bucket).await;
+        assert_eq!(created.status, 200, "{created:?}");
+    }
+    let headers = [("content-type", "text/plain")];
+    let uploaded = api.send(Method::POST, "/storage/v1/object/full/a", &headers, "a").await;
+    assert_eq!(uploaded.status, 200, "{uploaded:?}");
+    let state = "select (select max(amount) from prices),
+        (select string_agg(id || ':' || public, ' ' order by id) from storage.buckets)";
+    let changes = "insert into storage.buckets (id, name) values ('new', 'new');
+        update storage.buckets set public = true where id = 'kept';
+        delete from storage.buckets where id = 'old';
+        update prices set amount = amount * 100";
+
+    let invalid = "insert into storage.buckets (id, name) values ('a/b', 'a/b')";
+    for (last, sqlstate) in [
+        ("alter table prices alter amount set not null", "23502"),
+        ("delete from storage.buckets where id = 'full'", "23503"),
+        (invalid, "22023"),
+        (&format!("-- aerodb:no-transaction\n{invalid}"), "22023"),
+    ] {
+        let failed = start_file(&api, &format!("{changes};\n{last}")).await;
+        assert_eq!(failed["sql"]["sqlstate"], sqlstate, "{last}: {failed}");
+        assert_eq!(api.get(PATH).await.json()["current"], Value::Null, "{last}");
+        assert_eq!(api.run_sql(state).await, json!([[5, "full:false kept:false old:false"]]));
+    }
+
+    let status = start_file(&api, changes).await;
+    assert_eq!(status["applied"][0]["version"], "1", "{status}");
+    assert_eq!(api.run_sql(state).await, json!([[500, "full:false kept:true new:false"]]));
+    assert_eq!(api.get("/storage/v1/bucket/kept").await.json()["quota_bytes"], 100);
+
+    // The parts of a large file can change the same bucket.
+    let parts = [
+        "insert into storage.buckets (id, name) values ('brief', 'brief'), ('last', 'last')",
+        "delete from storage.buckets where id in ('brief', 'kept', 'new')",
+        "update storage.buckets set public = true where id = 'last'",
+    ];
+    let lines = parts.map(|sql| format!("{}\n", json!({ "sql": sql, "line_offset": 0 })));
+    let record = json!({ "version": "2", "name": "load", "sql": "-- checksum" });
+    let status = api.send(Method::PUT, PATH, &[], format!("{}{record}\n", lines.concat())).await;
+    assert_eq!(status.json()["applied"][1]["version"], "2", "{status:?}");
+    assert_eq!(api.run_sql(state).await, json!([[500, "full:false last:true"]]));
+}

@@ -84,6 +84,17 @@ impl Bucket {
         } })
     }
 
+    /// Like [`Self::settings_patch`], without the settings that `former` already has, so that a
+    /// concurrent change of those stays.
+    pub(super) fn build_patch_from(&self, former: &Self) -> Value {
+        let known = former.settings_patch();
+        let mut patch = self.settings_patch();
+        if let Some(settings) = patch["$set"].as_object_mut() {
+            settings.retain(|name, value| name == "changed_at" || known["$set"][name] != *value);
+        }
+        patch
+    }
+
     /// The name of the object store that has its files.
     pub(super) fn store_name(&self) -> Option<&str> {
         self.store.as_deref().map(store_name)

@@ -114,7 +114,9 @@ impl ProjectPart for BucketsProject {
             file: file_of(&BucketFile::of(&bucket))?,
             has_new_secret: false,
             write: Box::new(move |write: SystemWrite| match known {
-                Some(_) => Ok(write.patch(&BUCKETS, &bucket.id, &bucket.settings_patch())?),
+                Some(known) => {
+                    Ok(write.patch(&BUCKETS, &bucket.id, &bucket.build_patch_from(&known))?)
+                }
                 None => {
                     let write = write.insert(&BUCKETS, &bucket.id, &bucket)?;
                     match &bucket.store {

@@ -68,13 +68,7 @@ pub(super) enum AtomicOutcome {
 /// Checks that the file's contents allow it to run as one transaction. The error is the reason why
 /// it must run in steps.
 pub(super) fn check_contents(plan: &MigrationPlan) -> Result<(), String> {
-    if let Some(request) = plan.online_request {
-        return Err(request.describe());
-    }
-    if !plan.script.buckets.is_empty() {
-        return Err("it changes buckets".to_owned());
-    }
-    Ok(())
+    plan.online_request.map_or(Ok(()), |request| Err(request.describe()))
 }
 
 /// Checks that the cluster's state allows the file to run as one transaction. Fails with the reason
@@ -151,6 +145,9 @@ impl MigrationRunner<'_> {
         plan: &Arc<MigrationPlan>,
         progress: &MigrationProgress,
     ) -> Result<AtomicOutcome, Problem> {
+        // This comes first, so that a refused bucket also fails a file before its first step.
+        let buckets = plan.script.buckets.clone();
+        let record = self.add_bucket_changes(view, buckets, RunState::require_none()?).await?;
         if check_contents(plan).is_err() {
             return Ok(AtomicOutcome::NeedsSteps);
         }
@@ -160,7 +157,7 @@ impl MigrationRunner<'_> {
         }
         let mut ledger = MigrationLedger::read(view)?;
         ledger.record(progress.to_applied(self.state.now_ms()));
-        let record = ledger.save(RunState::require_none()?)?;
+        let record = ledger.save(record)?;
         match self.apply_transaction(view, plan, record, progress).await {
             // A large transaction cannot spill a table's rows to the log while a constraint on that
             // table is being built. Wait for the build, and then return a conflict, which makes the
@@ -180,8 +177,8 @@ impl MigrationRunner<'_> {
         }
     }
 
-    /// Runs the file's steps as one transaction, which also commits the ledger's `record` and an
-    /// audit entry.
+    /// Runs the file's steps as one transaction, which also commits `record`, which has the ledger
+    /// and the buckets, and an audit entry.
     async fn apply_transaction(
         &self,
         view: &Arc<StateView>,

@@ -6,6 +6,7 @@
 
 use std::sync::{Arc, Weak};
 
+use aerodb_ddl::MigrationBucket;
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
@@ -119,18 +120,19 @@ fn locate_in_file(problem: Problem, line_offset: i64) -> Problem {
 }
 
 /// Plans each part against the catalog that results from the earlier parts. `parts` is a weak
-/// reference, so planning stops if the request is dropped.
+/// reference, so planning stops if the request is dropped. Also returns the changes of buckets.
 fn plan_parts(
     state: &ApiState,
     caller: &Caller,
     view: &Arc<StateView>,
     mut file: SqlMigrationFile,
     parts: &Weak<RecordSpool>,
-) -> Result<PlannedTransaction, LargeFileFailure> {
+) -> Result<(PlannedTransaction, Vec<MigrationBucket>), LargeFileFailure> {
     let mut cluster = SimulatedCluster::read(state, caller, view)?;
     let mut preview = state.handle().preview_catalog(view.clone());
     let mut earlier_parts = RecordSpool::new(state);
     let mut plain_indexes = Vec::new();
+    let mut buckets = Vec::new();
     let open_parts = || parts.upgrade().ok_or_else(body_interrupted);
     let count = open_parts()?.count();
     for index in 0..count {
@@ -144,6 +146,7 @@ fn plan_parts(
         let mut plan = planned.map_err(|problem| locate_in_file(problem, line_offset))?;
         check_contents(&plan).map_err(LargeFileFailure::NeedsParts)?;
         check_settled(view, &plan).map_err(LargeFileFailure::NeedsParts)?;
+        buckets.append(&mut plan.script.buckets);
         for step in &mut plan.script.steps {
             step.line = step.line.saturating_add_signed(line_offset).max(1);
         }
@@ -159,7 +162,7 @@ fn plan_parts(
     let mut transaction = PlannedTransaction::build(state, view, &[])?;
     transaction.plain_indexes = plain_indexes;
     transaction.earlier_parts = Arc::new(earlier_parts);
-    Ok(transaction)
+    Ok((transaction, buckets))
 }
 
 impl MigrationRunner<'_> {
@@ -225,8 +228,10 @@ impl MigrationRunner<'_> {
         let caller = self.caller.clone();
         let record = file.record.clone();
         let parts = Arc::downgrade(&file.parts);
-        let plan = move || Ok(plan_parts(&state, &caller, &view, record, &parts));
-        let transaction = run_planner(self.state, self.caller, plan).await??;
+        let planned = view.clone();
+        let plan = move || Ok(plan_parts(&state, &caller, &planned, record, &parts));
+        let (transaction, buckets) = run_planner(self.state, self.caller, plan).await??;
+        let write = self.add_bucket_changes(&view, buckets, write).await?;
         let committed = transaction.commit(self.state, self.caller, write).await?;
         Ok(committed.build_warnings.into_iter().map(|notice| notice.message).collect())
     }

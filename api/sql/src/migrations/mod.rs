@@ -1,14 +1,16 @@
 //! `/admin/sql/migrations`: applies SQL migrations, and records them.
 //!
 //! A migration is planned once ([`planning`]). Normally one transaction applies and records it
-//! ([`atomic`]). Otherwise its plan is stored ([`records`]). Each step then commits together with
-//! the migration's progress, on the condition that the progress has not changed, so a step takes
-//! effect once however many clients drive it ([`runner`]). Access that the migration changes stays
-//! closed until its last step ([`definitions`]). After a failure, it is undone if that loses
-//! nothing ([`abandonment`]). The [`history`] keeps its SQL, author, duration and error.
+//! ([`atomic`]), together with its [`buckets`]. Otherwise its plan is stored ([`records`]). Each
+//! step then commits together with the migration's progress, on the condition that the progress has
+//! not changed, so a step takes effect once however many clients drive it ([`runner`]). Access that
+//! the migration changes stays closed until its last step ([`definitions`]). After a failure, it is
+//! undone if that loses nothing ([`abandonment`]). The [`history`] keeps its SQL, author, duration
+//! and error.
 
 mod abandonment;
 mod atomic;
+mod buckets;
 mod definitions;
 mod diff;
 mod history;

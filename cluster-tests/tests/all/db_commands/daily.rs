@@ -58,7 +58,7 @@ async fn a_diff_deploys_changed_buckets() -> Result<()> {
 
     let other = ProjectNode { cluster: other.cluster, root: node.root };
     let output = other.run("deploy --yes", 0).await?;
-    assert!(!output.contains("is atomic\n") && output.contains("is not atomic"), "{output}");
+    assert!(!output.contains("is not atomic"), "{output}");
     let photos = other.cluster.client(1).get("/storage/v1/bucket/photos").await?.ok()?.body;
     assert_eq!(photos["allowed_mime_types"], json!(["image/png"]));
     let kept = other.cluster.client(1).get("/storage/v1/bucket/kept").await?.ok()?.body;
@@ -126,7 +126,7 @@ async fn tests_run_on_a_fork_with_their_roles() -> Result<()> {
     node.run("migration up", 0).await?;
     let setup = "create extension pgtap; create extension supabase_test_helpers;
         select plan(1);\n\\ir shared/outer.inc";
-    let aborted = "begin; select plan(2); update players set age = 1; select pass();\nselect 1 / 0";
+    let aborted = "begin; select plan(2); update players set age = 77; select pass();\nselect 1 / 0";
     let files = [
         ("0_setup.sql", setup),
         ("shared/outer.inc", "/*\n\\ir missing.inc\n*/\n\\ir 'inner.inc'"),

@@ -1,5 +1,5 @@
 //! `storage.buckets` in a migration. Its statements change a copy of the buckets' settings while
-//! the file is planned, and the storage API applies the difference after the last step.
+//! the file is planned, and the difference is applied after its other statements.
 
 use std::collections::BTreeMap;
 

@@ -385,7 +385,10 @@ fn on_all_cores(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Resul
     // several MiB for each thread until it exits. Idle threads take jobs in turn, so with the
     // default of 10 seconds even light traffic keeps them all alive.
     const THREAD_IDLE_MAX: std::time::Duration = std::time::Duration::from_millis(50);
+    // Tokio's default, which statements in `pg_sleep` must not use up.
+    const WORKING_THREADS_MAX: usize = 512;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.max_blocking_threads(WORKING_THREADS_MAX + aerodb_raft::SLEEPING_STEPS_MAX);
     builder.thread_stack_size(aerodb_engine::sql::interpreter::SQL_THREAD_STACK_BYTES);
     builder.thread_keep_alive(THREAD_IDLE_MAX).enable_all().build()?.block_on(work)
 }

@@ -56,7 +56,8 @@ pub use base::startup_status::StartupStatus;
 pub use base::time::clock::{Clock, SystemClock};
 pub use checkpoint::Checkpoint;
 pub use connections::{
-    LeaderConnection, LockWatch, SpoolDirectory, StatementControl, TransactionError, UNLIMITED_TIME,
+    LeaderConnection, LockWatch, SLEEPING_STEPS_MAX, SpoolDirectory, StatementControl,
+    TransactionError, UNLIMITED_TIME,
 };
 pub use handle::{Handle, Readiness};
 pub use integrity::ScrubExtension;

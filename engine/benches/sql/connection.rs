@@ -106,6 +106,7 @@ impl<'a> Connection<'a> {
                 SqlReadContext { who: &who, now_ms: NOW_MS, seed: SEED, is_cancelled: &|| false };
             let mut read = ConnectionRead {
                 sink: Some(&mut StreamedRows(sink)),
+                sleeper: None,
                 prepared: is_short_read.then_some(PreparedRead {
                     statement: &prepared,
                     values: query.values,

@@ -61,7 +61,7 @@ pub use plan::host::{
     WithoutTransactions, WithoutWrites, WriteHost, WriteRevision,
 };
 pub use run::SqlSession;
-pub use run::connection::{ConnectionContext, ConnectionSettings, ConnectionState, LateRead};
+pub use run::connection::{ConnectionContext, ConnectionSettings, ConnectionState};
 pub use run::eval::condition::RowCondition;
 pub use run::eval::scalar::ScalarExpression;
 pub use run::portal::{PortalFetch, SuspendedPortals};

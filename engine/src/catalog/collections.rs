@@ -10,7 +10,7 @@ use prost::Message;
 
 use crate::catalog::credential::{SESSIONS, USERS};
 use crate::catalog::marks::RevisionMarks;
-use crate::catalog::policy::{CollectionPolicies, PredicateInputs};
+use crate::catalog::policy::CollectionPolicies;
 use crate::catalog::schema::Schema;
 use crate::catalog::schema::versions::SchemaVersions;
 use crate::catalog::sql::{
@@ -367,11 +367,6 @@ impl Catalog {
     /// Policies of a collection, if it has any.
     pub(crate) fn policies(&self, collection: u32) -> Option<&Arc<CollectionPolicies>> {
         self.policies.get(&collection)
-    }
-
-    /// What the policies that select the rows of a collection can read.
-    pub(crate) fn policy_inputs(&self, collection: u32) -> Arc<PredicateInputs> {
-        self.sql.load_policy_inputs(collection, || PredicateInputs::of_policies(self, collection))
     }
 
     /// The default fields of new documents in a collection.

@@ -12,6 +12,7 @@
 
 mod attempts;
 mod commit;
+mod sleeps;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,12 +27,12 @@ use aerodb_proto::{
 };
 use bytes::Bytes;
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::limits::{APPLY_WAIT_MAX, PAGE_BYTES_MAX, RETRY_DELAY};
-use super::registry::{ConnectionRegistry, LeaseKey};
+use super::registry::{ConnectionRegistry, LeaseKey, RoleShare};
 use super::spool_directory::SpoolDirectory;
 use crate::base::time::clock::Clock;
 use crate::node::RaftNode;
@@ -115,8 +116,8 @@ pub(super) struct HostedConnection {
     /// Absent between transactions, while a thread has it, and once it is prepared.
     transaction: Option<Box<OpenTransaction>>,
     slot: Option<TransactionSlot>,
-    /// The share of the running steps that the connection's login role has.
-    role_steps: Option<Arc<Semaphore>>,
+    /// Present if the connection has a login role.
+    role_share: Option<RoleShare>,
     /// The ticket of the prepared transaction.
     ticket: Option<u64>,
     /// The ticket with which the node can commit the transaction without having it prepared.
@@ -126,18 +127,14 @@ pub(super) struct HostedConnection {
 }
 
 impl HostedConnection {
-    pub(super) fn new(
-        context: LeaseContext,
-        owner: u64,
-        role_steps: Option<Arc<Semaphore>>,
-    ) -> Self {
+    pub(super) fn new(context: LeaseContext, owner: u64, role_share: Option<RoleShare>) -> Self {
         let unsent = Bytes::new();
         Self {
             context,
             owner,
             transaction: None,
             slot: None,
-            role_steps,
+            role_share,
             ticket: None,
             offered_ticket: None,
             unsent,

@@ -13,6 +13,11 @@ pub(super) const LEASES_MAX: u32 = 8_000;
 pub(super) const RUNNING_STEPS_MAX: usize = 256;
 /// How many of those can belong to one login role.
 pub(super) const ROLE_STEPS_MAX: usize = 64;
+/// The maximum number of steps in `pg_sleep`. Each keeps a blocking thread of the node's runtime,
+/// but does not count as running. Further ones fail.
+pub const SLEEPING_STEPS_MAX: usize = 512;
+/// How many of those can belong to one login role.
+pub(super) const ROLE_SLEEPING_STEPS_MAX: usize = 256;
 /// How much of the leader's inbox the large requests of one login role can take. They stay there
 /// while they wait for locks.
 pub(super) const ROLE_REQUEST_BYTES_MAX: usize = 32 << 20;

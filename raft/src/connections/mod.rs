@@ -27,7 +27,7 @@ pub use claims::LockWatch;
 pub use client::{LeaderConnection, StatementControl};
 pub use error::TransactionError;
 pub(crate) use hosted::submit_forwarded;
-pub use limits::UNLIMITED_TIME;
+pub use limits::{SLEEPING_STEPS_MAX, UNLIMITED_TIME};
 pub(crate) use query_disk::QueryDisk;
 pub(crate) use registry::{ConnectionHost, ConnectionRegistry};
 pub(crate) use server::start;

@@ -24,7 +24,8 @@ use super::claims::LockClaims;
 use super::hosted::HostedConnection;
 use super::limits::{
     COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LEASES_MAX, LISTED_LOCKS_MAX, OBSTRUCTIONS_AGE_MAX,
-    ROLE_REQUEST_BYTES_MAX, ROLE_STEPS_MAX, RUNNING_STEPS_MAX, STEP_THREADS_MAX,
+    ROLE_REQUEST_BYTES_MAX, ROLE_SLEEPING_STEPS_MAX, ROLE_STEPS_MAX, RUNNING_STEPS_MAX,
+    SLEEPING_STEPS_MAX, STEP_THREADS_MAX,
 };
 
 /// The low bits of a ticket are a counter, and the others are the term. A term has one leader
@@ -47,6 +48,7 @@ pub(crate) struct ConnectionHost {
     pub(super) claims: LockClaims,
     last_id: AtomicU64,
     pub(super) running_steps: Arc<Semaphore>,
+    pub(super) sleeping_steps: Arc<Semaphore>,
     pub(super) step_threads: Semaphore,
     pub(super) commit_threads: Semaphore,
     /// Provides the tasks and worker threads of all requests, wherever those arrive.
@@ -61,6 +63,7 @@ impl ConnectionHost {
             claims: LockClaims::default(),
             last_id: AtomicU64::new(0),
             running_steps: Arc::new(Semaphore::new(RUNNING_STEPS_MAX)),
+            sleeping_steps: Arc::new(Semaphore::new(SLEEPING_STEPS_MAX)),
             step_threads: Semaphore::new(STEP_THREADS_MAX),
             commit_threads: Semaphore::new(COMMIT_THREADS_MAX),
             runtime: Handle::current(),
@@ -169,6 +172,7 @@ impl GrantedLease {
 #[derive(Clone)]
 pub(super) struct RoleShare {
     pub(super) steps: Arc<Semaphore>,
+    pub(super) sleeping_steps: Arc<Semaphore>,
     pub(super) request_bytes: Arc<Semaphore>,
 }
 
@@ -227,6 +231,7 @@ impl ConnectionRegistry {
         }
         let create = || RoleShare {
             steps: Arc::new(Semaphore::new(ROLE_STEPS_MAX)),
+            sleeping_steps: Arc::new(Semaphore::new(ROLE_SLEEPING_STEPS_MAX)),
             request_bytes: Arc::new(Semaphore::new(ROLE_REQUEST_BYTES_MAX)),
         };
         Some(self.role_shares.lock().entry(password_id.to_owned()).or_insert_with(create).clone())

@@ -167,8 +167,8 @@ fn respond(message: Message, failure: ConnectionFailure) {
 fn grant_lease(context: LeaseContext, first: &ConnectionRequest) -> GrantedLease {
     let owner = context.node.consensus.proposer.host().allocate_id();
     let password_id = read_password_id(first);
-    let role_steps = context.registry.find_role_share(password_id).map(|share| share.steps);
-    let shared = Arc::new(Mutex::new(HostedConnection::new(context.clone(), owner, role_steps)));
+    let role_share = context.registry.find_role_share(password_id);
+    let shared = Arc::new(Mutex::new(HostedConnection::new(context.clone(), owner, role_share)));
     let connection = Arc::downgrade(&shared);
     let ended = context.ended.clone();
     let expires = Instant::now() + LEASE_EXPIRY;

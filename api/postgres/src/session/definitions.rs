@@ -191,6 +191,6 @@ impl DatabaseSession {
         let results = results.map_err(|it| self.report_problem(&staged.explain_refusal(it)))?;
         self.notices.extend(notices);
         self.transaction.effects.definitions = Some(staged);
-        self.accept_results(results).await.map(drop)
+        self.accept_results(results).map(drop)
     }
 }

@@ -28,7 +28,7 @@ use super::queries::BoundQuery;
 use super::{DatabaseSession, convert_problem};
 
 /// The interval of the empty steps that detect a lost transaction.
-pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The session's record of its transaction on the leader. `SAVEPOINT` and `RELEASE` cost no round
 /// trip when they run, because they are sent only before the next step.
@@ -221,7 +221,7 @@ impl DatabaseSession {
             self.send_segments("").await?;
             let mut results = self.run_step(Action::Run(request)).await?;
             self.fetch_segments(&mut results).await?;
-            self.accept_results(results).await?;
+            self.accept_results(results)?;
             self.transaction.effects.has_deferred_triggers = false;
         }
         Ok(())

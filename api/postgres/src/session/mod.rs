@@ -26,7 +26,6 @@ mod reads;
 mod result_parts;
 mod running_reads;
 mod settings;
-mod sleep;
 mod snapshots;
 mod statement;
 mod temporary_objects;

@@ -96,6 +96,7 @@ impl DatabaseSession {
                 state: &self.variables,
             }),
             wrap_catalog: &|catalog| catalog,
+            sleeper: None,
             audited: Vec::new(),
         };
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use aerodb_api_core::sql::read_sql_outcome;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{encode_connection_state, pack_columns, update_connection_state};
 use aerodb_proto::command::Op;
@@ -28,7 +29,7 @@ use aerodb_sql::{
     SqlResult, SqlType, SqlValue,
 };
 
-use super::errors::is_transient;
+use super::errors::{convert_problem, is_transient};
 use super::interrupt::FailoverRetries;
 use super::reads::{ReadMode, ReadProgress};
 use super::statement::INLINE_SOURCE_BYTES_MAX;
@@ -278,7 +279,7 @@ impl DatabaseSession {
                 self.undescribed_read = query.columns.is_none().then_some(prepared);
                 // A long pipeline of lookups might otherwise never yield to other tasks.
                 tokio::task::coop::consume_budget().await;
-                let result = self.accept_results(results).await?;
+                let result = self.accept_results(results)?;
                 return Ok(query.complete(sink, result.row_count));
             }
             let mode = if can_stream { ReadMode::Streamed } else { ReadMode::Whole };
@@ -337,7 +338,7 @@ impl DatabaseSession {
                 // With this code, the statement needs a transaction instead: it has to wait, or
                 // is too large for a single command.
                 Err(error) if error.code == sqlstate::NO_ACTIVE_SQL_TRANSACTION => {}
-                results => return self.accept_results(results?).await,
+                results => return self.accept_results(results?),
             }
         }
 
@@ -440,13 +441,12 @@ impl DatabaseSession {
         let sent = self.run_hinted_step(step).await;
         let mut results = sent.map_err(|error| self.blame_description(error))?;
         self.fetch_segments(&mut results).await?;
-        let result = self.accept_results(results).await?;
+        let result = self.accept_results(results)?;
         if self.variables.temporary_tables.has_segments() {
             Box::pin(self.check_segment_keys()).await?;
         }
         self.confirm_description().await?;
-        // A sleep sends further steps.
-        if result.connection.as_ref().is_some_and(|it| it.keeps_settings && it.sleep_micros == 0)
+        if result.connection.as_ref().is_some_and(|it| it.keeps_settings)
             && let Some(leader) = &mut self.transaction.leader
         {
             leader.settings = Some(self.variables.settings.clone());
@@ -495,11 +495,8 @@ impl DatabaseSession {
     }
 
     /// Applies a statement's effects on the session, such as changed settings and notices, and
-    /// returns its result. `pg_sleep` only records a duration, and the wait happens here.
-    pub(super) async fn accept_results(
-        &mut self,
-        mut results: SqlResults,
-    ) -> SqlResult<SqlResultSet> {
+    /// returns its result.
+    pub(super) fn accept_results(&mut self, mut results: SqlResults) -> SqlResult<SqlResultSet> {
         self.notices.append(&mut results.notices);
         let result = results.results.pop().unwrap_or_default();
         if let Some(wire_result) = &result.connection {
@@ -507,8 +504,10 @@ impl DatabaseSession {
                 update_connection_state(&mut self.variables, changes);
             }
             self.transaction.effects.has_deferred_triggers |= wire_result.has_deferred_triggers;
-            if wire_result.sleep_micros > 0 {
-                Box::pin(self.sleep(wire_result)).await?;
+            if wire_result.skipped_sleep_micros > 0 {
+                let detail = "pg_sleep cannot run on the leader, because that runs an older \
+                              version. Upgrade it or promote an upgraded node, then retry";
+                return Err(convert_problem(&Problem::new(Code::UpgradeUnfinished, detail)));
             }
         }
         Ok(result)

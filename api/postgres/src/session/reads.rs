@@ -3,15 +3,19 @@
 //! A *view* is a snapshot of the replicated state, with both schema and rows. It is not a SQL view.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::{note_collection_reads, open_leader_sequences};
-use aerodb_api_core::state::{QueryParking, choose_read_priority};
+use aerodb_api_core::state::{ApiState, QueryParking, choose_read_priority};
+use aerodb_api_http::error::Problem;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{
-    ConnectionRead, ExplainMode, SqlInspection, SqlReadContext, SqlReadOutcome, from_refusal,
+    ConnectionRead, ExplainMode, ReadSleeper, SqlInspection, SqlReadContext, SqlReadOutcome,
+    from_refusal,
 };
 use aerodb_engine::view::QueryError;
-use aerodb_proto::SqlResultSet;
+use aerodb_proto::{IsolationLevel, SqlResultSet};
 use aerodb_raft::{ReadConsistency, UNLIMITED_TIME};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue};
@@ -21,9 +25,9 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::errors::{build_hinted_error, is_transient};
+use super::errors::{build_hinted_error, convert_problem, is_transient};
 use super::execution::send_rows;
-use super::interrupt::{FailoverRetries, build_timeout_error};
+use super::interrupt::{FailoverRetries, StatementInterrupt, build_timeout_error};
 use super::queries::{BoundQuery, shows_columns};
 use super::running_reads::{EndedRead, ReadPace};
 use super::{DatabaseSession, ResultSink, RunningRead, StatementOutcome};
@@ -89,6 +93,54 @@ impl aerodb_sql::ResultSink for ForwardingSink<'_> {
     }
 }
 
+/// Takes a linearizable snapshot, and retries during an election. The outer error is an interrupt.
+async fn read_linearizable(
+    state: &ApiState,
+    caller: &Caller,
+    interrupt: &StatementInterrupt,
+) -> SqlResult<Result<Arc<StateView>, Problem>> {
+    let mut retries = FailoverRetries::default();
+    loop {
+        let problem =
+            match interrupt.guard(state.read(caller, ReadConsistency::Linearizable)).await? {
+                Ok((view, _)) => return Ok(Ok(view)),
+                Err(problem) => problem,
+            };
+        if !is_transient(&problem) || !retries.pause(interrupt).await? {
+            return Ok(Err(problem));
+        }
+    }
+}
+
+/// Runs `pg_sleep` on the thread of a read.
+struct QuerySleeper<'a> {
+    state: &'a ApiState,
+    caller: &'a Caller,
+    isolation: IsolationLevel,
+}
+
+impl ReadSleeper for QuerySleeper<'_> {
+    fn sleep(&self, duration: Duration) -> SqlResult<()> {
+        if duration.is_zero() {
+            return Ok(());
+        }
+        // The timer can be created only inside the runtime.
+        let wake = async { tokio::time::sleep(duration).await };
+        QueryParking::new(self.state, self.caller).sleep_until(wake)
+    }
+
+    fn read_latest(&self) -> SqlResult<Option<Arc<StateView>>> {
+        if self.isolation != IsolationLevel::ReadCommitted {
+            return Ok(None);
+        }
+        // The parking ends the wait if the query is cancelled.
+        let interrupt = StatementInterrupt::default();
+        let reading = Box::pin(read_linearizable(self.state, self.caller, &interrupt));
+        let view = QueryParking::new(self.state, self.caller).sleep_until(reading)??;
+        view.map(Some).map_err(|problem| convert_problem(&problem))
+    }
+}
+
 pub(super) fn choose_explain_mode(is_analyzed: bool) -> ExplainMode {
     if is_analyzed { ExplainMode::Analyze } else { ExplainMode::Plan }
 }
@@ -115,17 +167,8 @@ fn parse_report(json: &[u8]) -> SqlResult<Vec<Vec<SqlValue>>> {
 impl DatabaseSession {
     /// Returns a linearizable snapshot in which the login is valid. Retries during an election.
     pub(super) async fn read_current(&mut self) -> SqlResult<Arc<StateView>> {
-        let mut retries = FailoverRetries::default();
-        loop {
-            let reading = self.state.read(&self.caller, ReadConsistency::Linearizable);
-            let problem = match self.interrupt.guard(reading).await? {
-                Ok((view, _)) => return Ok(view),
-                Err(problem) => problem,
-            };
-            if !is_transient(&problem) || !retries.pause(&self.interrupt).await? {
-                return Err(self.report_problem(&problem));
-            }
-        }
+        let view = read_linearizable(&self.state, &self.caller, &self.interrupt).await?;
+        view.map_err(|problem| self.report_problem(&problem))
     }
 
     /// Returns the transaction's own view if it has one, and otherwise a linearizable snapshot.
@@ -162,7 +205,7 @@ impl DatabaseSession {
         let activity = self.activity.clone();
         let snapshot = self.transaction.snapshot.as_ref().map(Arc::downgrade);
         let sequences = Some(open_leader_sequences(&self.state, Some(&self.caller)));
-        let revision = view.revision();
+        let isolation = self.isolation();
         let pace = ReadPace::start();
         let timeout = self.variables.settings.read_timeout("statement_timeout");
         let (explain, stream) = match mode {
@@ -181,10 +224,12 @@ impl DatabaseSession {
             let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
             let inspection = SqlInspection { explain, sequences, ..SqlInspection::default() };
             let mut forwarder = ForwardingSink { verb, sink: Some(&mut sink) };
+            let sleeper = QuerySleeper { state: &state, caller: &caller, isolation };
             let mut read = ConnectionRead {
                 sink: Some(&mut forwarder),
                 prepared: None,
                 wrap_catalog: &|inner| activity.wrap_catalog(inner, snapshot.clone()),
+                sleeper: Some(&sleeper),
                 audited: Vec::new(),
             };
             let outcome = view.stream_sql(&request, &context, &inspection, Some(&mut read));
@@ -208,7 +253,6 @@ impl DatabaseSession {
             ReadEvent::Streaming(reader, running) => {
                 let read = RunningRead {
                     query: AbortOnDropHandle::new(tokio::spawn(running)),
-                    revision,
                     interrupt: self.interrupt.clone(),
                     ends_transaction: false,
                 };
@@ -231,36 +275,26 @@ impl DatabaseSession {
         progress = match progress {
             ReadProgress::Ended(sink, outcome) if outcome.needs_transaction_id => {
                 self.transaction.id = Some(Box::pin(self.fetch_transaction_id()).await?);
-                self.attempt_read(view.clone(), query, mode, sink).await?
+                self.attempt_read(view, query, mode, sink).await?
             }
             other => other,
         };
-        let revision = view.revision();
-        // `pg_sleep` waits below, and must not pin the snapshot.
-        drop(view);
         Ok(match progress {
             ReadProgress::Ended(sink, outcome) => {
-                ReadProgress::Ended(sink, self.accept_read(outcome, revision).await?)
+                ReadProgress::Ended(sink, self.accept_read(outcome).await?)
             }
             ReadProgress::Streaming(sink, read) => ReadProgress::Streaming(sink, read),
         })
     }
 
-    /// Applies the effects of a read of the snapshot at `revision`, and returns its result.
-    pub(super) async fn accept_read(
-        &mut self,
-        outcome: SqlReadOutcome,
-        revision: u64,
-    ) -> SqlResult<SqlResultSet> {
+    /// Applies the effects of a read, and returns its result.
+    pub(super) async fn accept_read(&mut self, outcome: SqlReadOutcome) -> SqlResult<SqlResultSet> {
         // The query ran, but may have raised a SQL error.
-        let mut results = outcome.result.map_err(|refusal| {
+        let results = outcome.result.map_err(|refusal| {
             self.accept_failure(refusal.sql.as_deref());
             from_refusal(&refusal)
         })?;
-        for wire_result in results.results.iter_mut().filter_map(|set| set.connection.as_mut()) {
-            wire_result.late_read_revision = revision;
-        }
-        let result = self.accept_results(results).await?;
+        let result = self.accept_results(results)?;
         // The query has called `pg_notify`, and only the leader can store notifications.
         if let Some(statement) = &outcome.notifying_statement {
             Box::pin(self.send_notifications(statement)).await?;

@@ -41,8 +41,6 @@ impl ReadPace {
 /// A query that is still running. Dropping it cancels the query.
 pub struct RunningRead<S> {
     pub(super) query: AbortOnDropHandle<EndedRead<S>>,
-    /// The revision of its snapshot.
-    pub(super) revision: u64,
     /// That of the statement or fetch that waits for its rows.
     pub(super) interrupt: StatementInterrupt,
     /// Whether an implicit transaction commits after its last row.
@@ -99,7 +97,7 @@ impl DatabaseSession {
             }
             Err(refusal) => refusal.sql.iter_mut().for_each(|it| it.connection_state = None),
         }
-        let result = self.accept_read(outcome, read.revision).await?;
+        let result = self.accept_read(outcome).await?;
         if read.ends_transaction {
             self.sync().await?;
         }

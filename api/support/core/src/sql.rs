@@ -375,6 +375,7 @@ async fn run_on_view(
             sink: None,
             prepared: None,
             wrap_catalog: &extend,
+            sleeper: None,
             audited: Vec::new(),
         };
         view.stream_sql(&sql, &context, &inspection, Some(&mut read)).map(Some)

@@ -283,14 +283,9 @@ impl SqlSession<'_> {
         let has_snapshot = !context.is_stable || !self.host.is_in_statement();
         let outer_snapshot = self.temporary.snapshot;
         if has_snapshot {
+            self.renew_snapshot_after_sleep()?;
             self.host.begin_statement();
             self.temporary.snapshot = Some(self.temporary.now());
-        }
-        let outer_slept_micros = self.late_reads.slept_micros;
-        if !context.is_stable
-            && let Some(connection) = &self.connection
-        {
-            self.late_reads.slept_micros = connection.sleep_micros;
         }
         let result = run(self, query, &mut frame).and_then(|result| {
             if !self.postponed.is_empty() {
@@ -301,7 +296,6 @@ impl SqlSession<'_> {
                 .transpose()?;
             Ok(result)
         });
-        self.late_reads.slept_micros = outer_slept_micros;
         if has_snapshot {
             self.host.end_statement();
             self.temporary.snapshot = outer_snapshot;

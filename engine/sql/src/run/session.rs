@@ -68,8 +68,6 @@ pub struct SqlSession<'a> {
     pub(crate) portal_fetch: Option<crate::run::portal::PortalFetch>,
     /// Set if the statement comes from a PostgreSQL connection.
     pub(crate) connection: Option<crate::run::connection::ConnectionContext>,
-    /// What the statement has read after a `pg_sleep`.
-    pub(crate) late_reads: crate::run::connection::LateReadLog,
     /// The triggers to fire when the call ends.
     pub(crate) deferred_triggers: SpooledList<PendingTrigger>,
     /// That list before each `SET CONSTRAINTS ... IMMEDIATE` of the last call, for rollbacks.
@@ -131,7 +129,6 @@ impl<'a> SqlSession<'a> {
             path_owner: None,
             portal_fetch: None,
             connection: None,
-            late_reads: Default::default(),
             deferred_triggers: SpooledList::default(),
             replaced_triggers: Vec::new(),
             transition_tables: Vec::new(),

@@ -122,12 +122,6 @@ impl SqlSession<'_> {
         request: &ScanRequest<'_>,
     ) -> SqlResult<ScanPage> {
         let catalog = self.host.open_system_catalog()?;
-        // `pg_sleep` takes effect only after the statement has run, so these relations would show
-        // the state before the sleep. Other catalogs can be read, and `late_reads` notes that.
-        if matches!(request.table.definition.name.as_str(), "pg_locks" | "pg_stat_activity") {
-            self.refuse_after_sleep("reading locks or sessions")?;
-        }
-        self.late_reads.record_catalog();
         catalog.scan(request, &mut CatalogReader { session: self, path: None })
     }
 
@@ -148,13 +142,6 @@ impl SqlSession<'_> {
             return Ok(temporary);
         }
         let catalog = self.host.open_system_catalog()?;
-        // Calls after `pg_sleep` are refused or recorded, as in `scan_system_relation`.
-        if matches!(name, "pg_blocking_pids" | "pg_cancel_backend" | "pg_terminate_backend") {
-            self.refuse_after_sleep(name)?;
-        }
-        if name.starts_with("to_reg") {
-            self.late_reads.record_catalog();
-        }
         catalog.call(name, arguments, result, &mut CatalogReader { session: self, path })
     }
 

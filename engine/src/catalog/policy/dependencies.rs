@@ -60,21 +60,6 @@ impl PredicateInputs {
         inputs
     }
 
-    /// The inputs of all policies that select the rows of the collection `id`.
-    pub(crate) fn of_policies(catalog: &Catalog, id: u32) -> Self {
-        let mut inputs = Self::default();
-        for policy in catalog.policies(id).into_iter().flat_map(|policies| &policies.all) {
-            inputs.add_filter(catalog, &policy.using);
-            for predicate in list_predicates(&policy.using) {
-                let found = Self::of(catalog, predicate);
-                inputs.reads_time |= found.reads_time;
-                inputs.collections.extend(found.collections);
-                inputs.sources.extend(found.sources);
-            }
-        }
-        inputs
-    }
-
     /// Whether a predicate or one of its functions names the JWT claim `name`.
     pub(crate) fn reads_claim(&self, catalog: &Catalog, name: &str) -> bool {
         self.sources.iter().any(|it| ReachableCode::of(catalog.sql(), it).reads_claim(name))

@@ -12,7 +12,7 @@ use super::system::{CatalogSources, find_provider};
 use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, SqlSchema};
 use crate::catalog::credential::{SESSIONS, USERS};
 use crate::catalog::is_system;
-use crate::catalog::policy::{OwnerRole, PredicateInputs};
+use crate::catalog::policy::OwnerRole;
 
 /// A schema and what it was compiled from.
 pub(crate) struct CompiledSchema {
@@ -59,32 +59,12 @@ pub(crate) struct SchemaCache {
     current: OnceLock<Arc<CompiledSchema>>,
     /// The most recent compilation, shared by all versions of the catalog.
     latest: Arc<Mutex<Option<Arc<CompiledSchema>>>>,
-    /// What the policies of each collection read. A compilation can outlive these policies.
-    policy_inputs: Arc<Mutex<BTreeMap<u32, Arc<PredicateInputs>>>>,
 }
 
 impl SchemaCache {
     /// Creates the cache for the next version of the catalog. It shares the last compilation.
     pub(crate) fn create_successor(&self) -> Self {
-        Self {
-            current: OnceLock::new(),
-            latest: self.latest.clone(),
-            policy_inputs: Arc::default(),
-        }
-    }
-
-    /// The inputs of the policies of `collection`, which `find` computes at their first use.
-    pub(crate) fn load_policy_inputs(
-        &self,
-        collection: u32,
-        find: impl FnOnce() -> PredicateInputs,
-    ) -> Arc<PredicateInputs> {
-        if let Some(known) = self.policy_inputs.lock().get(&collection) {
-            return known.clone();
-        }
-        let found = Arc::new(find());
-        self.policy_inputs.lock().insert(collection, found.clone());
-        found
+        Self { current: OnceLock::new(), latest: self.latest.clone() }
     }
 
     /// The parts of `collection` that compilation reads. The leader's pending catalog and the

@@ -216,6 +216,11 @@ impl RecordingSnapshot {
         Self { inner, revision, reads, is_cancelled, index_gaps: Mutex::default() }
     }
 
+    /// Like [`Self::followed_by`], within one step.
+    pub(in crate::decide) fn with_newer(&self, inner: Arc<dyn KvSnapshot>, revision: u64) -> Self {
+        self.followed_by(inner, revision, self.is_cancelled.clone())
+    }
+
     pub(in crate::decide) fn is_recording(&self) -> bool {
         self.reads.is_some()
     }

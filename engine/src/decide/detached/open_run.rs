@@ -156,6 +156,7 @@ impl OpenRun {
             effect_bytes: 0,
             checked_document: None,
             is_inline: false,
+            sleeper: None,
         }));
         decider.overlay.locks.role = LockRole::Detached;
         let time_ms = decider.times.command_time_ms(now_ms);

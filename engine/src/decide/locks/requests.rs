@@ -225,6 +225,20 @@ impl CommandLocks {
         self.snapshot.is_fixed
     }
 
+    /// The revision of the snapshot against which new requests are checked.
+    pub(in crate::decide) fn snapshot_revision(&self) -> u64 {
+        self.snapshot.revision
+    }
+
+    /// Checks later requests against the snapshot at `revision`. The outstanding ones are acquired
+    /// first, because they depend on the former snapshot.
+    pub(in crate::decide) fn switch_snapshot(&mut self, revision: u64) {
+        if revision != self.snapshot.revision {
+            self.acquire_requested();
+            self.snapshot.revision = revision;
+        }
+    }
+
     /// Returns whether the transaction has obtained the lock. Sets `conflict` if the attempt has to
     /// wait, or if a conflicting lock was released after its snapshot.
     fn acquire(&mut self, request: &LockRequest, purpose: LockPurpose, policy: LockPolicy) -> bool {

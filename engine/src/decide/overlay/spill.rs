@@ -61,7 +61,8 @@ pub(in crate::decide) struct SpillState {
     pub(in crate::decide) last_revision: Option<u64>,
     /// The number of rows that have left memory.
     pub(in crate::decide) row_count: usize,
-    /// Counts the spills, steps and reverts. Caches that follow the undo log cannot cross one.
+    /// Counts the spills, steps, reverts, and new snapshots within an attempt. Caches that follow
+    /// the undo log cannot cross one.
     pub(in crate::decide) change_count: u64,
     /// The size of the effects of all steps so far.
     pub(super) effect_bytes: usize,

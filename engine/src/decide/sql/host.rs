@@ -4,6 +4,7 @@
 
 mod callbacks;
 mod failures;
+mod sleeps;
 mod spilling;
 mod truncation;
 
@@ -48,6 +49,8 @@ pub(super) struct RunningStatement {
     outer_start: usize,
     /// The committed state of the enclosing statement, unless that is the latest one.
     outer_view: Option<std::sync::Arc<StateView>>,
+    /// The revision against which the locks of the enclosing statement are checked.
+    outer_revision: u64,
     /// What its scans return, if it reads for a cursor.
     pub(super) cursor_rows: Option<RowVisibility>,
     /// The row being written is returned, so the caller must be allowed to read it.
@@ -95,6 +98,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) statement: RunningStatement,
     outer_statements: Vec<RunningStatement>,
     savepoints: Vec<BlockSavepoint>,
+    /// The revision of the latest snapshot, if one was taken after a sleep.
+    renewed_revision: Option<u64>,
     /// The last values of the sequences that the run has changed.
     pub(super) sequences: BTreeMap<String, i64>,
     /// The entries of `sequences` that `setval(..., false)` has written last.
@@ -133,6 +138,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             statement: RunningStatement::default(),
             outer_statements: Vec::new(),
             savepoints: Vec::new(),
+            renewed_revision: None,
             sequences: BTreeMap::new(),
             restarts: BTreeMap::new(),
             sequences_in_scope: Vec::new(),

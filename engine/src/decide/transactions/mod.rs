@@ -7,7 +7,7 @@
 //!
 //! | Isolation level | Snapshot | Stale statement | Commit also validates |
 //! |---|---|---|---|
-//! | Read committed | One for each attempt | Runs again | |
+//! | Read committed | One for each attempt, and after `pg_sleep` | Runs again | |
 //! | Repeatable read | That of the first statement | Fails with `40001` | |
 //! | Serializable | That of the first statement | Fails with `40001` | Everything that was read |
 //!
@@ -39,6 +39,7 @@ use crate::decide::locks::{
     CommandLocks, LockConflict, LockTable, LockWait, ScriptDraws, StatementSnapshot,
     TransactionLocks,
 };
+use crate::decide::overlay::StatementSleeper;
 use crate::decide::sql;
 use crate::decide::xmin::RunXmin;
 use crate::engine::Engine;
@@ -211,6 +212,15 @@ impl OpenTransaction {
         if let Some(active) = &mut self.0 {
             active.run.overlay().spill.disk = Some(disk.clone());
             active.run.connection.parameter_parts = aerodb_sql::ParameterSpool::new(disk);
+        }
+    }
+
+    /// Replaces the means by which `pg_sleep` blocks the thread. Without one, it is refused.
+    pub fn set_sleeper(&mut self, sleeper: Option<StatementSleeper>) {
+        if let Some(active) = &mut self.0
+            && let Some(state) = &mut active.run.overlay().detached
+        {
+            state.sleeper = sleeper;
         }
     }
 

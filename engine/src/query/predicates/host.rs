@@ -369,6 +369,14 @@ impl RoleHost for LookupHost<'_> {
 }
 
 impl SessionHost for LookupHost<'_> {
+    fn sleep(&mut self, _: std::time::Duration) -> SqlResult<()> {
+        Err(SqlError::unsupported_sleep())
+    }
+
+    fn renew_snapshot(&mut self) -> SqlResult<()> {
+        Ok(())
+    }
+
     fn set_volatile(&mut self, is_volatile: bool) -> bool {
         std::mem::replace(&mut self.is_volatile, is_volatile)
     }

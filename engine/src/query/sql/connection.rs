@@ -9,8 +9,7 @@ use std::sync::Arc;
 use aerodb_proto::sql_temporary_table::OnCommit;
 use aerodb_proto::{
     Refusal, RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings,
-    SqlConnectionState, SqlLateRead, SqlPostponedStatement, SqlResultSet, SqlTemporaryTable,
-    SqlTemporaryTables,
+    SqlConnectionState, SqlPostponedStatement, SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
 };
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::{
@@ -96,18 +95,6 @@ fn decode_table(table: &SqlTemporaryTable) -> SavedTable {
         lost_rows: table.lost_rows as usize,
         segments: table.segment_bytes.iter().map(decode_size).collect(),
     }
-}
-
-fn encode_late_reads(session: &mut SqlSession<'_>) -> Vec<SqlLateRead> {
-    let reads = session.take_late_reads().into_iter().map(|(read, slept_micros)| SqlLateRead {
-        slept_micros: slept_micros.unsigned_abs(),
-        table: read.table,
-        key: read.key,
-        tests: read.tests.into(),
-        columns: read.columns,
-        has_policies: read.has_policies,
-    });
-    reads.collect()
 }
 
 /// The form of `state` that a request carries. Omits the settings if they equal the `known` ones.
@@ -236,7 +223,6 @@ impl ConnectionStatement<'_> {
             self.schema.catalog().with_temporary_functions(&self.call.temporary_functions);
         let mut session = SqlSession::new(&catalog, &mut *host, limits);
         let result = self.run_in_session(&mut session, mode);
-        let result = result.map_err(|error| session.replace_late_error(error));
         // Keep possibly invalid SQL out of the query statistics. They redact literals, but a value
         // in such SQL can look like an identifier.
         if result.as_ref().is_err_and(|it| !matches!(it.kind, ErrorKind::Limit | ErrorKind::Host)) {
@@ -319,9 +305,8 @@ impl ConnectionStatement<'_> {
         let is_too_large = result_bytes > self.result_bytes_max;
         match mode {
             // Some cases must run again as a transaction. A large result does not fit the Raft log,
-            // which stores autocommit results. `pg_sleep` only records a duration, for which the
-            // connection must sleep before the commit.
-            StatementMode::Autocommit if is_too_large || context.sleep_micros > 0 => {
+            // which stores autocommit results.
+            StatementMode::Autocommit if is_too_large => {
                 return Err(require_transaction());
             }
             StatementMode::Autocommit if !written.is_empty() || !result.postponed.is_empty() => {
@@ -338,11 +323,6 @@ impl ConnectionStatement<'_> {
             StatementMode::Autocommit
             | StatementMode::Read(_)
             | StatementMode::PreparedRead(..) => {}
-        }
-        result.sleep_micros = context.sleep_micros.unsigned_abs();
-        if context.sleep_micros > 0 {
-            result.late_reads = encode_late_reads(session);
-            result.late_read_revision = session.find_snapshot_revision();
         }
         result.is_suspended = context.is_suspended;
         result.last_writing_row = context.last_writing_row as u64;

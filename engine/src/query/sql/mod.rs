@@ -67,4 +67,4 @@ pub(crate) use trace::{run_traced, trace_page, trace_session};
 
 pub use crate::catalog::schema::sql_functions::compile_json_schema;
 pub use crate::catalog::sql::*;
-pub use crate::query::view::{ConnectionRead, SqlReadContext, SqlReadOutcome};
+pub use crate::query::view::{ConnectionRead, ReadSleeper, SqlReadContext, SqlReadOutcome};

@@ -20,6 +20,9 @@ pub trait SequenceSource: std::fmt::Debug + Send + Sync {
     /// # Errors
     /// If the leader is unavailable.
     fn read_sequence(&self, schema: &str, name: &str) -> SqlResult<Option<SequenceRow>>;
+
+    /// Discards the rows that it has cached, so that later reads see current values.
+    fn forget_rows(&self);
 }
 
 /// The fields of a sequence's document.

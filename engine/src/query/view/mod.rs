@@ -14,7 +14,6 @@ mod first_group_rows;
 mod history;
 pub(crate) mod index_advice;
 mod initial_grants;
-mod late_reads;
 mod list;
 mod maintenance;
 mod marked;
@@ -62,7 +61,7 @@ pub use shape::QueryShape;
 pub use snapshots::{
     DifferenceKind, DifferencePage, DocumentDifference, PastCollection, RestoreWork,
 };
-pub use sql::{ConnectionRead, SqlReadContext, SqlReadOutcome};
+pub use sql::{ConnectionRead, ReadSleeper, SqlReadContext, SqlReadOutcome};
 use statistics::StatisticsCache;
 
 pub use crate::document::query_error::QueryError;

@@ -1,10 +1,13 @@
 //! Runs read-only SQL on a [`StateView`], on any node. In this file, a *view* is that snapshot of
 //! the state, not a SQL view.
 
+mod snapshots;
+
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
 use aerodb_sql::base::sqlstate;
@@ -12,11 +15,12 @@ use aerodb_sql::{
     CatalogHost, ErrorKind, LockHost, RoleHost, RowOperation, ScanCursor, ScanHost, ScanPage,
     ScanPath, ScanRequest, ScanSearch, SearchKind, SequenceHost, SessionHost, SessionZone,
     SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable, StatisticsHost,
-    SystemCatalog, WithoutCursors, WithoutDefinitions, WithoutServices, WithoutStatements,
-    WithoutTransactions, WithoutWrites,
+    SystemCatalog, WithoutDefinitions, WithoutServices, WithoutTransactions, WithoutWrites,
 };
 use parking_lot::Mutex;
 
+pub use self::snapshots::ReadSleeper;
+use self::snapshots::{StatementView, StatementViews};
 use super::sql_search::{add_search, is_interim_search};
 use super::{ListQuery, QueryError, StateView};
 use crate::base::packed_keys::PackedKeys;
@@ -57,6 +61,8 @@ pub struct ConnectionRead<'a> {
     pub prepared: Option<sql::PreparedRead<'a>>,
     /// Adds the relations about connections to the system catalog.
     pub wrap_catalog: CatalogWrapper<'a>,
+    /// Without it, `pg_sleep` is refused.
+    pub sleeper: Option<&'a dyn ReadSleeper>,
     /// Receives the audited collections, even if the read is cancelled after it has sent rows.
     pub audited: Vec<Arc<Collection>>,
 }
@@ -246,8 +252,11 @@ impl StateView {
         // no request settings.
         let has_request = !run.is_generated || run.settings.contains_key("request.headers");
         let request_view = has_request.then(|| self.with_request_settings(&run.settings)).flatten();
+        let first_view = request_view.as_ref().unwrap_or(self);
         let mut host = ReadingHost {
-            view: request_view.as_ref().unwrap_or(self),
+            view: StatementView::First(first_view),
+            views: StatementViews::new(first_view),
+            sleeper: connection.as_ref().and_then(|read| read.sleeper),
             schema,
             run,
             context,
@@ -389,7 +398,10 @@ struct AccessKey {
 
 /// Gives the interpreter read access to a view, under the caller's privileges and policies.
 struct ReadingHost<'a> {
-    view: &'a StateView,
+    /// What the innermost statement reads.
+    view: StatementView<'a>,
+    views: StatementViews<'a>,
+    sleeper: Option<&'a dyn ReadSleeper>,
     schema: &'a SqlSchema,
     run: &'a RunSql,
     context: &'a SqlReadContext<'a>,
@@ -451,7 +463,8 @@ impl ReadingHost<'_> {
         table: &MappedTable,
         operation: AccessOperation,
     ) -> SqlResult<Rc<DocumentAccess>> {
-        let view = self.view;
+        self.check_definition(table)?;
+        let view = &*self.view.clone();
         if self.is_service_request() {
             sql::check_service_scan(&view.catalog, &table.collection, operation)?;
         }
@@ -599,7 +612,8 @@ impl SqlHost for ReadingHost<'_> {
 impl ScanHost for ReadingHost<'_> {
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         self.check_interrupt()?;
-        let (view, table) = (self.view, self.schema.mapped(request.table)?);
+        let view = &*self.view.clone();
+        let table = self.schema.mapped(request.table)?;
         let mut access = self.find_access(table, AccessOperation::Select)?;
         // Rows that are read for a write, or with `FOR UPDATE`, must pass that write's policies
         // too.
@@ -645,19 +659,21 @@ impl StatisticsHost for ReadingHost<'_> {
     ) -> SqlResult<Option<aerodb_sql::TableSample>> {
         let table = self.schema.mapped(request.table)?;
         let access = self.find_access(table, AccessOperation::Select)?;
-        let sample = sql::sample_rows(self.view, table, request, &access, meter);
+        let sample = sql::sample_rows(&*self.view, table, request, &access, meter);
         sample.map_err(|error| self.convert_error(error, &access))
     }
 
     fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>> {
-        sql::population::is_populated(self.view, view.definition.id).map_err(|error| match error {
-            ScanError::Sql(error) => error,
-            ScanError::Storage(cause) => self.fail(cause.into()),
-        })
+        sql::population::is_populated(&*self.view, view.definition.id).map_err(
+            |error| match error {
+                ScanError::Sql(error) => error,
+                ScanError::Storage(cause) => self.fail(cause.into()),
+            },
+        )
     }
 
     fn count_committed_rows(&self, id: u32) -> SqlResult<Option<u64>> {
-        sql::count_applied_rows(self.view, id)
+        sql::count_applied_rows(&*self.view, id)
     }
 
     fn estimate_rows(
@@ -668,7 +684,7 @@ impl StatisticsHost for ReadingHost<'_> {
     ) -> SqlResult<Option<usize>> {
         let table = self.schema.mapped(request.table)?;
         let access = self.find_access(table, AccessOperation::Select)?;
-        let rows = sql::estimate_rows(self.view, table, (request, rows_max), &access, meter);
+        let rows = sql::estimate_rows(&*self.view, table, (request, rows_max), &access, meter);
         rows.map_err(|error| self.convert_error(error, &access))
     }
 
@@ -776,6 +792,20 @@ impl SessionHost for ReadingHost<'_> {
     fn set_volatile(&mut self, _: bool) -> bool {
         false
     }
+
+    fn sleep(&mut self, duration: Duration) -> SqlResult<()> {
+        self.sleeper.ok_or_else(SqlError::unsupported_sleep)?.sleep(duration)?;
+        // Locks, sessions and sequences are not part of any snapshot.
+        self.wrapped_catalog = None;
+        if let Some(source) = self.sequences {
+            source.forget_rows();
+        }
+        self.check_interrupt()
+    }
+
+    fn renew_snapshot(&mut self) -> SqlResult<()> {
+        self.read_latest_view()
+    }
 }
 
 impl CatalogHost for ReadingHost<'_> {
@@ -806,9 +836,9 @@ impl LockHost for ReadingHost<'_> {
         meter: &mut SqlMeter,
     ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
         let name = &self.schema.mapped(table)?.collection;
-        let Some(collection) = self.view.catalog.get(name) else { return Ok(None) };
-        let found =
-            self.view.read_settled_record(collection, key).map_err(|cause| self.fail(cause))?;
+        let view = &*self.view.clone();
+        let Some(collection) = view.catalog.get(name) else { return Ok(None) };
+        let found = view.read_settled_record(collection, key).map_err(|cause| self.fail(cause))?;
         meter.charge_read(found.as_ref().map_or(0, |it| it.body.len()))?;
         // Only locks need the creation time.
         Ok(found.map(|it| aerodb_sql::RowVersion::Committed { revision: it.xmin(), created_ms: 0 }))
@@ -845,7 +875,7 @@ impl LockHost for ReadingHost<'_> {
 
 impl SequenceHost for ReadingHost<'_> {
     fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {
-        let view = self.view;
+        let view = &*self.view.clone();
         let layout = SequenceLayout::find(&view.catalog, self.schema, name)?;
         if let Some(source) = self.sequences
             && let Some((schema, sequence)) = name.split_once('.')
@@ -868,7 +898,5 @@ impl SequenceHost for ReadingHost<'_> {
 
 impl WithoutDefinitions for ReadingHost<'_> {}
 impl WithoutWrites for ReadingHost<'_> {}
-impl WithoutStatements for ReadingHost<'_> {}
 impl WithoutTransactions for ReadingHost<'_> {}
-impl WithoutCursors for ReadingHost<'_> {}
 impl WithoutServices for ReadingHost<'_> {}

@@ -15,9 +15,10 @@ use aerodb_proto::{
     TransactionStep,
 };
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::sleeps::StepPermits;
 use super::{HostedConnection, RequestInterrupt, RequestResult};
 use crate::base::runtime::spawn::run_transaction_work;
 use crate::base::time::clock::Clock;
@@ -33,7 +34,7 @@ pub(super) trait TransactionWork: Clone + Send + Sync + 'static {
     /// Returns the semaphore that limits the worker threads for this kind of work.
     fn choose_threads(host: &ConnectionHost) -> &Semaphore;
 
-    /// The semaphores of which this work holds a permit for as long as it has a thread.
+    /// The semaphores of which this work holds a permit while it runs on a thread.
     fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>>;
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool;
@@ -60,7 +61,8 @@ impl TransactionWork for TransactionStep {
             return Vec::new();
         }
         let of_leader = &connection.context.node.consensus.proposer.host().running_steps;
-        connection.role_steps.iter().chain([of_leader]).cloned().collect()
+        let of_role = connection.role_share.iter().map(|share| &share.steps);
+        of_role.chain([of_leader]).cloned().collect()
     }
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
@@ -175,16 +177,18 @@ impl HostedConnection {
         interrupt: &RequestInterrupt,
     ) -> RequestResult<StepProgress<W::Output>> {
         // Cancelled work stops at once, so it can do without these permits.
-        let limits = work.list_limits(self);
-        let _running = interrupt.cancel.run_until_cancelled(acquire_each(limits)).await;
+        let mut permits = StepPermits::new(work.list_limits(self));
+        interrupt.cancel.run_until_cancelled(permits.acquire()).await;
         let host = self.context.node.consensus.proposer.host().clone();
         let threads = W::choose_threads(&host);
         let thread = self.context.ended.run_until_cancelled(threads.acquire()).await;
         let thread = thread.ok_or(ConnectionFailure::Lost)?;
-        // Completes at an interrupt. It also releases the thread's permit after
+        let slot_end = interrupt.cancel.child_token();
+        let sleeper = self.build_sleeper(permits, interrupt.cancel.clone(), slot_end.clone());
+        // Completes at an interrupt. It also releases the thread's permit at a sleep, or after
         // `THREAD_SLOT_TIME_MAX`, so that long statements cannot block all others.
         let interrupted = async {
-            let _ = timeout(THREAD_SLOT_TIME_MAX, interrupt.cancel.cancelled()).await;
+            let _ = timeout(THREAD_SLOT_TIME_MAX, slot_end.cancelled()).await;
             drop(thread);
             interrupt.cancel.cancelled().await;
         };
@@ -194,7 +198,10 @@ impl HostedConnection {
         let is_cancelled = Arc::<AtomicBool>::default();
         let flag = is_cancelled.clone();
         let mut running = pin!(run_transaction_work(node.storage.spawner.as_ref(), move || {
+            transaction.set_sleeper(Some(sleeper));
             let progress = work.attempt(&mut transaction, now_ms, flag);
+            // This releases the permits.
+            transaction.set_sleeper(None);
             (transaction, progress)
         }));
         let (transaction, progress) = tokio::select! {
@@ -209,15 +216,6 @@ impl HostedConnection {
         self.transaction = Some(transaction);
         Ok(progress)
     }
-}
-
-/// Waits for a permit of each semaphore, in their order.
-async fn acquire_each(semaphores: Vec<Arc<Semaphore>>) -> Vec<OwnedSemaphorePermit> {
-    let mut permits = Vec::new();
-    for semaphore in semaphores {
-        permits.extend(semaphore.acquire_owned().await.ok());
-    }
-    permits
 }
 
 /// Waits until the lock is free. Fails if the request is interrupted, or at its `lock_timeout`.

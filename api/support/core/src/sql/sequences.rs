@@ -82,6 +82,10 @@ impl SequenceSource for LeaderSequences {
         rows.insert(sequence, row);
         Ok(row)
     }
+
+    fn forget_rows(&self) {
+        self.rows.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
 }
 
 impl std::fmt::Debug for LeaderSequences {

@@ -472,7 +472,7 @@ impl ApiState {
             runtime: tokio::runtime::Handle::current(),
         };
         let done = self.0.query_threads.spawn(panics::of_caller(move || {
-            let _running = RunningQueryGuard::new(turn, memory.reservation.clone());
+            let _running = RunningQueryGuard::new(turn, memory.clone());
             let is_expired = || {
                 let now = Instant::now();
                 query_threads::give_way(now);

@@ -16,6 +16,7 @@ use super::query_threads::wait_without_slot;
 use crate::caller::Caller;
 
 /// One query's memory reservation, and the conditions that cancel a wait for more memory.
+#[derive(Clone)]
 pub(super) struct QueryMemory {
     pub(super) reservation: Arc<Reservation>,
     pub(super) deadline: Instant,

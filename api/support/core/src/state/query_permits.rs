@@ -11,11 +11,16 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 const PARKED_QUERIES_MAX: usize = 64;
 /// The share of one caller in those.
 const CALLER_PARKED_QUERIES_MAX: usize = 32;
+/// The queries that can be in `pg_sleep`, each of which keeps a thread and a snapshot.
+pub(super) const SLEEPING_QUERIES_MAX: usize = 512;
+/// The share of one caller in those.
+pub(super) const CALLER_SLEEPING_QUERIES_MAX: usize = 256;
 
 /// The permits of a node.
 pub(crate) struct QueryPermits {
     all: Arc<Semaphore>,
     parked: Arc<Semaphore>,
+    sleeping: Arc<Semaphore>,
     /// Maximum permits per caller.
     share: usize,
     /// Maximum permits per login role. It is a whole application, so it leaves only one share.
@@ -30,6 +35,14 @@ pub struct QueryPermit {
     _of_caller: Option<OwnedSemaphorePermit>,
 }
 
+impl QueryPermit {
+    fn try_acquire(share: Arc<Semaphore>, all: &Arc<Semaphore>) -> Option<Self> {
+        let of_caller = share.try_acquire_owned().ok()?;
+        let among_all = all.clone().try_acquire_owned().ok()?;
+        Some(Self { _among_all: among_all, _of_caller: Some(of_caller) })
+    }
+}
+
 impl QueryPermits {
     pub(crate) fn new(all: usize, share: usize) -> Self {
         let all = all.min(Semaphore::MAX_PERMITS);
@@ -38,6 +51,7 @@ impl QueryPermits {
         Self {
             all: Arc::new(Semaphore::new(all)),
             parked: Arc::new(Semaphore::new(PARKED_QUERIES_MAX)),
+            sleeping: Arc::new(Semaphore::new(SLEEPING_QUERIES_MAX)),
             share,
             role_share,
             shares: Mutex::default(),
@@ -74,9 +88,13 @@ impl QueryPermits {
     /// Takes a permit for a parked query of the caller with this ID, if one is free.
     pub(crate) fn try_acquire_parked(&self, id: &str) -> Option<QueryPermit> {
         let share = self.share_of(&format!("parked {id}"), CALLER_PARKED_QUERIES_MAX);
-        let of_caller = share.try_acquire_owned().ok()?;
-        let among_all = self.parked.clone().try_acquire_owned().ok()?;
-        Some(QueryPermit { _among_all: among_all, _of_caller: Some(of_caller) })
+        QueryPermit::try_acquire(share, &self.parked)
+    }
+
+    /// Takes a permit for a sleeping query of the caller with this ID, if one is free.
+    pub(crate) fn try_acquire_sleeping(&self, id: &str) -> Option<QueryPermit> {
+        let share = self.share_of(&format!("sleeping {id}"), CALLER_SLEEPING_QUERIES_MAX);
+        QueryPermit::try_acquire(share, &self.sleeping)
     }
 
     fn share_of(&self, holder: &str, permits: usize) -> Arc<Semaphore> {

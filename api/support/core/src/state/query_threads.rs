@@ -128,6 +128,11 @@ pub(super) fn wait_without_slot<T>(wait: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Starts a new time slice, so that a sleep does not count as work.
+pub(super) fn restart_turn() {
+    TURNS.set(QueryTurns { began: None, ..TURNS.get() });
+}
+
 /// The nice value of the calling thread, which new threads inherit.
 fn niceness() -> i32 {
     rustix::process::getpriority_process(None).unwrap_or(0)

@@ -119,9 +119,6 @@ pub trait CursorHost {
         meter: &mut SqlMeter,
     ) -> SqlResult<Option<RowVersion>>;
 
-    /// The latest visible commit, or 0 if the transaction never sees later ones.
-    fn snapshot_revision(&self) -> u64;
-
     /// Keeps the snapshot of the running statement for a cursor.
     fn retain_snapshot(&self) -> RetainedSnapshot;
 
@@ -151,10 +148,6 @@ impl<Host: WithoutCursors> CursorHost for Host {
         _: &mut SqlMeter,
     ) -> SqlResult<Option<RowVersion>> {
         Ok(None)
-    }
-
-    fn snapshot_revision(&self) -> u64 {
-        0
     }
 
     fn retain_snapshot(&self) -> RetainedSnapshot {

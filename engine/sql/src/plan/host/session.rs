@@ -1,10 +1,12 @@
-//! [`SessionHost`], the host capability for settings, cancellation and notifications, and its
-//! fallback for the hosts that implement `WithoutSession`.
+//! [`SessionHost`], the host capability for settings, cancellation, notifications and sleeps, and
+//! its fallback for the hosts that implement `WithoutSession`.
 
-use crate::base::SqlResult;
+use std::time::Duration;
+
+use crate::base::{SqlError, SqlResult};
 use crate::value::SessionZone;
 
-/// Connects a call to its request: settings, cancellation and notifications.
+/// Connects a call to its request: settings, cancellation, notifications and sleeps.
 pub trait SessionHost {
     /// Reads the monotonic clock that advances `clock_timestamp()`. If this returns `None`, the
     /// elapsed time is estimated from the steps of work so far.
@@ -32,6 +34,21 @@ pub trait SessionHost {
     /// Queues a notification, which listeners receive after the commit. Returns whether that has
     /// written a row.
     fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool>;
+
+    /// Blocks the thread for `duration`. Fails if the request is cancelled meanwhile.
+    fn sleep(&mut self, duration: Duration) -> SqlResult<()>;
+
+    /// Makes the statements that begin from now on see the latest commits, if the isolation level
+    /// is `READ COMMITTED`. The running statements keep their snapshots.
+    fn renew_snapshot(&mut self) -> SqlResult<()>;
+}
+
+impl SqlError {
+    /// The refusal of `pg_sleep` where no thread may block.
+    pub fn unsupported_sleep() -> Self {
+        let hint = "Wait in the client, or use a PostgreSQL connection.";
+        Self::unsupported("the function pg_sleep", hint)
+    }
 }
 
 /// A host that serves no request. It has no settings, and discards notifications.
@@ -66,5 +83,13 @@ impl<Host: WithoutSession> SessionHost for Host {
 
     fn send_notification(&mut self, _: &str, _: &str) -> SqlResult<bool> {
         Ok(false)
+    }
+
+    fn sleep(&mut self, _: Duration) -> SqlResult<()> {
+        Err(SqlError::unsupported_sleep())
+    }
+
+    fn renew_snapshot(&mut self) -> SqlResult<()> {
+        Ok(())
     }
 }

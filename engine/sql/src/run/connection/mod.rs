@@ -1,7 +1,6 @@
 //! The state of a PostgreSQL connection, such as its settings and role. Each statement runs in a
 //! new [`SqlSession`], possibly on another node, so the connection passes its state in and out.
 
-mod late_reads;
 pub(crate) mod listed_settings;
 mod parameters;
 mod quantities;
@@ -17,8 +16,6 @@ use crate::run::temporary_tables::saved::SavedTables;
 use crate::run::temporary_tables::serials::SerialCounters;
 use crate::run::{PathOwner, SqlSession};
 use crate::value::{SqlType, SqlValue};
-pub use late_reads::LateRead;
-pub(crate) use late_reads::LateReadLog;
 pub use settings::ConnectionSettings;
 
 /// The state that outlasts a statement.
@@ -47,8 +44,10 @@ pub struct ConnectionContext {
     pub process_id: i32,
     /// The time between the start of the transaction and that of the statement.
     pub elapsed_micros: i64,
-    /// The total of the statement's `pg_sleep` calls, for which the connection waits afterwards.
-    pub sleep_micros: i64,
+    /// The total of the statement's `pg_sleep` calls so far.
+    pub slept_micros: i64,
+    /// Whether no query has taken a snapshot since the last of them.
+    pub is_snapshot_outdated: bool,
     /// The most rows that the client can fetch, after which a query stops.
     pub rows_max: Option<usize>,
     /// The last row, counted from 1, for which a function in the query has written something, or 0.

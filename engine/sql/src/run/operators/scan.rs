@@ -212,7 +212,6 @@ impl<'a> SqlSession<'a> {
         } else if scan.table.is_temporary {
             self.scan_temporary(scan, request)
         } else {
-            self.record_late_scan(request);
             if self.list_authors().is_empty() {
                 self.host.scan(request, &mut self.meter)
             } else {

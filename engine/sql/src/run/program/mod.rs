@@ -462,7 +462,6 @@ impl SqlSession<'_> {
             else {
                 return Err(error);
             };
-            self.refuse_late_conflict(&error)?;
             self.meter.spend(32 + error.message.len() / crate::base::limits::BYTES_PER_STEP)?;
             // `WHEN OTHERS` would hide that a statement which works in PostgreSQL has not run.
             if error.code == sqlstate::FEATURE_NOT_SUPPORTED && codes.iter().any(Option::is_none) {

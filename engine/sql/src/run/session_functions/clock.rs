@@ -19,14 +19,13 @@ impl SqlSession<'_> {
         // the transaction to the start of the statement.
         let measured = match self.started.zip(self.host.read_clock()) {
             Some((started, now)) => now.saturating_duration_since(started).as_micros() as i64,
-            None => (self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed(),
+            None => {
+                (self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed() + connection.slept_micros
+            }
         };
         self.running_micros = measured.max(self.running_micros + 1);
         let estimate = self.host.now_micros() + connection.elapsed_micros + self.running_micros;
-        let clock = self.host.advance_clock(estimate);
-        // `pg_sleep` only schedules a wait for after the statement. Add it last, so that the host
-        // does not remember a time that is still in the future.
-        Ok(clock + connection.sleep_micros)
+        Ok(self.host.advance_clock(estimate))
     }
 
     /// Replaces words such as `today` in a string that is about to be cast to `target`.

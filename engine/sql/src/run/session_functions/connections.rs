@@ -1,16 +1,19 @@
 //! The functions for PostgreSQL connections: `pg_notify` and `pg_sleep`.
 
+use std::time::Duration;
+
 use super::SessionCall;
-use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::base::{ErrorKind, SqlError, SqlResult, sqlstate};
 use crate::builtins::session::connections::ConnectionFunction;
+use crate::run::SqlSession;
 use crate::value::SqlValue::{self, Null, Text};
 use crate::value::datetime::time::SECOND;
 
 /// The limits of a notification, as in PostgreSQL.
 const CHANNEL_BYTES_MAX: usize = 63;
 const PAYLOAD_BYTES_MAX: usize = 7_999;
-/// The maximum total of one statement's `pg_sleep` calls. Its snapshot never changes, so a loop
-/// that sleeps until a row appears would otherwise never end.
+/// The maximum total of one statement's `pg_sleep` calls. It keeps its snapshot meanwhile, and with
+/// it the space of overwritten data.
 const SLEEP_SECONDS_MAX: i64 = 86_400;
 
 fn notify(context: &mut SessionCall<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
@@ -43,20 +46,53 @@ fn notify(context: &mut SessionCall<'_, '_>, arguments: &[SqlValue]) -> SqlResul
     Ok(Null)
 }
 
-/// Adds to the time for which the connection waits after the statement. No thread sleeps.
+impl SqlError {
+    /// The error of a sleep that finds `total_max` statements asleep, or `login_max` of its login.
+    pub fn too_many_sleeps(total_max: usize, login_max: usize) -> Self {
+        let message = format!(
+            "too many statements are in pg_sleep: the limit is {total_max}, and {login_max} of one \
+             login"
+        );
+        let mut error = Self::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, message);
+        error.hint = Some("Wait in the client.".to_owned());
+        error.with_kind(ErrorKind::Limit)
+    }
+
+    /// The error that ends a statement whose sleep was cancelled, or has timed out.
+    pub fn interrupted_sleep() -> Self {
+        Self::new(sqlstate::QUERY_CANCELED, "the call was cancelled").with_kind(ErrorKind::Host)
+    }
+}
+
+impl SqlSession<'_> {
+    /// Lets the query that begins next see what others have committed during a sleep.
+    #[inline]
+    pub(in crate::run) fn renew_snapshot_after_sleep(&mut self) -> SqlResult<()> {
+        if let Some(connection) = &mut self.connection
+            && connection.is_snapshot_outdated
+        {
+            self.host.renew_snapshot()?;
+            connection.is_snapshot_outdated = false;
+        }
+        Ok(())
+    }
+}
+
 fn sleep(context: &mut SessionCall<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let Some(connection) = &mut context.session.connection else {
-        refuse!("the function pg_sleep", "Wait in the client, or use a PostgreSQL connection.");
+        return Err(SqlError::unsupported_sleep());
     };
-    let micros = (arguments[0].float() * SECOND as f64) as i64;
-    let total = connection.sleep_micros.saturating_add(micros.max(0));
+    let micros = ((arguments[0].float() * SECOND as f64) as i64).max(0);
+    let total = connection.slept_micros.saturating_add(micros);
     if total > SLEEP_SECONDS_MAX * SECOND {
         let code = sqlstate::PROGRAM_LIMIT_EXCEEDED;
         let mut error = SqlError::limit(code, "sleep_seconds_max", SLEEP_SECONDS_MAX);
         error.hint = Some("Wait in the client.".to_owned());
         return Err(error);
     }
-    connection.sleep_micros = total;
+    connection.slept_micros = total;
+    connection.is_snapshot_outdated = true;
+    context.session.host.sleep(Duration::from_micros(micros.unsigned_abs()))?;
     Ok(Null)
 }
 

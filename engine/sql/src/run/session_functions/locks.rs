@@ -32,9 +32,6 @@ fn call_host(context: &mut SessionCall<'_, '_>, call: LockCall<'_>) -> SqlResult
         context.session.lock_count += 1;
     }
     let is_granted = context.session.host.lock(call)?;
-    if !is_granted && !matches!(call, LockCall::Unlock(..) | LockCall::UnlockAll) {
-        context.session.refuse_after_sleep("polling a busy lock")?;
-    }
     // The host counts only the locks of connections.
     if !is_granted || context.session.host.is_interactive() {
         return Ok(is_granted);

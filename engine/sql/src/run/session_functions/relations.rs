@@ -26,7 +26,6 @@ fn read_version(
     let Some(table) = session.catalog.table(arguments[0].str(), arguments[1].str()) else {
         return Ok(None);
     };
-    session.late_reads.record_row(table, key);
     session.host.read_scanned_version(table, key, &mut session.meter)
 }
 

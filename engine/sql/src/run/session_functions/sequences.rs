@@ -63,7 +63,6 @@ impl SqlSession<'_> {
         if !is_visible || self.host.ignores_last_values() {
             return Ok(SqlValue::Null);
         }
-        self.refuse_after_sleep("reading a sequence")?;
         self.meter.count_read(name.len())?;
         let row = self.host.read_sequence(name)?;
         Ok(if row.is_called { Int(row.last_value) } else { SqlValue::Null })
@@ -177,7 +176,6 @@ fn read_sequence(context: &mut SessionCall<'_, '_>, arguments: &[SqlValue]) -> S
     if !can_select(context.session, &name) {
         bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for sequence {name}");
     }
-    context.session.refuse_after_sleep("reading a sequence")?;
     context.session.meter.count_read(name.len())?;
     let row = context.session.host.read_sequence(&name)?;
     // `log_cnt` counts the values that PostgreSQL has logged in advance. There are none here.

@@ -49,7 +49,6 @@ impl SqlSession<'_> {
             if let Some(row) = found
                 && (!table.definition.indexes[index].is_partial || is_targeted(self, &row)?)
             {
-                self.late_reads.record_row(table, &row.key);
                 return Ok(Some(row));
             }
         }

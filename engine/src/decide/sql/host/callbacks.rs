@@ -292,6 +292,14 @@ impl SessionHost for OverlayHost<'_, '_> {
     fn set_volatile(&mut self, _: bool) -> bool {
         false
     }
+
+    fn sleep(&mut self, duration: std::time::Duration) -> SqlResult<()> {
+        self.attempt(|host| host.sleep_with_locks(duration))
+    }
+
+    fn renew_snapshot(&mut self) -> SqlResult<()> {
+        self.move_to_latest().map_err(|failure| self.abort(failure))
+    }
 }
 
 impl CatalogHost for OverlayHost<'_, '_> {
@@ -318,6 +326,7 @@ impl CatalogHost for OverlayHost<'_, '_> {
 
 impl WriteHost for OverlayHost<'_, '_> {
     fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
+        self.lock_if_outdated(table, key)?;
         let table = self.schema.mapped(table)?;
         if let Some(row) = &self.statement.service_row {
             return Ok(row.old.clone());
@@ -386,6 +395,9 @@ impl WriteHost for OverlayHost<'_, '_> {
         new: Option<&mut [SqlValue]>,
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
+        if let Some(old) = old {
+            self.lock_if_outdated(table, &old.key)?;
+        }
         let table = self.schema.mapped(table)?;
         self.statement.constraints.write_count += 1;
         if let Some(accesses) = &mut self.writer.overlay.sql.accesses {
@@ -412,8 +424,16 @@ impl StatementHost for OverlayHost<'_, '_> {
         self.spill_before_nesting();
         let outer_start = self.writer.overlay.begin_statement();
         let outer_view = self.writer.overlay.replace_earlier_view(None);
-        let mut statement =
-            RunningStatement { outer_start, outer_view, ..RunningStatement::default() };
+        let outer_revision = self.writer.overlay.locks.snapshot_revision();
+        if let Some(revision) = self.renewed_revision {
+            self.writer.overlay.locks.switch_snapshot(revision);
+        }
+        let mut statement = RunningStatement {
+            outer_start,
+            outer_view,
+            outer_revision,
+            ..RunningStatement::default()
+        };
         statement.constraints.is_replica = self.skipping_mode == TriggerMode::Replica;
         self.outer_statements.push(std::mem::replace(&mut self.statement, statement));
     }
@@ -426,6 +446,10 @@ impl StatementHost for OverlayHost<'_, '_> {
         self.finish_spill();
         self.writer.overlay.resume_statement(self.statement.outer_start);
         self.writer.overlay.replace_earlier_view(self.statement.outer_view.take());
+        // The first entry is no statement.
+        if self.outer_statements.len() > 1 {
+            self.writer.overlay.locks.switch_snapshot(self.statement.outer_revision);
+        }
         self.statement = self.outer_statements.pop().unwrap_or_default();
         // The nested statement may have removed a referenced row.
         self.statement.constraints.found_keys.clear();
@@ -606,11 +630,6 @@ impl CursorHost for OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
         self.attempt(|host| host.find_row_version(table, key, visibility, meter))
-    }
-
-    fn snapshot_revision(&self) -> u64 {
-        let overlay = &*self.writer.overlay;
-        if overlay.locks.is_transaction() { overlay.applied().0 } else { 0 }
     }
 
     fn retain_snapshot(&self) -> RetainedSnapshot {

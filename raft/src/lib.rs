@@ -56,8 +56,8 @@ pub use base::startup_status::StartupStatus;
 pub use base::time::clock::{Clock, SystemClock};
 pub use checkpoint::Checkpoint;
 pub use connections::{
-    LeaderConnection, LockWatch, SLEEPING_STEPS_MAX, SpoolDirectory, StatementControl,
-    TransactionError, UNLIMITED_TIME,
+    CopyRows, LeaderConnection, LockWatch, ObstructionWatch, SLEEPING_STEPS_MAX, SpoolDirectory,
+    StatementControl, TransactionError, UNLIMITED_TIME,
 };
 pub use handle::{Handle, Readiness};
 pub use integrity::ScrubExtension;

@@ -43,7 +43,7 @@ pub(super) use admission::{
     can_use_transaction, is_autocommit, is_failed_statement, is_migration_step, require_transaction,
 };
 pub(super) use hidden_steps::StepWatch;
-pub use hidden_steps::set_hidden_step_pause;
+pub use hidden_steps::{pause_if_simulated, set_hidden_step_pause};
 pub(super) use requests::{CommandLocks, LockConflict, LockPurpose, LockRole, StatementSnapshot};
 pub(super) use sequences::{
     ClaimedSequences, DrawKind, PrivateChanges, RunSequence, ScriptDraws, UsedSequences,

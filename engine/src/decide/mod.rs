@@ -42,7 +42,7 @@ pub use decider::Decider;
 pub use definitions::sql_definitions::detach_copy;
 pub use detached::{CatalogPreview, DetachedRun, DryRun};
 pub use hidden::StepPacing;
-pub use locks::{LockTable, LockWait, set_hidden_step_pause};
+pub use locks::{LockTable, LockWait, pause_if_simulated, set_hidden_step_pause};
 pub use overlay::StatementSleeper;
 pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub use transactions::{OpenTransaction, PreparedCommit, StepProgress, TransactionOptions};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use aerodb_engine::planted;
 use aerodb_engine::sql::HeldAdvisoryLocks;
-use aerodb_engine::sql::interpreter::LockScope;
+use aerodb_engine::sql::interpreter::{LockScope, ParameterSpool};
 use aerodb_proto::command::Op;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::{
@@ -27,9 +27,10 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::claims::{LockClaim, LockWatch};
+use super::copy_source::CopyRows;
 use super::error::TransactionError;
 use super::hosted::LeaderReply;
-use super::lease::{ConnectionLease, IdleLease, LeaderLink, build_request};
+use super::lease::{ConnectionLease, IdleLease, LeaderLink, ObstructionWatch, build_request};
 use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY};
 use crate::base::error::Error;
 use crate::base::time::sleep_until_deadline;
@@ -144,6 +145,7 @@ pub struct LeaderConnection {
     claim: watch::Sender<Option<LockClaim>>,
     /// See [`Self::take_drawn_serials`].
     drawn_serials: BTreeMap<i64, i64>,
+    obstruction: ObstructionWatch,
 }
 
 impl Handle {
@@ -163,12 +165,18 @@ impl Handle {
             lock_scope: None,
             claim: watch::Sender::default(),
             drawn_serials: BTreeMap::new(),
+            obstruction: ObstructionWatch::default(),
         }
     }
 
     /// Like [`Self::open_connection`], for the script of an HTTP request.
     pub fn open_script_connection(&self, process_id: u32) -> LeaderConnection {
         LeaderConnection { user: ConnectionUser::Script, ..self.open_connection(process_id) }
+    }
+
+    /// Offers the rows of a `COPY FROM` to leaders, and keeps them in the empty `spool`.
+    pub fn open_copy_rows(&self, spool: ParameterSpool) -> CopyRows {
+        CopyRows::open(self.node().clone(), spool)
     }
 
     /// Lists the locks that are held or awaited in the whole cluster.
@@ -217,13 +225,9 @@ impl Handle {
 }
 
 impl LeaderConnection {
-    /// Waits until the leader reports that an HTTP request, or a definition of another role, waits
-    /// for the open transaction. Returns the part of that wait which the report stands for.
-    pub async fn sample_obstruction(&self) -> Duration {
-        match &self.lease {
-            Some(lease) if self.is_in_transaction() => lease.sample_obstruction().await,
-            _ => std::future::pending().await,
-        }
+    /// Returns the observer of the waits that this connection's transactions cause.
+    pub fn watch_obstruction(&self) -> &ObstructionWatch {
+        &self.obstruction
     }
 
     /// Whether a transaction is open on the leader, as of its last response.
@@ -397,7 +401,8 @@ impl LeaderConnection {
             if !self.holds_session_locks() {
                 let resumed = self.idle_lease.take().and_then(IdleLease::resume);
                 let node = self.handle.node();
-                self.lease = resumed.or_else(|| LeaderLink::find(node).map(ConnectionLease::start));
+                let start = |link| ConnectionLease::start(link, self.obstruction.clone());
+                self.lease = resumed.or_else(|| LeaderLink::find(node).map(start));
             }
             let began = Instant::now();
             let result = self.send_step(request, interrupt).await;

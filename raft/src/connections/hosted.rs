@@ -12,6 +12,7 @@
 
 mod attempts;
 mod commit;
+mod copy_pull;
 mod sleeps;
 
 use std::sync::Arc;
@@ -310,6 +311,13 @@ impl HostedConnection {
         {
             build_outcome(CommandResult::Refusal(refusal))
         } else {
+            let _permits = match step.copy_source {
+                // A cancelled statement does not wait for its client, so it needs no permits.
+                Some(id) => {
+                    interrupt.cancel.run_until_cancelled(Box::pin(self.admit_copy(id))).await
+                }
+                None => None,
+            };
             self.run_to_end(step, interrupt).await?
         };
         let is_refused = matches!(outcome.result, Some(CommandResult::Refusal(_)));

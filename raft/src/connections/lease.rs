@@ -30,6 +30,26 @@ use crate::base::error::Error;
 use crate::messages::MessageError;
 use crate::node::RaftNode;
 
+/// Returns a new ID. Its random part tells it from those of this process's predecessor.
+pub(super) fn draw_id(node: &RaftNode) -> u64 {
+    let mut random = [0; 8];
+    (node.upkeep.random)(&mut random);
+    u64::from_le_bytes(random) ^ node.consensus.proposer.host().allocate_id()
+}
+
+/// Tells when an HTTP request, or a definition of another role, waits for the transaction of one
+/// connection. The leader reports that with each renewal.
+#[derive(Clone, Default)]
+pub struct ObstructionWatch(Arc<Notify>);
+
+impl ObstructionWatch {
+    /// Waits for the next report. Returns the time that it stands for.
+    pub async fn sample(&self) -> Duration {
+        self.0.notified().await;
+        RENEWAL_INTERVAL
+    }
+}
+
 /// Sends the requests of one lease to the leader of one term.
 #[derive(Clone)]
 pub(super) struct LeaderLink {
@@ -43,10 +63,7 @@ impl LeaderLink {
     /// Links to the current leader, if one is known.
     pub(super) fn find(node: &Arc<RaftNode>) -> Option<Self> {
         let leadership = *node.consensus.leadership.borrow();
-        // The random part tells this process's leases from those of its predecessor.
-        let mut random = [0; 8];
-        (node.upkeep.random)(&mut random);
-        let lease_id = u64::from_le_bytes(random) ^ node.consensus.proposer.host().allocate_id();
+        let lease_id = draw_id(node);
         Some(Self {
             node: node.clone(),
             leader: leadership.leader?,
@@ -147,7 +164,7 @@ impl LeaderLink {
             let body = self.encode(&mut build_request(Action::RenewLease(true)));
             if let Ok(response) = self.ask(body).await {
                 if response.is_obstructing {
-                    usage.obstructed.notify_waiters();
+                    usage.obstructed.0.notify_waiters();
                 }
                 return TransactionError::from_wire(response.failure).is_none().then_some(sent);
             }
@@ -166,8 +183,7 @@ struct LeaseUsage {
     is_idle: AtomicBool,
     /// Cancelled once the leader may release everything.
     released: CancellationToken,
-    /// Notified at each renewal at which the transaction obstructs others.
-    obstructed: Notify,
+    obstructed: ObstructionWatch,
 }
 
 impl LeaseUsage {
@@ -206,12 +222,12 @@ pub(super) struct ConnectionLease {
 
 impl ConnectionLease {
     /// Starts to renew a lease. The leader learns of it from its first request.
-    pub(super) fn start(link: LeaderLink) -> Self {
+    pub(super) fn start(link: LeaderLink, obstructed: ObstructionWatch) -> Self {
         let began = Instant::now();
         let released = link.node.upkeep.stop.child_token();
         let ended = released.child_token();
         let is_idle = AtomicBool::new(false);
-        let usage = Arc::new(LeaseUsage { is_idle, released, obstructed: Notify::new() });
+        let usage = Arc::new(LeaseUsage { is_idle, released, obstructed });
         let lease = Self {
             link: link.clone(),
             number: 0,
@@ -232,13 +248,6 @@ impl ConnectionLease {
             link.tell(build_request(Action::EndLease(true)));
         });
         lease
-    }
-
-    /// Waits for a renewal at which the transaction obstructs others. Returns the time that this
-    /// sample stands for.
-    pub(super) async fn sample_obstruction(&self) -> Duration {
-        self.usage.obstructed.notified().await;
-        RENEWAL_INTERVAL
     }
 
     /// Claims the advisory locks of this lease, unless it is lost.

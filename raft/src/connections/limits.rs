@@ -18,6 +18,10 @@ pub(super) const ROLE_STEPS_MAX: usize = 64;
 pub const SLEEPING_STEPS_MAX: usize = 512;
 /// How many of those can belong to one login role.
 pub(super) const ROLE_SLEEPING_STEPS_MAX: usize = 256;
+/// The maximum number of running steps that are a `COPY FROM` whose client is still sending.
+pub(super) const STREAMED_COPIES_MAX: usize = 16;
+/// How many of those can belong to one login role.
+pub(super) const ROLE_COPIES_MAX: usize = 4;
 /// How much of the leader's inbox the large requests of one login role can take. They stay there
 /// while they wait for locks.
 pub(super) const ROLE_REQUEST_BYTES_MAX: usize = 32 << 20;
@@ -55,5 +59,7 @@ pub(super) const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 pub(super) const SMALL_REQUEST_BYTES_MAX: usize = 8 << 10;
 /// The maximum size of the part of a result that one response carries.
 pub(super) const PAGE_BYTES_MAX: usize = 1 << 20;
+/// The maximum size of the rows of `COPY FROM` that one message carries.
+pub(super) const COPY_CHUNK_BYTES_MAX: u64 = 2 << 20;
 /// The maximum number of listed locks. Waiters come first.
 pub(super) const LISTED_LOCKS_MAX: usize = 10_000;

@@ -12,6 +12,7 @@
 
 mod claims;
 mod client;
+mod copy_source;
 mod error;
 mod hosted;
 mod lease;
@@ -25,8 +26,10 @@ mod spool_directory;
 
 pub use claims::LockWatch;
 pub use client::{LeaderConnection, StatementControl};
+pub use copy_source::CopyRows;
 pub use error::TransactionError;
 pub(crate) use hosted::submit_forwarded;
+pub use lease::ObstructionWatch;
 pub use limits::{SLEEPING_STEPS_MAX, UNLIMITED_TIME};
 pub(crate) use query_disk::QueryDisk;
 pub(crate) use registry::{ConnectionHost, ConnectionRegistry};
@@ -38,3 +41,5 @@ const REQUEST_TOPIC: &str = "transactions";
 /// Large requests have their own inbox. They occupy it while they wait for locks, which must not
 /// keep out the commit that releases those locks.
 const LARGE_REQUEST_TOPIC: &str = "transactions-large";
+/// The topic on which the leader asks a connection's node for the rows of `COPY FROM`.
+const COPY_TOPIC: &str = "copy-rows";

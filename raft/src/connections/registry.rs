@@ -21,11 +21,12 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::claims::LockClaims;
+use super::copy_source::CopySources;
 use super::hosted::HostedConnection;
 use super::limits::{
     COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LEASES_MAX, LISTED_LOCKS_MAX, OBSTRUCTIONS_AGE_MAX,
-    ROLE_REQUEST_BYTES_MAX, ROLE_SLEEPING_STEPS_MAX, ROLE_STEPS_MAX, RUNNING_STEPS_MAX,
-    SLEEPING_STEPS_MAX, STEP_THREADS_MAX,
+    ROLE_COPIES_MAX, ROLE_REQUEST_BYTES_MAX, ROLE_SLEEPING_STEPS_MAX, ROLE_STEPS_MAX,
+    RUNNING_STEPS_MAX, SLEEPING_STEPS_MAX, STEP_THREADS_MAX, STREAMED_COPIES_MAX,
 };
 
 /// The low bits of a ticket are a counter, and the others are the term. A term has one leader
@@ -46,9 +47,12 @@ pub(crate) struct ConnectionHost {
     last_epoch: Mutex<Option<EndedEpoch>>,
     /// The advisory locks of this node's own clients.
     pub(super) claims: LockClaims,
+    /// The rows that this node's own clients load.
+    pub(super) copy_sources: CopySources,
     last_id: AtomicU64,
     pub(super) running_steps: Arc<Semaphore>,
     pub(super) sleeping_steps: Arc<Semaphore>,
+    pub(super) streamed_copies: Arc<Semaphore>,
     pub(super) step_threads: Semaphore,
     pub(super) commit_threads: Semaphore,
     /// Provides the tasks and worker threads of all requests, wherever those arrive.
@@ -61,9 +65,11 @@ impl ConnectionHost {
             current: watch::Sender::default(),
             last_epoch: Mutex::default(),
             claims: LockClaims::default(),
+            copy_sources: CopySources::default(),
             last_id: AtomicU64::new(0),
             running_steps: Arc::new(Semaphore::new(RUNNING_STEPS_MAX)),
             sleeping_steps: Arc::new(Semaphore::new(SLEEPING_STEPS_MAX)),
+            streamed_copies: Arc::new(Semaphore::new(STREAMED_COPIES_MAX)),
             step_threads: Semaphore::new(STEP_THREADS_MAX),
             commit_threads: Semaphore::new(COMMIT_THREADS_MAX),
             runtime: Handle::current(),
@@ -173,6 +179,7 @@ impl GrantedLease {
 pub(super) struct RoleShare {
     pub(super) steps: Arc<Semaphore>,
     pub(super) sleeping_steps: Arc<Semaphore>,
+    pub(super) copies: Arc<Semaphore>,
     pub(super) request_bytes: Arc<Semaphore>,
 }
 
@@ -232,6 +239,7 @@ impl ConnectionRegistry {
         let create = || RoleShare {
             steps: Arc::new(Semaphore::new(ROLE_STEPS_MAX)),
             sleeping_steps: Arc::new(Semaphore::new(ROLE_SLEEPING_STEPS_MAX)),
+            copies: Arc::new(Semaphore::new(ROLE_COPIES_MAX)),
             request_bytes: Arc::new(Semaphore::new(ROLE_REQUEST_BYTES_MAX)),
         };
         Some(self.role_shares.lock().entry(password_id.to_owned()).or_insert_with(create).clone())

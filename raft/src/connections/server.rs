@@ -22,6 +22,7 @@ use crate::node::RaftNode;
 /// Serves requests until the node stops.
 pub(crate) fn start(node: &Arc<RaftNode>) {
     super::revocation::start(node);
+    super::copy_source::start(node);
     for topic in [REQUEST_TOPIC, LARGE_REQUEST_TOPIC] {
         let mut inbox = node.network.messages.inbox(topic);
         let node = node.clone();

@@ -1,29 +1,37 @@
 //! Runs `COPY`. `COPY TO` is a query, and `COPY FROM` is one write of all its rows.
 //!
-//! Those rows are decoded into a spool, which overflows to a temporary file, before the statement
-//! starts. A slow client therefore occupies no thread on the leader, and the statement can run
-//! again after a lock wait or a failover.
+//! The statement starts after the first batch of those rows, and the leader pulls the others while
+//! they arrive. This node keeps them all until it ends, in a spool that overflows to a temporary
+//! file, because it runs again after a lock wait or a failover.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
+use aerodb_raft::CopyRows;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_always;
 use aerodb_sql::syntax::commands::protocol_commands::{CopiedTable, CopySource};
 use aerodb_sql::value::wire::copy::{
-    CopyBatch, CopyDecoder, CopyDirection, CopyFormat, CopyOption, CopyReader,
+    CopyBatch, CopyDecoder, CopyDirection, CopyFormat, CopyOption,
 };
 use aerodb_sql::{ParameterSpool, RowType, SqlError, SqlResult};
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
-use tokio::task::block_in_place;
+use tokio::task::{block_in_place, yield_now};
+use tokio_util::sync::CancellationToken;
 
-use super::execution::StatementInput;
-use super::sink::{RowDelivery, RowOutput};
+use super::execution::{StatementInput, watch_disconnect};
+use super::portals::ClientPortal;
+use super::sink::{RowDelivery, RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
-use super::{ClientConnection, build_cancellation_error};
+use super::{ClientConnection, ExchangePhase, build_cancellation_error};
+use crate::activity::ActivityEntry;
 use crate::limits::MESSAGE_BYTES_MAX;
+use crate::quota::QuotaLease;
+use crate::session::{PauseLimits, StatementRun};
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::ClientMessage;
 use crate::wire::rows::{FormatList, ResultColumns};
+use crate::wire::transport::ClientTransport;
 
 /// The size of the packed rows at which a batch of `COPY FROM` ends.
 const BATCH_BYTES: usize = 1 << 20;
@@ -141,66 +149,127 @@ impl ClientConnection<'_> {
         let _reader_memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
 
         // The columns are named, because the table can change while the rows arrive.
-        let mut insert =
+        let insert =
             self.prepare_copy(format!("copy {target} ({names}) from stdin{filter}")).await?;
-        let mut copied = self.request_rows(options, row_type)?;
-        let mut spool = ParameterSpool::new(directory);
-        let mut memory = self.storage.memory.open_lease();
-        let mut batch = CopyBatch::new(copied.row_type());
-        while self.receive_row(&mut copied).await? {
-            let earlier_bytes = batch.as_bytes().len();
-            copied.pack_row(&mut batch)?;
-            memory.grow(batch.as_bytes().len() - earlier_bytes)?;
-            if batch.as_bytes().len() >= BATCH_BYTES {
-                block_in_place(|| spool.append_batch(&batch))?;
-                batch = CopyBatch::new(copied.row_type());
-                memory.resize(spool.measure_memory())?;
-            }
-        }
-        if spool.is_empty() {
-            // A single small batch stays in memory, so this does not block.
-            spool.append_batch(&batch)?;
-        } else {
-            block_in_place(|| spool.append_batch(&batch))?;
-        }
-        drop(batch);
-        drop(copied);
-        insert.copy = Some(spool);
-        let input = StatementInput {
+        let Some(statement) = &insert.source else {
+            return Err(SqlError::new(sqlstate::INTERNAL_ERROR, "COPY has no statement").into());
+        };
+        self.portals.values().try_for_each(ClientPortal::check_local_effects)?;
+        let decoder = self.request_rows(options, row_type)?;
+        let rows = self.state.handle().open_copy_rows(ParameterSpool::new(directory));
+        let mut receiver = RowReceiver {
+            transport: self.transport,
+            entry: &self.entry,
+            cancel: &self.cancel,
+            limits: self.session.find_pause_limits(),
+            decoder,
+            rows: &rows,
+            memory: self.storage.memory.open_lease(),
+        };
+        let mut has_more = receiver.receive_batch().await?;
+
+        let cancel = self.cancel.child_token();
+        let run = StatementRun {
+            statement,
+            copy: Some(&rows),
+            description: insert.description.as_ref(),
             parameters: Vec::new(),
-            output: RowOutput::Packed,
-            delivery: RowDelivery::Whole,
             is_last,
             rows_max: None,
             fetch: None,
+            cancel: &cancel,
         };
-        Ok(self.run_in_session(&insert, input).await?.row_count)
-    }
-
-    /// Waits for the next row of `COPY FROM`. Returns false at the end of the data.
-    async fn receive_row(&mut self, copied: &mut CopyDecoder) -> ConnectionResult<bool> {
-        loop {
-            if copied.read_row()? {
-                return Ok(true);
+        let receiving = async {
+            while has_more {
+                // Let the statement report an error, even if the client never pauses.
+                yield_now().await;
+                has_more = receiver.receive_batch().await?;
             }
-            self.entry.set_rows_received(copied.row_count());
-            if copied.reader.is_complete() {
-                return Ok(false);
+            watch_disconnect(receiver.transport, &mut self.disconnect_timer).await;
+            Err::<Infallible, _>(ConnectionError::Disconnected)
+        };
+        let sink = SpoolingSink::new(&self.storage, RowOutput::Packed);
+        let mut running = Box::pin(self.session.execute(run, sink));
+        let outcome = tokio::select! {
+            biased;
+            outcome = &mut running => outcome,
+            Err(failure) = receiving => {
+                // The rows have no end, so the statement fails. The session can continue only after
+                // that, whereas closing the connection drops it.
+                if matches!(failure, ConnectionError::Statement(_)) {
+                    cancel.cancel();
+                    drop(running.await);
+                }
+                return Err(failure);
             }
-            self.receive_copy_data(&mut copied.reader).await?;
+        };
+        drop(running);
+        if is_last && self.session.has_committed() {
+            self.phase = ExchangePhase::Committed;
         }
+        Ok(outcome?.row_count)
+    }
+}
+
+/// Reads the data of `COPY FROM` from the client, and adds it to `rows`.
+struct RowReceiver<'a> {
+    transport: &'a mut ClientTransport,
+    entry: &'a ActivityEntry,
+    cancel: &'a CancellationToken,
+    limits: PauseLimits,
+    decoder: CopyDecoder,
+    rows: &'a CopyRows,
+    /// Covers `rows` and the current batch.
+    memory: QuotaLease,
+}
+
+impl RowReceiver<'_> {
+    /// Receives one batch. Returns false if it was the last.
+    async fn receive_batch(&mut self) -> ConnectionResult<bool> {
+        let is_first = self.decoder.row_count() == 0;
+        let mut batch = CopyBatch::new(self.decoder.row_type());
+        let mut has_more = true;
+        while has_more && batch.as_bytes().len() < BATCH_BYTES {
+            if self.decoder.read_row()? {
+                let earlier_bytes = batch.as_bytes().len();
+                self.decoder.pack_row(&mut batch)?;
+                self.memory.grow(batch.as_bytes().len() - earlier_bytes)?;
+            } else {
+                self.entry.set_rows_received(self.decoder.row_count());
+                has_more = !self.decoder.reader.is_complete();
+                if has_more {
+                    self.receive_message().await?;
+                }
+            }
+        }
+        let memory_bytes = if is_first && !has_more {
+            // A single small batch stays in memory, so this does not block.
+            self.rows.append(&batch)?
+        } else {
+            block_in_place(|| self.rows.append(&batch))?
+        };
+        self.memory.resize(memory_bytes)?;
+        self.limits.note_progress();
+        if !has_more {
+            self.rows.finish();
+        }
+        Ok(has_more)
     }
 
-    /// Waits for one message of `COPY FROM`, and passes its data to `reader`.
-    async fn receive_copy_data(&mut self, reader: &mut CopyReader) -> ConnectionResult<()> {
-        let cancel = self.cancel.clone();
-        let Some(frame) = cancel.run_until_cancelled(self.receive()).await else {
+    /// Waits for one message, and passes its data to the decoder.
+    async fn receive_message(&mut self) -> ConnectionResult<()> {
+        if self.cancel.is_cancelled() {
             return Err(build_cancellation_error());
+        }
+        let frame = tokio::select! {
+            biased;
+            frame = self.transport.read_frame() => frame?,
+            () = self.cancel.cancelled() => return Err(build_cancellation_error()),
+            error = self.limits.wait_for_timeout() => return Err(ConnectionError::Fatal(error)),
         };
-        let frame = frame?;
         match frame.decode()? {
-            ClientMessage::CopyData(data) => reader.push(&data)?,
-            ClientMessage::CopyDone => reader.mark_complete(),
+            ClientMessage::CopyData(data) => self.decoder.reader.push(&data)?,
+            ClientMessage::CopyDone => self.decoder.reader.mark_complete(),
             ClientMessage::CopyFail(reason) => {
                 let message = format!("COPY from stdin failed: {reason}");
                 return Err(SqlError::new(sqlstate::QUERY_CANCELED, message).into());

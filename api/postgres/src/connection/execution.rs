@@ -230,7 +230,7 @@ impl ClientConnection<'_> {
         }
         let run = StatementRun {
             statement: source,
-            copy: statement.copy.as_ref(),
+            copy: None,
             description: statement.description.as_ref(),
             parameters: input.parameters,
             is_last: input.is_last,

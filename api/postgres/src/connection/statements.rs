@@ -7,8 +7,7 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
 use aerodb_sql::value::wire::WireType;
 use aerodb_sql::{
-    DeclaredType, ObjectClass, ParameterSpool, RowType, SqlError, SqlResult, SqlType, SqlValue,
-    StringType,
+    DeclaredType, ObjectClass, RowType, SqlError, SqlResult, SqlType, SqlValue, StringType,
 };
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Parse, ParseComplete};
@@ -43,9 +42,6 @@ pub(crate) struct ClientStatement {
     pub(super) description: Option<StatementDescription>,
     pub(super) parameters: Vec<StatementParameter>,
     pub(super) columns: Option<Arc<ResultColumns>>,
-    /// The rows, if it is `COPY ... FROM`. This node keeps them, to send them again after a
-    /// failover.
-    pub(super) copy: Option<ParameterSpool>,
 }
 
 /// A parameter as the client sends it.
@@ -183,7 +179,7 @@ impl ClientConnection<'_> {
         Ok(statement)
     }
 
-    /// Prepares the `COPY ... FROM STDIN` that the session runs once the rows have arrived.
+    /// Prepares the `COPY ... FROM STDIN` that the session runs while the rows arrive.
     pub(super) async fn prepare_copy(&mut self, text: String) -> SqlResult<ClientStatement> {
         let mut statement = ClientStatement::new(Arc::new(SessionStatement::for_copy(text)))?;
         Box::pin(self.describe_types(&mut statement, &[], &[], DescriptionUse::Lasting)).await?;

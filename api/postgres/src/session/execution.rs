@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use aerodb_api_core::state::QueryParking;
 use aerodb_proto::SqlPortalFetch;
+use aerodb_raft::CopyRows;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    DeclaredType, ParameterSpool, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue,
+    DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue,
     TemporaryFunctions,
 };
 use futures::FutureExt;
@@ -68,8 +69,8 @@ pub trait ResultSink: Send + 'static {
 pub struct StatementRun<'a> {
     /// The statement.
     pub statement: &'a Arc<SessionStatement>,
-    /// The rows, if it is `COPY ... FROM`.
-    pub copy: Option<&'a ParameterSpool>,
+    /// The rows, if it is `COPY ... FROM`. The statement cannot succeed before they are complete.
+    pub copy: Option<&'a CopyRows>,
     /// The types that the client received when it prepared the statement. `None` in a simple query.
     pub description: Option<&'a StatementDescription>,
     /// The values of the parameters.

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use aerodb_proto::IsolationLevel;
+use aerodb_raft::ObstructionWatch;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult, SqlState};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::{ChannelNotification, DatabaseSession};
 use crate::limits::{OBSTRUCTION_TIME_MAX, SNAPSHOT_AGE_MAX};
@@ -31,6 +32,11 @@ impl SessionDeadline {
         self.since + self.limit
     }
 
+    fn for_snapshot(taken: Instant) -> Self {
+        let sqlstate = sqlstate::TRANSACTION_TIMEOUT;
+        Self { since: taken, limit: SNAPSHOT_AGE_MAX, sqlstate, name: "transaction snapshot" }
+    }
+
     fn to_error(self) -> SqlError {
         let Self { limit, name, .. } = self;
         let message = format!("terminating connection due to {name} timeout ({limit:?})");
@@ -38,7 +44,11 @@ impl SessionDeadline {
     }
 }
 
-fn report_obstruction() -> SqlError {
+/// Adds to `time` while the transaction obstructs others, and returns the error at its limit.
+async fn limit_obstruction(watch: &ObstructionWatch, time: &mut Duration) -> SqlError {
+    while *time < OBSTRUCTION_TIME_MAX {
+        *time += watch.sample().await;
+    }
     let message = "terminating connection due to idle-in-transaction timeout";
     let mut error = SqlError::new(sqlstate::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, message);
     error.detail = Some(format!(
@@ -50,7 +60,56 @@ fn report_obstruction() -> SqlError {
     error
 }
 
+/// The limits of a client that pauses during `COPY FROM`. They do not borrow the session, which
+/// runs the statement meanwhile.
+pub(crate) struct PauseLimits {
+    deadline: Option<SessionDeadline>,
+    /// Absent if the client has replaced this limit.
+    obstruction: Option<ObstructionWatch>,
+    /// For how long pauses have obstructed others during the current batch. Messages alone do not
+    /// reset it, or a client could hold its locks with a trickle of bytes.
+    obstruction_time: Duration,
+}
+
+impl PauseLimits {
+    /// Records that the client has sent a whole batch.
+    pub(crate) fn note_progress(&mut self) {
+        self.obstruction_time = Duration::ZERO;
+    }
+
+    /// Completes when a pause that starts now must end the session.
+    pub(crate) async fn wait_for_timeout(&mut self) -> SqlError {
+        let expired = async {
+            let deadline = self.deadline?;
+            sleep_until(deadline.end()).await;
+            Some(deadline.to_error())
+        };
+        let time = &mut self.obstruction_time;
+        let obstructed = async { Some(limit_obstruction(self.obstruction.as_ref()?, time).await) };
+        tokio::select! {
+            biased;
+            Some(error) = expired => error,
+            Some(error) = obstructed => error,
+            else => std::future::pending().await,
+        }
+    }
+}
+
 impl DatabaseSession {
+    /// Returns the limits for a `COPY FROM` that starts now, and so takes a snapshot.
+    pub(crate) fn find_pause_limits(&self) -> PauseLimits {
+        let of_statement = self
+            .has_built_in_limit(TRANSACTION_TIMEOUT)
+            .then(|| SessionDeadline::for_snapshot(Instant::now()));
+        let deadlines = self.find_transaction_deadline().into_iter().chain(of_statement);
+        let limits_obstruction = self.has_built_in_limit(IDLE_TIMEOUT);
+        PauseLimits {
+            deadline: deadlines.min_by_key(SessionDeadline::end),
+            obstruction: limits_obstruction.then(|| self.leader.watch_obstruction().clone()),
+            obstruction_time: Duration::ZERO,
+        }
+    }
+
     /// Starts a wait for the client's next command. The client's own timeouts count only this as
     /// idle time.
     pub(crate) fn begin_idle(&mut self) {
@@ -108,14 +167,8 @@ impl DatabaseSession {
             timer.as_mut().await;
             deadline.to_error()
         };
-        let leader = &self.leader;
-        let obstruction_time = &mut self.obstruction_time;
-        let obstructed = async {
-            while *obstruction_time < OBSTRUCTION_TIME_MAX {
-                *obstruction_time += leader.sample_obstruction().await;
-            }
-            report_obstruction()
-        };
+        let obstructed =
+            limit_obstruction(self.leader.watch_obstruction(), &mut self.obstruction_time);
         let error = tokio::select! {
             biased;
             error = expired => error,
@@ -162,7 +215,7 @@ impl DatabaseSession {
         if let Some(taken) = self.find_snapshot_time(start)
             && self.has_built_in_limit(TRANSACTION_TIMEOUT)
         {
-            let of_snapshot = build(taken, SNAPSHOT_AGE_MAX, "transaction snapshot");
+            let of_snapshot = SessionDeadline::for_snapshot(taken);
             deadline = deadline.into_iter().chain([of_snapshot]).min_by_key(SessionDeadline::end);
         }
         deadline

@@ -53,6 +53,7 @@ pub use descriptions::DescriptionUse;
 pub use errors::convert_problem;
 pub(crate) use errors::is_transient;
 pub use execution::{ResultSink, StatementDescription, StatementOutcome, StatementRun};
+pub(crate) use idle::PauseLimits;
 use interrupt::StatementInterrupt;
 pub use notifications::ChannelNotification;
 use notifications::NotificationListener;

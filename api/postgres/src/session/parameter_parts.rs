@@ -1,54 +1,61 @@
-//! Splits parameters that are too large for one request into parts, and sends them to the leader
-//! ahead of their statement.
+//! Sends the leader the input that is too large for a statement's request. Parameters go ahead of
+//! it in parts, and the leader pulls the rows of `COPY FROM` while it runs.
 
-use std::ops::Range;
-
-use aerodb_api_http::panics;
-use aerodb_proto::SqlConnectionCall;
+use aerodb_proto::transaction_step::Action;
+use aerodb_proto::{RunSql, SqlConnectionCall, SqlResults, TransactionStep};
+use aerodb_raft::CopyRows;
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{ParameterSpool, SqlError, SqlResult};
-use bytes::Bytes;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::DatabaseSession;
+use super::errors::build_hinted_error;
 
 /// The maximum size of the parameters in one request.
 const PART_BYTES_MAX: usize = 2 << 20;
+/// How a leader of 0.4.0, which cannot pull rows, refuses a `COPY` that comes without them.
+const OLDER_LEADER_MESSAGE: &str = "COPY FROM STDIN here is not supported";
+
+fn explain_older_leader(error: SqlError) -> SqlError {
+    if error.code != sqlstate::FEATURE_NOT_SUPPORTED || error.message != OLDER_LEADER_MESSAGE {
+        return error;
+    }
+    let message = "COPY FROM with more than 1 MiB of rows is unavailable through this node, \
+                   because the leader runs an older version";
+    let hint = "Finish the upgrade or promote an upgraded node, then retry.";
+    build_hinted_error(sqlstate::CANNOT_CONNECT_NOW, message, hint)
+}
 
 impl DatabaseSession {
     /// Sends all parts of the parameters except the last, which it leaves in `call`.
     pub(super) async fn send_leading_parts(
         &mut self,
         call: &mut SqlConnectionCall,
-        copy: Option<&ParameterSpool>,
     ) -> SqlResult<()> {
-        let Some(spool) = copy else {
-            while call.parameters.len() > PART_BYTES_MAX {
-                self.send_part(call.parameters.split_to(PART_BYTES_MAX)).await?;
-            }
-            return Ok(());
-        };
-        let mut start = 0;
-        while spool.len() - start > PART_BYTES_MAX as u64 {
-            let end = start + PART_BYTES_MAX as u64;
-            let part = self.read_part(spool, start..end).await?;
-            self.send_part(part).await?;
-            start = end;
+        while call.parameters.len() > PART_BYTES_MAX {
+            let parameters = call.parameters.split_to(PART_BYTES_MAX);
+            let part = SqlConnectionCall { parameters, is_partial: true, ..Default::default() };
+            Box::pin(self.run_transfer(part)).await?;
         }
-        call.parameters = self.read_part(spool, start..spool.len()).await?;
-        call.has_row_batches = true;
         Ok(())
     }
 
-    async fn read_part(&self, spool: &ParameterSpool, range: Range<u64>) -> SqlResult<Bytes> {
-        let spool = spool.clone();
-        match self.interrupt.guard(panics::spawn_blocking(move || spool.read(range))).await? {
-            Ok(part) => part.map(Bytes::from),
-            Err(error) => Err(SqlError::new(sqlstate::INTERNAL_ERROR, error.to_string())),
+    /// Runs `step`, a `COPY FROM` of `rows`. A few rows travel with it, which saves a round trip.
+    pub(super) async fn run_copy_step(
+        &mut self,
+        mut step: TransactionStep,
+        rows: &CopyRows,
+    ) -> SqlResult<SqlResults> {
+        if let Some(batches) = rows.read_if_small()?
+            && let Some(Action::Run(RunSql { connection: Some(call), .. })) = &mut step.action
+        {
+            call.parameters = batches;
+            call.has_row_batches = true;
+            return self.run_hinted_step(step).await;
         }
-    }
-
-    async fn send_part(&mut self, parameters: Bytes) -> SqlResult<()> {
-        let part = SqlConnectionCall { parameters, is_partial: true, ..Default::default() };
-        Box::pin(self.run_transfer(part)).await.map(drop)
+        step.copy_source = Some(rows.id());
+        let results = self.run_hinted_step(step).await.map_err(explain_older_leader)?;
+        // With `WHERE false`, the statement need not read its rows, but the client can still fail.
+        self.interrupt.guard(rows.wait_for_end()).await?;
+        Ok(results)
     }
 }

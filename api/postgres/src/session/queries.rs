@@ -22,11 +22,12 @@ use aerodb_proto::{
     IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
     TransactionStep,
 };
+use aerodb_raft::CopyRows;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::{pack_parameter_types, pack_values};
 use aerodb_sql::{
-    ConnectionSettings, DeclaredType, ParameterSpool, PreparedStatement, RowType, SqlError,
-    SqlResult, SqlType, SqlValue,
+    ConnectionSettings, DeclaredType, PreparedStatement, RowType, SqlError, SqlResult, SqlType,
+    SqlValue,
 };
 
 use super::errors::{convert_problem, is_transient};
@@ -54,7 +55,7 @@ pub(super) struct BoundQuery<'a> {
     /// Absent if the session has generated `text`.
     pub(super) statement: Option<&'a SessionStatement>,
     /// The rows, if it is `COPY ... FROM`.
-    pub(super) copy: Option<&'a ParameterSpool>,
+    pub(super) copy: Option<&'a CopyRows>,
     pub(super) types: &'a [SqlType],
     /// What `types` omit, such as `varchar` for `text`.
     pub(super) details: &'a [DeclaredType],
@@ -430,7 +431,7 @@ impl DatabaseSession {
         let mut request = self.build_request_after(query, known);
         if let Some(call) = &mut request.connection {
             call.accepts_result_parts = accepts_parts;
-            self.send_leading_parts(call, query.copy).await?;
+            self.send_leading_parts(call).await?;
         }
         let step = TransactionStep {
             action: Some(Action::Run(request)),
@@ -438,7 +439,10 @@ impl DatabaseSession {
             is_point,
             ..TransactionStep::default()
         };
-        let sent = self.run_hinted_step(step).await;
+        let sent = match query.copy {
+            Some(rows) => Box::pin(self.run_copy_step(step, rows)).await,
+            None => self.run_hinted_step(step).await,
+        };
         let mut results = sent.map_err(|error| self.blame_description(error))?;
         self.fetch_segments(&mut results).await?;
         let result = self.accept_results(results)?;

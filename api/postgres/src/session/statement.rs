@@ -53,7 +53,7 @@ pub(super) enum StatementAction {
 }
 
 impl SessionStatement {
-    /// A `COPY ... FROM STDIN` whose rows have arrived. The session runs it like an `INSERT`.
+    /// A `COPY ... FROM STDIN` of a connection. The session runs it like an `INSERT`.
     pub(crate) fn for_copy(text: String) -> Self {
         Self {
             text,

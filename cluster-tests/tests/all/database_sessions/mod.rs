@@ -18,6 +18,7 @@ mod schemaless_parameters;
 mod script_locks;
 mod sequences;
 mod sleeps;
+mod streamed_copies;
 mod time_limits;
 
 use std::time::Duration;

@@ -84,8 +84,8 @@ pub struct SqlSession<'a> {
     pub(crate) has_several_statements: bool,
     /// Whether the statement stands for `COPY ... FROM`, and has not begun its write.
     pub(crate) is_copy: bool,
-    /// The rows of `COPY ... FROM`, if they have arrived in batches.
-    pub(crate) copy_rows: Option<crate::value::ParameterSpool>,
+    /// The rows of `COPY ... FROM`, if a connection sends them.
+    pub(crate) copy_rows: Option<crate::value::CopyInput>,
     open_savepoints: usize,
     pub(crate) definition_runner: DefinitionRunner,
     /// What the connection must run after this statement.

@@ -3,6 +3,7 @@
 pub(crate) mod bytes;
 pub(crate) mod cast;
 pub(crate) mod collation;
+mod copy_input;
 pub(crate) mod datetime;
 pub(crate) mod declared;
 pub(crate) mod dimensions;
@@ -31,6 +32,7 @@ use std::sync::Arc;
 pub use self::collation::{
     JsonOrder, SortDirection, build_prefix_sort_key, build_sort_key, collate_text,
 };
+pub use self::copy_input::{CopyInput, CopyStream};
 pub use self::datetime::interval::TimeInterval;
 pub use self::datetime::zone::SessionZone;
 pub use self::declared::{BaseType, DeclaredDomain, DeclaredType, StringType, TextOrder};

@@ -1,8 +1,5 @@
-//! Holds the packed parameters of a statement, which for `COPY ... FROM` can exceed memory. On
-//! the leader, it also holds the result of `COPY ... TO`.
-//!
-//! The rows of `COPY` are stored as a sequence of *batches*. Each is a [`CopyBatch`], preceded by
-//! its length.
+//! Holds bytes that can exceed memory: the rows of `COPY ... FROM` on the client's node, and on the
+//! leader the parts of large parameters and results.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,8 +12,6 @@ use crate::value::wire::copy::CopyBatch;
 const MEMORY_BYTES_MAX: u64 = 8 << 20;
 /// Up to this size, a spool uses memory if the disk is full.
 const FULL_DISK_MEMORY_BYTES_MAX: u64 = 128 << 20;
-/// The size of the length that precedes a batch.
-const LENGTH_BYTES: usize = size_of::<u32>();
 
 #[derive(Clone, Default)]
 enum SpoolContent {
@@ -139,21 +134,12 @@ impl ParameterSpool {
         }
     }
 
-    /// Adds a batch of rows.
+    /// Adds a batch of rows, in the form that [`CopyInput`](super::CopyInput) reads.
     pub fn append_batch(&mut self, batch: &CopyBatch) -> SqlResult<()> {
         let Ok(length) = u32::try_from(batch.as_bytes().len()) else {
             bail!(sqlstate::PROGRAM_LIMIT_EXCEEDED, "a batch of rows exceeds 4 GiB");
         };
         self.append(&length.to_be_bytes())?;
         self.append(batch.as_bytes())
-    }
-
-    /// Returns the batch at `offset`, and advances `offset` to the next one.
-    pub(crate) fn read_batch(&self, offset: &mut u64) -> SqlResult<Vec<u8>> {
-        let start = *offset + LENGTH_BYTES as u64;
-        let mut length = [0; LENGTH_BYTES];
-        length.copy_from_slice(&self.read(*offset..start)?);
-        *offset = start + u64::from(u32::from_be_bytes(length));
-        self.read(start..*offset)
     }
 }

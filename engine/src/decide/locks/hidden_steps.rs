@@ -41,10 +41,15 @@ thread_local! {
     static PAUSE: RefCell<Option<StepPause>> = const { RefCell::new(None) };
 }
 
-/// Makes this thread call `pause` instead of blocking while it waits for hidden steps, so that a
-/// simulation controls when it continues. If `pause` returns `Break`, the statement fails.
+/// Makes this thread call `pause` instead of blocking while it waits for hidden steps or the rows
+/// of `COPY`, so that a simulation controls when it continues. After `Break`, the statement fails.
 pub fn set_hidden_step_pause(pause: impl Fn() -> ControlFlow<()> + 'static) {
     PAUSE.set(Some(Box::new(pause)));
+}
+
+/// Calls the function that [`set_hidden_step_pause`] has given this thread, if there is one.
+pub fn pause_if_simulated() -> Option<ControlFlow<()>> {
+    PAUSE.with_borrow(|pause| pause.as_ref().map(|pause| pause()))
 }
 
 /// Unlocks the lock table's mutex, and waits until the queue may have changed.

@@ -8,6 +8,7 @@ use prost::Message;
 
 use super::host::stage_system_document;
 use super::{run_request, stage_system_write, with_host};
+use crate::base::levels::UPGRADE_UNFINISHED;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
@@ -153,6 +154,14 @@ pub(in crate::decide) fn run_step(
     if let Some(call) = request.connection.as_ref().filter(|call| call.is_partial) {
         session.parameter_parts.append(&call.parameters).map_err(|error| to_refusal(&error))?;
         return Ok(SqlResults::default());
+    }
+    if request.connection.as_ref().is_some_and(|call| call.has_row_batches)
+        && !session.parameter_parts.is_empty()
+    {
+        let detail = "COPY FROM with more than 2 MiB of rows is unavailable through this node, \
+                      because it runs an older version than the leader. Connect to an upgraded \
+                      node (see GET /cluster), then retry";
+        return Err(refusal(UPGRADE_UNFINISHED, detail).into());
     }
     if let Some(call) = &request.connection
         && let Some(results) = transfer_segment(&mut session.segments, call)

@@ -28,6 +28,7 @@ use aerodb_proto::{
     FEATURE_LEVEL_MIN, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults,
     SqlTransactionMode, SystemWrite, TransactionStep, outcome,
 };
+use aerodb_sql::CopyStream;
 use aerodb_sql::base::sqlstate;
 
 pub use self::commit::PreparedCommit;
@@ -90,6 +91,8 @@ struct ActiveTransaction {
     drawn_serials: BTreeMap<i64, i64>,
     /// Present if the transaction is a script.
     script_draws: Option<ScriptDraws>,
+    /// The rows for the next attempt. They are outside `run` until then, so no savepoint has them.
+    copy_stream: Option<Arc<dyn CopyStream>>,
 }
 
 #[derive(Clone, Copy)]
@@ -170,6 +173,7 @@ impl OpenTransaction {
                 current_step: None,
                 drawn_serials: BTreeMap::new(),
                 script_draws: None,
+                copy_stream: None,
             })))
         }))
     }
@@ -206,8 +210,15 @@ impl OpenTransaction {
         }))
     }
 
-    /// Lets the rows of `COPY`, and queued triggers and checks, overflow to `disk`. Call it before
-    /// the first step.
+    /// Provides the rows of `COPY FROM`, from the first one, to the next attempt at a step.
+    pub fn set_copy_stream(&mut self, stream: Arc<dyn CopyStream>) {
+        if let Some(active) = &mut self.0 {
+            active.copy_stream = Some(stream);
+        }
+    }
+
+    /// Lets large parameters and results, and queued triggers and checks, overflow to `disk`. Call
+    /// it before the first step.
     pub fn set_spool_disk(&mut self, disk: Arc<dyn aerodb_sql::SpoolDisk>) {
         if let Some(active) = &mut self.0 {
             active.run.overlay().spill.disk = Some(disk.clone());
@@ -521,6 +532,7 @@ impl ActiveTransaction {
                 if matches!(step.action, Some(Action::Define(_))) {
                     self.savepoints.create_checkpoint(&self.run);
                 }
+                self.run.connection.copy_stream = self.copy_stream.take();
                 self.run.run_action(step)
             }
             StepWork::Prepare(audit) => {
@@ -547,6 +559,7 @@ impl ActiveTransaction {
 
     /// Releases the step's own savepoint, and the locks that it needed only temporarily.
     fn end_step(&mut self) {
+        self.copy_stream = None;
         let Some(step) = self.current_step.take() else { return };
         self.drawn_serials.clear();
         let locks = &mut self.run.overlay().locks;

@@ -16,9 +16,9 @@ use aerodb_sql::value::wire::{
     pack_rows, pack_types, unpack_parameter_types, unpack_types, unpack_values,
 };
 use aerodb_sql::{
-    CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, PortalFetch,
-    PreparedStatement, ResultSink, RowSegment, RowType, SavedTable, SavedTables, SessionState,
-    SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue,
+    CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, CopyInput, ErrorKind,
+    PortalFetch, PreparedStatement, ResultSink, RowSegment, RowType, SavedTable, SavedTables,
+    SessionState, SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue,
 };
 
 use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
@@ -391,21 +391,24 @@ impl ConnectionStatement<'_> {
         session: &mut SqlSession<'_>,
         mode: &mut StatementMode<'_>,
     ) -> SqlResult<Vec<SqlValue>> {
-        // Large parameters arrive in several requests, of which this is the last.
-        let mut parts = match mode {
-            StatementMode::Step(transaction)
-                if self.call.has_row_batches || !transaction.parameter_parts.is_empty() =>
-            {
-                transaction.parameter_parts.take()
-            }
-            _ => return unpack_values(&self.call.parameters),
+        let StatementMode::Step(transaction) = mode else {
+            return unpack_values(&self.call.parameters);
         };
-        parts.append(&self.call.parameters)?;
-        if !self.call.has_row_batches {
-            return unpack_values(&parts.read(0..parts.len())?);
+        if let Some(stream) = transaction.copy_stream.take() {
+            session.set_copy_rows(CopyInput::from_stream(stream));
+            return Ok(Vec::new());
         }
-        session.set_copy_rows(parts);
-        Ok(Vec::new())
+        if self.call.has_row_batches {
+            session.set_copy_rows(CopyInput::from_bytes(self.call.parameters.to_vec()));
+            return Ok(Vec::new());
+        }
+        if transaction.parameter_parts.is_empty() {
+            return unpack_values(&self.call.parameters);
+        }
+        // Large parameters arrive in several requests, of which this is the last.
+        let mut parts = transaction.parameter_parts.take();
+        parts.append(&self.call.parameters)?;
+        unpack_values(&parts.read(0..parts.len())?)
     }
 
     /// Prepares and executes the SQL `source`, and returns its row count. A read streams its rows

@@ -39,6 +39,11 @@ pub(super) trait TransactionWork: Clone + Send + Sync + 'static {
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool;
 
+    /// The ID of the rows that each attempt pulls from the client's node.
+    fn find_copy_source(&self) -> Option<u64> {
+        None
+    }
+
     fn attempt(
         &self,
         transaction: &mut OpenTransaction,
@@ -67,6 +72,10 @@ impl TransactionWork for TransactionStep {
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
         transaction.can_step_inline(self)
+    }
+
+    fn find_copy_source(&self) -> Option<u64> {
+        self.copy_source
     }
 
     fn attempt(
@@ -193,6 +202,11 @@ impl HostedConnection {
             interrupt.cancel.cancelled().await;
         };
         let mut transaction = self.transaction.take().ok_or(ConnectionFailure::Lost)?;
+        let _pulling = work.find_copy_source().map(|source| {
+            let (stream, pulling) = self.pull_copy_rows(source, &interrupt.cancel);
+            transaction.set_copy_stream(stream);
+            pulling
+        });
         let node = &self.context.node;
         let now_ms = node.upkeep.time.now_ms();
         let is_cancelled = Arc::<AtomicBool>::default();

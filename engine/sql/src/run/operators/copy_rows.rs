@@ -1,5 +1,5 @@
 //! Produces the rows that `COPY ... FROM` inserts. They come either from the lines of a script, or
-//! from the batches that a connection has sent, of which only one is in memory at a time.
+//! from the batches of a connection, which it reads while the client still sends later ones.
 
 use crate::base::{SourcePosition, SqlResult, sqlstate};
 use crate::plan::CopyPlan;
@@ -7,11 +7,11 @@ use crate::run::{QueryFrame, RowSink, SqlSession};
 use crate::syntax::commands::copy_from::{CopyOrigin, ScriptRows};
 use crate::value::wire::ValueDecoder;
 use crate::value::wire::copy::{CopyBatchReader, CopyDecoder, CopyDirection, CopyFormat};
-use crate::value::{ParameterSpool, SqlType, SqlValue};
+use crate::value::{CopyInput, SqlType, SqlValue};
 
 impl<'a> SqlSession<'a> {
     /// Provides the batches of rows that the session's `COPY ... FROM STDIN` reads.
-    pub fn set_copy_rows(&mut self, rows: ParameterSpool) {
+    pub fn set_copy_rows(&mut self, rows: CopyInput) {
         self.copy_rows = Some(rows);
     }
 
@@ -32,23 +32,21 @@ impl<'a> SqlSession<'a> {
         }
     }
 
-    /// Sends the rows that a connection has already decoded into batches to `sink`.
+    /// Sends the rows that a connection has decoded into batches to `sink`.
     fn read_copy_batches(
         &mut self,
         frame: &mut QueryFrame<'_>,
         copy: &CopyPlan,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        let rows = match &self.copy_rows {
-            // The rows belong to the client's own statement, so a function cannot read them.
-            Some(rows) if self.call_depth == 0 => rows.clone(),
-            _ => refuse!("COPY FROM STDIN here", "Use a connection, a migration or a seed file."),
+        // The rows belong to the client's own statement, so a function cannot read them.
+        let rows = if self.call_depth == 0 { self.copy_rows.take() } else { None };
+        let Some(mut rows) = rows else {
+            refuse!("COPY FROM STDIN here", "Use a connection, a migration or a seed file.")
         };
         let outer_computed_bytes = self.meter.computed_bytes;
-        let mut offset = 0;
-        while offset < rows.len() {
-            let batch = rows.read_batch(&mut offset)?;
-            let (mut reader, source) = CopyBatchReader::open(&batch)?;
+        while let Some(batch) = rows.read_batch()? {
+            let (mut reader, source) = CopyBatchReader::open(batch)?;
             if source.fields.len() != copy.row_type.fields.len() {
                 bail!(sqlstate::INTERNAL_ERROR, "the rows of COPY do not match its columns");
             }

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
+use aerodb_engine::sql::interpreter::value::wire::copy::CopyBatch;
+use aerodb_engine::sql::interpreter::value::wire::{ValueDecoder, WireFormat};
+use aerodb_engine::sql::interpreter::{ParameterSpool, RowType, SessionZone, SqlResult, SqlType};
 use aerodb_proto as proto;
-use aerodb_raft::{Handle, StatementControl, TransactionError};
+use aerodb_raft::{CopyRows, Handle, StatementControl, TransactionError};
+use futures::future::join;
 use proto::savepoint_change::Change;
 use proto::transaction_step::Action;
 use tokio::time::sleep;
@@ -26,6 +30,55 @@ pub enum SimStatement {
     Sql(String),
     /// Creates, releases or rolls back to a savepoint.
     Savepoint(Change),
+    /// Loads rows while it sends them.
+    Copy(SimCopy),
+}
+
+/// A `COPY FROM` into a table with the columns `id` and `n`. Each row is a batch.
+#[derive(Clone, Debug)]
+pub struct SimCopy {
+    /// The table.
+    pub table: &'static str,
+    /// The IDs of the rows.
+    pub ids: Vec<String>,
+    /// Their value of `n`.
+    pub value: i64,
+    /// The client's delay after each row.
+    pub pause: Duration,
+}
+
+impl SimCopy {
+    fn build_step(&self, caller: Option<proto::Caller>, rows: &CopyRows) -> proto::TransactionStep {
+        let statements = vec![format!("copy {} (id, n) from stdin", self.table)];
+        let run =
+            proto::RunSql { statements, connection: Some(Box::default()), ..Default::default() };
+        proto::TransactionStep {
+            caller,
+            action: Some(Action::Run(run)),
+            is_write: true,
+            copy_source: Some(rows.id()),
+            ..Default::default()
+        }
+    }
+
+    async fn send_rows(&self, rows: &CopyRows) -> SqlResult<()> {
+        let fields = vec![("id".to_owned(), SqlType::Text), ("n".to_owned(), SqlType::Int4)];
+        let row_type = RowType::new(fields)?;
+        let decoder = ValueDecoder { zone: SessionZone::default(), now_micros: 0 };
+        for id in &self.ids {
+            let mut batch = CopyBatch::new(&row_type);
+            for ((_, value_type), field) in
+                row_type.fields().iter().zip([id, &self.value.to_string()])
+            {
+                let field = Some(field.as_bytes());
+                batch.push_field(&decoder, field, value_type, WireFormat::Text, &mut |_| Ok(()))?;
+            }
+            rows.append(&batch)?;
+            sleep(self.pause).await;
+        }
+        rows.finish();
+        Ok(())
+    }
 }
 
 /// A transaction of a connection.
@@ -59,14 +112,26 @@ impl SimTransaction {
         let mut connection = handle.open_connection(1);
         for statement in self.statements {
             let caller = self.caller.clone();
-            let step = match statement {
-                SimStatement::Sql(sql) => build_sql_step(caller, sql),
+            let outcome = match statement {
+                SimStatement::Sql(sql) => {
+                    connection
+                        .step(build_sql_step(caller, sql), self.isolation, &self.control)
+                        .await?
+                }
                 SimStatement::Savepoint(change) => {
                     let savepoints = vec![proto::SavepointChange { change: Some(change) }];
-                    proto::TransactionStep { caller, savepoints, ..Default::default() }
+                    let step = proto::TransactionStep { caller, savepoints, ..Default::default() };
+                    connection.step(step, self.isolation, &self.control).await?
+                }
+                SimStatement::Copy(copy) => {
+                    let rows = handle.open_copy_rows(ParameterSpool::default());
+                    let step = copy.build_step(caller, &rows);
+                    let running = connection.step(step, self.isolation, &self.control);
+                    let (outcome, sent) = join(running, copy.send_rows(&rows)).await;
+                    sent.expect("the rows are valid, and stay in memory");
+                    outcome?
                 }
             };
-            let outcome = connection.step(step, self.isolation, &self.control).await?;
             if matches!(outcome.result, Some(proto::outcome::Result::Refusal(_))) {
                 return Ok(outcome);
             }

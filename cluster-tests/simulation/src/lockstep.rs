@@ -76,7 +76,7 @@ impl Drop for LockstepThread {
     }
 }
 
-/// Runs `work` to its end. Simulated time passes only while it waits for hidden steps.
+/// Runs `work` to its end. Simulated time passes only while it waits.
 pub(crate) async fn run(work: Box<dyn FnOnce() + Send>) {
     let mut running = LockstepThread::start(work);
     while running.thread.is_some() {

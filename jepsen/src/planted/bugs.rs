@@ -206,6 +206,7 @@ pub const BUGS: &[PlantedBug] = &[
     hidden("truncate-without-events", "the feed misses the rows that TRUNCATE deletes"),
     hidden("history-inside-range", "a read of an earlier revision shows a part of a transaction"),
     hidden("snapshot-without-marks", "a snapshot has the rows of a range, but not its mark"),
+    hidden("copy-rows-sent-once", "a COPY that runs again misses rows that its node has sent"),
     hidden("abandoned-mark-kept", "a new leader does not roll back the marks of earlier terms"),
     corrupted(
         "torn-log-votes",

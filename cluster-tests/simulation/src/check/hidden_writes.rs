@@ -25,8 +25,10 @@ pub const MEMORY_ROWS_MAX: usize = 3;
 pub const TABLES: [&str; 2] = ["credits", "debits"];
 /// The table of the tokens.
 pub const TOKENS: &str = "spill_tokens";
+/// The table into which `COPY` loads new rows.
+pub const LOADS: &str = "loads";
 /// The workload's collections. The reference model ignores them.
-pub const COLLECTIONS: [&str; 3] = [TABLES[0], TABLES[1], TOKENS];
+pub const COLLECTIONS: [&str; 4] = [TABLES[0], TABLES[1], TOKENS, LOADS];
 
 /// A row of any of these tables.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -249,6 +251,8 @@ pub(crate) fn check(
     coverage.spills_committed = log.spills_committed;
     coverage.spills_reverted = log.spills_reverted;
     coverage.truncation_steps = log.truncation_steps;
+    let last_rows = log.read_rows(u64::MAX);
+    coverage.rows_copied = last_rows.keys().filter(|(table, _)| *table == LOADS).count() as u64;
     check_writes(&log, &observed.table_writes)?;
     for read in &observed.table_reads {
         let ObservedTableRead { table, revision, .. } = *read;

@@ -180,6 +180,8 @@ pub struct SimCoverage {
     pub spills_reverted: u64,
     /// Hidden steps of `TRUNCATE`.
     pub truncation_steps: u64,
+    /// The committed rows of `COPY`.
+    pub rows_copied: u64,
     /// Reads at a revision at which their table had hidden rows, and feed pages that start at one.
     pub reads_in_hidden_ranges: u64,
     /// Writes of the `hidden` workload that passed the validation of their read revision.

@@ -17,7 +17,7 @@ use super::command::{command, wrap_operation};
 use super::locks::build_table;
 use crate::call::{SimReadResult, SimReadSubject, SimRefusalReason, SimReply, SimRequest};
 use crate::check::hidden_writes::{
-    COLLECTIONS, CounterAction, CounterChange, ObservedTableContent, ObservedTableRead,
+    COLLECTIONS, CounterAction, CounterChange, LOADS, ObservedTableContent, ObservedTableRead,
     ObservedTableWrite, TABLES, TOKENS, parse_row,
 };
 use crate::check::model::query::OracleQuery;
@@ -25,7 +25,7 @@ use crate::check::model::{
     OracleFields, OracleValue, SimOperation, SimPrecondition, SimStepAction, SimTransactionStep,
 };
 use crate::check::observed_history::ObservedWriteEnd;
-use crate::connection::{SimStatement, SimTransaction, SimTransactionEnd};
+use crate::connection::{SimCopy, SimStatement, SimTransaction, SimTransactionEnd};
 
 /// The number of distinct IDs in each table.
 const ROWS: usize = 12;
@@ -145,8 +145,15 @@ impl SimClient {
         changes
     }
 
-    /// Runs and records one random transaction. It may use a savepoint, and ends with a commit, a
-    /// rollback or a disconnect.
+    /// Draws a `COPY` of new rows. It spills, so it waits for the lock on the table behind others.
+    fn draw_copy(&mut self, token: &str) -> SimCopy {
+        let ids = (0..self.rng.random_range(1..ROWS)).map(|row| format!("{token}-{row}")).collect();
+        let pause = Duration::from_millis(self.rng.random_range(0..20));
+        SimCopy { table: LOADS, ids, value: self.rng.random_range(1..1_000), pause }
+    }
+
+    /// Runs and records one random transaction. It may use `COPY` and a savepoint, and ends with a
+    /// commit, a rollback or a disconnect.
     async fn run_spilling_transaction(&mut self) {
         let token = self.allocate_token();
         let isolation = match self.rng.random_range(0..10) {
@@ -156,6 +163,13 @@ impl SimClient {
         };
         let mut changes = self.draw_counter_changes(isolation);
         let mut statements: Vec<_> = changes.iter().map(build_statement).collect();
+        if self.rng.random_bool(0.4) {
+            let copy = self.draw_copy(&token);
+            let action = CounterAction::Add(copy.value);
+            changes.push(CounterChange { table: LOADS, ids: copy.ids.clone(), action });
+            // Only the first step is sent again after a failover.
+            statements.insert(0, SimStatement::Copy(copy));
+        }
         if self.rng.random_bool(0.4) {
             statements.push(SimStatement::Savepoint(SavepointChange::Create(true)));
             let nested = self.draw_counter_changes(isolation);

@@ -208,6 +208,7 @@ fn hidden_writes_are_atomic() {
         "spills_committed",
         "spills_reverted",
         "truncation_steps",
+        "rows_copied",
         "reads_in_hidden_ranges",
         "validated_increments",
         "transactions_lost",

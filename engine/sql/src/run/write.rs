@@ -547,6 +547,9 @@ impl SqlSession<'_> {
             return Ok(None);
         }
         let table = write.table;
+        if table.is_temporary {
+            self.authorize_temporary_upsert(table, conflict)?;
+        }
         let proposed = write.new.as_deref().unwrap_or_default();
         let existing = self.find_conflicting_row(frame, base, conflict, table, proposed)?;
         let mut expected_writes = self.write_count;

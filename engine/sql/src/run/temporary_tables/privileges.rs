@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::TableProperties;
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::{SearchPath, SqlTable};
+use crate::plan::ConflictPlan;
 use crate::run::SqlSession;
 use crate::syntax::commands::table_grants::{RowPrivilege, TableGrant};
 
@@ -51,6 +52,23 @@ impl SqlSession<'_> {
             Some(roles) if roles.contains(PUBLIC) || self.is_granted(roles) => Ok(()),
             _ => Err(deny_table(table)),
         }
+    }
+
+    /// Fails unless the current role can insert into the temporary `table` with `conflict`, whose
+    /// expressions can read the existing row.
+    pub(crate) fn authorize_temporary_upsert(
+        &self,
+        table: &SqlTable,
+        conflict: &ConflictPlan,
+    ) -> SqlResult<()> {
+        self.authorize_temporary_rows(table, RowPrivilege::Insert)?;
+        if conflict.assignments.is_some() {
+            self.authorize_temporary_rows(table, RowPrivilege::Update)?;
+        }
+        if conflict.assignments.is_some() || !conflict.predicate.is_empty() {
+            self.authorize_temporary_rows(table, RowPrivilege::Select)?;
+        }
+        Ok(())
     }
 
     /// Runs `grant`. Returns false, and changes nothing, unless all its tables are temporary.

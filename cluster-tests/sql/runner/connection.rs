@@ -95,8 +95,6 @@ async fn convert_to_json(
     let Some(text) = text.filter(|_| type_name != "void") else {
         return Ok(RawValue::from_string("null".to_owned())?);
     };
-    // A cast to `character` would keep only one.
-    let type_name = if type_name == "character" { "bpchar" } else { type_name };
     let query = format!("select to_json($1::text::{type_name})::text");
     let row = client.query_one(query.as_str(), &[&text]).await;
     let row = row.with_context(|| format!("cannot convert a {type_name}; select its to_json()"))?;

@@ -181,7 +181,14 @@ fn find_by_name(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 fn format_type(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let modifier = call.integer(1).unwrap_or(-1);
     let used = call.arguments[0].as_oid().map(|oid| TypeUse { oid, modifier });
-    Ok(used.map(|used| call.apply_quoting(call.catalog.format_type(used, call.path))).into())
+    let name = used.map(|used| call.catalog.format_type(used, call.path));
+    // Without a length, `character` would be read back as `character(1)`.
+    if !call.arguments[1].is_null()
+        && let Some(name @ ("character" | "character[]")) = name.as_deref()
+    {
+        return Ok(call.apply_quoting(name.replace("character", "bpchar")).into());
+    }
+    Ok(name.map(|name| call.apply_quoting(name)).into())
 }
 
 pub(super) fn register(table: &mut FunctionTable) {

@@ -38,12 +38,7 @@ impl PeerStates {
                 "aerodb_peer_falling_behind",
                 "1 while the peer is lagging and its lag is not decreasing. Reported by the leader.",
                 // Only the leader always knows the progress of a snapshot.
-                |node, is_leader| {
-                    is_leader
-                        && node.state == "lagging"
-                        && node.lag.entries > 0
-                        && node.catch_up_seconds.is_none()
-                },
+                |node, is_leader| is_leader && node.is_falling_behind,
             )?,
         ]))
     }

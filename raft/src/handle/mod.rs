@@ -455,6 +455,7 @@ impl Handle {
                 durable_index: status.durable.map_or(0, |durable| durable.index),
                 revision: status.revision,
                 catch_up_seconds: if is_behind { node.estimate_catch_up(id, &lag) } else { None },
+                is_falling_behind: state == "lagging" && node.is_falling_behind(id, &lag),
                 lag,
                 files: FileStatus {
                     fetching: status.fetches_files,

@@ -14,6 +14,8 @@ const LAG_SECONDS_MAX: f64 = 10.0;
 const LAG_BYTES_MAX: u64 = 8 << 20;
 /// The period over which the rate of catching up is measured.
 const RATE_PERIOD_MS: u64 = 60_000;
+/// The period over which a lag must decrease. It spans several batches of a bursty writer.
+const TREND_PERIOD_MS: u64 = 300_000;
 
 /// The state of a member that responds. `entries_max` is the lag that a new leader may have.
 pub(crate) fn classify(status: &StatusResponse, lag: &Lag, entries_max: u64) -> &'static str {
@@ -62,6 +64,25 @@ impl RaftNode {
         let recent = aged.take_while(|(age_ms, _)| *age_ms <= RATE_PERIOD_MS);
         extrapolate(lag, recent.filter_map(|(age_ms, it)| Some((age_ms, it.nodes.get(&id)?))))
     }
+
+    /// Whether member `id`, which is `lag` behind, makes no lasting progress.
+    pub(crate) fn is_falling_behind(&self, id: u64, lag: &Lag) -> bool {
+        if lag.snapshot_bytes > 0 {
+            return self.estimate_catch_up(id, lag).is_none();
+        }
+        let start_ms = self.upkeep.clock.now_ms().saturating_sub(TREND_PERIOD_MS);
+        let samples = self.upkeep.lag_samples.lock();
+        let recent = samples.iter().filter(|it| it.time_ms >= start_ms);
+        let lags: Vec<_> = recent.filter_map(|it| Some(it.nodes.get(&id)?.entries)).collect();
+        lag.entries > 0 && !has_decreased(&lags)
+    }
+}
+
+/// Whether the later half of `lags` reaches a lower value than the earlier half. A lag dips between
+/// batches of writes even while it grows, so single samples say nothing.
+fn has_decreased(lags: &[u64]) -> bool {
+    let (earlier, later) = lags.split_at(lags.len() / 2);
+    later.iter().min() < earlier.iter().min()
 }
 
 /// Extrapolates from the largest of the `earlier` lags, which have their ages in milliseconds. A
@@ -99,6 +120,16 @@ mod tests {
         assert_eq!(classify(&started, &Lag::default(), 1_000), "lagging");
         let drained = StatusResponse { is_drained: true, ..plain };
         assert_eq!(classify(&drained, &Lag::default(), 1_000), "drained");
+    }
+
+    #[test]
+    fn dips_between_batches_are_no_progress() {
+        let sawtooth = |start: u64, trend: i64| -> Vec<u64> {
+            let base = |at: i64| start.saturating_add_signed(trend * at);
+            (0..60).map(|at| base(at) + 600 - 100 * (at % 6).unsigned_abs()).collect()
+        };
+        assert!(sawtooth(1_000, 5).windows(30).all(|lags| !has_decreased(lags)));
+        assert!(sawtooth(1_000, -5).windows(30).all(has_decreased));
     }
 
     #[test]

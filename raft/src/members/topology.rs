@@ -97,6 +97,8 @@ pub struct NodeStatus {
     /// While it is not healthy, the estimated seconds until it has its snapshot or has caught up.
     /// Absent if its lag is not decreasing.
     pub catch_up_seconds: Option<f64>,
+    /// Whether it is lagging, and its lag has not decreased in the last minutes.
+    pub is_falling_behind: bool,
     /// Status of its files.
     pub files: FileStatus,
     /// The sent and total bytes of a snapshot being transferred to it.

@@ -194,6 +194,7 @@ pub const BUGS: &[PlantedBug] = &[
     bounded("deletion-without-reserve", "deletions fill the disks with the history that they add"),
     lagging("needed-log-purged", "a member within the log's budget needs a snapshot"),
     lagging("log-after-transfer-purged", "a member needs one snapshot after another"),
+    lagging("log-purged-before-flush", "the log is purged beyond the state that is on disk"),
     lagging("slow-stream-kept", "a slow member's stream keeps the leader from purging its log"),
     lagging("quorum-stream-ended", "the log is purged for a slow voter that the quorum needs"),
     lagging("discard-without-all-voters", "a node discards its state while another voter is down"),
@@ -229,6 +230,11 @@ pub const BUGS: &[PlantedBug] = &[
         "files-deleted-under-readers",
         "a read that began before a drop loses its rows",
         "files_of_a_dropped_collection_outlast_its_readers_and_checkpoints",
+    ),
+    tested(
+        "discard-deletes-chunks",
+        "a node that discards its state loses its copies of uploaded files",
+        "a_node_that_discards_its_state_keeps_its_file_chunks",
     ),
     tested(
         "stale-snapshot-deleted",

@@ -165,6 +165,9 @@ impl Integrity {
             remove(&data_dir.join("log"))?;
             fs::create_dir(data_dir.join("log"))?;
         }
+        if planted!("discard-deletes-chunks") {
+            remove(&data_dir.join("content"))?;
+        }
         sync_dir(data_dir)
     }
 

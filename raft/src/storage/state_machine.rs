@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use aerodb_engine::Engine;
 use aerodb_engine::apply::{ApplyEntry, ApplyPayload, ApplyResult};
+use aerodb_engine::{Engine, planted};
 use futures::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -213,6 +213,14 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotDir;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        if planted!("log-purged-before-flush")
+            && let Some(dir) = self.snapshots.current()
+        {
+            let mut snapshot = self.wrap_snapshot(dir)?;
+            (snapshot.meta.last_log_id, snapshot.meta.last_membership) =
+                self.applied_state().await?;
+            return Ok(snapshot);
+        }
         let store = self.snapshots.clone();
         let built = run_blocking(self.spawner.as_ref(), move || store.build()).await;
         let dir = built.map_err(|error| self.fence_on_error(error))?;

@@ -127,3 +127,21 @@ async fn disaster_recovery_keeps_a_state_that_was_about_to_be_discarded() {
     group.resume(&[survivor]).await;
     assert!(group.node(survivor).read(PATIENCE).await.unwrap() > revision);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_discards_its_state_keeps_its_file_chunks() {
+    let (mut group, leader, follower) = start(None).await;
+    let chunk = group.options_mut(follower).data_dir.join("content/chunk");
+    std::fs::create_dir_all(chunk.parent().unwrap()).unwrap();
+    std::fs::write(&chunk, "uploaded").unwrap();
+    let integrity = group.node(follower).node.storage.integrity.clone();
+    integrity.begin_state_discard(group.node(follower).node.consensus.last_index() + 1).unwrap();
+    drop(integrity);
+    group.stop(follower).await;
+    group.node(leader).write_past_snapshot().await;
+
+    group.resume(&[follower]).await;
+    let revision = group.node(leader).read(PATIENCE).await.unwrap();
+    assert_eq!(group.node(follower).read(PATIENCE).await.unwrap(), revision);
+    assert_eq!(std::fs::read_to_string(chunk).unwrap(), "uploaded");
+}

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Node, Topology } from '../api/queries';
-import { problems } from './problems';
+import { isClusterHealthy, problems } from './problems';
 
 function topology(
   states: string[],
@@ -74,4 +74,12 @@ test('mismatched settings are named', () => {
   expect(titles(topology(['healthy'], {}, node))).toEqual([
     'warning: Node 1 has mismatched settings: cors_origins, vault_key',
   ]);
+});
+
+test('a cluster with a lagging or drained node is not healthy', () => {
+  expect(isClusterHealthy(topology(['healthy', 'healthy', 'healthy']))).toBe(true);
+  expect(isClusterHealthy(topology(['healthy', 'healthy', 'drained']))).toBe(false);
+  const lagging = topology(['healthy', 'healthy', 'lagging']);
+  expect(isClusterHealthy(lagging)).toBe(false);
+  expect(titles(lagging)).toEqual(['notice: Node 3 is catching up']);
 });

@@ -67,6 +67,11 @@ export function problems(topology: Topology): Problem[] {
   return found.sort((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity));
 }
 
+/** Whether every node, including read replicas, is healthy and has no serious problem. */
+export const isClusterHealthy = (topology: Topology): boolean =>
+  topology.nodes.every(({ state }) => state === 'healthy') &&
+  problems(topology).every(({ severity }) => severity === 'notice');
+
 /** Whether a node has told too little of itself for its lag to count. */
 export const isStarting = ({ uptime_ms }: Node): boolean => (uptime_ms ?? 0) < STARTED_MS;
 
@@ -126,6 +131,12 @@ function ofNode(node: Node): Problem[] {
       severity: 'warning',
       title: `Node ${node.id} is ${duration(node.lag.seconds * 1000)} behind`,
       advice: 'It catches up automatically. If the lag grows, its disk or network is too slow.',
+    });
+  } else if (node.state === 'lagging') {
+    found.push({
+      severity: 'notice',
+      title: `Node ${node.id} is catching up`,
+      advice: 'The Cluster page shows its progress.',
     });
   }
   // The reserve of a large disk exceeds the threshold.

@@ -25,7 +25,7 @@ import { Suspense, useEffect, useRef, useState } from 'react';
 import { account } from '../api/account';
 import { cluster } from '../api/queries';
 import { useIsAdmin, useOwner, useSignInState } from '../api/session';
-import { problems } from '../cluster/problems';
+import { isClusterHealthy, problems } from '../cluster/problems';
 import { AccountMenu } from './AccountMenu';
 import { DeploymentBadge } from './DeploymentBadge';
 import { useDeployment } from './deployment';
@@ -218,7 +218,7 @@ function Health() {
       ? ['gray', 'connecting']
       : worst?.severity === 'critical'
         ? ['red', data.quorum.ok ? 'at risk' : 'no quorum']
-        : worst?.severity === 'warning' || data.quorum.healthy < data.quorum.size
+        : !isClusterHealthy(data)
           ? ['orange', 'needs attention']
           : ['green', `${data.quorum.healthy} of ${data.quorum.size} nodes`];
   return (

@@ -3,7 +3,7 @@ import { IconAlertTriangle, IconCheck, IconChevronDown, IconChevronUp } from '@t
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { cluster, type Topology } from '../api/queries';
-import { problems } from '../cluster/problems';
+import { isClusterHealthy } from '../cluster/problems';
 import { plural } from '../ui/format';
 import { PageLink } from '../ui/PageLink';
 import { ProtectionList } from './ProtectionList';
@@ -29,7 +29,7 @@ export function LocalStatus(props: {
     });
   // `Problems` says that the cluster does not respond.
   if (!topology || error) return null;
-  const isHealthy = problems(topology).every(({ severity }) => severity === 'notice');
+  const isHealthy = isClusterHealthy(topology);
   return (
     <>
       <Group className="card" p="md" component="section" aria-label="Local cluster">

@@ -94,7 +94,7 @@ async fn wait_for_write_status(cluster: &Cluster, client: &TestClient, status: u
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nearly_full_disks_refuse_growth_and_nothing_else() -> Result<()> {
-    let cluster = Cluster::start(3, Options { postgres: true, ..Options::unproxied() }).await?;
+    let mut cluster = Cluster::start(3, Options { postgres: true, ..Options::unproxied() }).await?;
     let Some(disks) = move_to_small_disks(&cluster, &[2, 3], LARGER_DISK_BYTES).await? else {
         return Ok(());
     };
@@ -154,6 +154,18 @@ async fn nearly_full_disks_refuse_growth_and_nothing_else() -> Result<()> {
     cluster.wait_until(LATER, "the deletion of a snapshot", is_evicted).await?;
     let snapshots = admin.get("/admin/snapshots").await?.ok()?.body;
     ensure!(snapshots.to_string().contains(r#""name":"named""#), "{snapshots}");
+
+    // The node that serves the backup has a nearly full disk itself.
+    let backup = cluster.folder().join("full.aero").display().to_string();
+    let url = cluster.node(3).url();
+    crate::backups::check(&cluster, &["backup", "create", &backup, "--url", &url], 0, &[]).await;
+    cluster.add(4, &[])?;
+    cluster.node(4).start()?;
+    cluster.wait_ready(LATER).await?;
+    let remove = || async { admin.delete("/cluster/nodes/4").await?.ok().map(drop) };
+    cluster.wait_until(LATER, "the removal of a node", remove).await?;
+    cluster.forget(4)?;
+    wait_for_write_status(&cluster, &admin, 507).await?;
 
     disks[1].empty();
     wait_for_write_status(&cluster, &admin, 201).await?;

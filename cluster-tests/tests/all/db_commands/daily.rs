@@ -126,7 +126,8 @@ async fn tests_run_on_a_fork_with_their_roles() -> Result<()> {
     node.run("migration up", 0).await?;
     let setup = "create extension pgtap; create extension supabase_test_helpers;
         select plan(1);\n\\ir shared/outer.inc";
-    let aborted = "begin; select plan(2); update players set age = 77; select pass();\nselect 1 / 0";
+    let aborted =
+        "begin; select plan(2); update players set age = 77; select pass();\nselect 1 / 0";
     let files = [
         ("0_setup.sql", setup),
         ("shared/outer.inc", "/*\n\\ir missing.inc\n*/\n\\ir 'inner.inc'"),

@@ -12,6 +12,8 @@ use proto::savepoint_change::Change;
 use proto::transaction_step::Action;
 use tokio::time::sleep;
 
+use crate::results::SimQuery;
+
 /// What a client does after its last statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SimTransactionEnd {
@@ -32,6 +34,8 @@ pub enum SimStatement {
     Savepoint(Change),
     /// Loads rows while it sends them.
     Copy(SimCopy),
+    /// Reads its result in several requests.
+    Query(SimQuery),
 }
 
 /// A `COPY FROM` into a table with the columns `id` and `n`. Each row is a batch.
@@ -110,7 +114,7 @@ impl SimTransaction {
     /// Returns the outcome of the commit or the first refusal. A rollback counts as cancelled.
     pub(crate) async fn run(self, handle: &Handle) -> Result<proto::Outcome, TransactionError> {
         let mut connection = handle.open_connection(1);
-        for statement in self.statements {
+        for statement in self.statements.iter().cloned() {
             let caller = self.caller.clone();
             let outcome = match statement {
                 SimStatement::Sql(sql) => {
@@ -131,6 +135,7 @@ impl SimTransaction {
                     sent.expect("the rows are valid, and stay in memory");
                     outcome?
                 }
+                SimStatement::Query(query) => query.run(&mut connection, &self).await?,
             };
             if matches!(outcome.result, Some(proto::outcome::Result::Refusal(_))) {
                 return Ok(outcome);

@@ -29,6 +29,7 @@ mod network;
 mod node;
 pub mod plan;
 mod record;
+pub mod results;
 pub mod run;
 mod scratch;
 pub mod seams;

@@ -5,16 +5,19 @@
 //! is a number that at most one row of a table may have.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use aerodb_engine::decide::SQL_OUTBOX;
 use aerodb_engine::sql::interpreter::SqlState;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::SimCoverage;
 use super::canon::CommittedHistory;
 use super::observed_history::ObservedWriteEnd;
+use super::results::{CounterValues, ObservedResult};
 
 /// The table with the exclusion constraint.
 pub const RESERVATIONS: &str = "reservations";
@@ -64,6 +67,8 @@ pub struct ObservedLocking {
     pub floor: u64,
     /// How it ended.
     pub end: ObservedWriteEnd,
+    /// Present if it begins by locking and reading all counters.
+    pub result: Option<Arc<Mutex<ObservedResult>>>,
 }
 
 impl ObservedLocking {
@@ -74,8 +79,11 @@ impl ObservedLocking {
         Some(refusal.sql.as_ref().map_or(refusal.code.as_str(), |sql| sql.sqlstate.as_str()))
     }
 
-    /// Counts a refusal that proves contention.
-    pub fn count_refusal(&self, coverage: &mut SimCoverage) {
+    /// Counts its result, and a refusal that proves contention.
+    pub fn count_coverage(&self, coverage: &mut SimCoverage) {
+        if let Some(result) = &self.result {
+            result.lock().count_coverage(coverage);
+        }
         match self.find_refusal().and_then(SqlState::parse) {
             Some(sqlstate::DEADLOCK_DETECTED) => coverage.deadlocks += 1,
             Some(sqlstate::EXCLUSION_VIOLATION) => coverage.overlaps_refused += 1,
@@ -126,7 +134,9 @@ struct LoggedCommit {
 /// The committed state.
 #[derive(Default)]
 struct LockLedger {
-    counters: BTreeMap<String, u64>,
+    counters: CounterValues,
+    /// The counters after each revision.
+    counter_history: BTreeMap<u64, CounterValues>,
     /// The taken slots, with their collections.
     slots: BTreeSet<(&'static str, u64)>,
     jobs: BTreeSet<String>,
@@ -154,11 +164,17 @@ impl LockLedger {
                 }
             }
         }
+        self.counter_history.insert(revision, self.counters.clone());
         let [token] = &tokens[..] else { return Err(format!("expected one token in {rows:?}")) };
         match self.commits.insert(token.clone(), LoggedCommit { revision, written }) {
             Some(first) => Err(format!("{token} already committed at {}", first.revision)),
             None => Ok(()),
         }
+    }
+
+    fn read_counters(&self, revision: u64) -> CounterValues {
+        let latest = self.counter_history.range(..=revision).next_back();
+        latest.map(|(_, counters)| counters.clone()).unwrap_or_default()
     }
 
     fn add_row(&mut self, collection: &'static str, id: String, value: u64) -> Result<(), String> {
@@ -185,6 +201,13 @@ pub fn find_violation(history: &CommittedHistory, requests: &[ObservedLocking]) 
         let commit = ledger.commits.remove(&request.token);
         if !request.agrees_with(commit.as_ref()) {
             return Some(format!("{request:?} has {commit:?} in the log"));
+        }
+        let Some(result) = &request.result else { continue };
+        let before_begin = ledger.read_counters(request.floor);
+        let before_commit = commit.map(|commit| ledger.read_counters(commit.revision - 1));
+        let checked = result.lock().check(&before_begin, before_commit.as_ref());
+        if let Err(problem) = checked {
+            return Some(format!("{problem} in the result of {request:?}"));
         }
     }
     ledger.commits.keys().next().map(|token| format!("nobody asked for the transaction {token}"))

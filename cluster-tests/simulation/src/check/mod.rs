@@ -19,6 +19,7 @@ pub mod model;
 pub mod observed_history;
 pub mod oracle;
 mod records;
+pub mod results;
 pub mod seats;
 mod snapshots;
 mod state;
@@ -170,6 +171,12 @@ pub struct SimCoverage {
     pub overlaps_refused: u64,
     /// A function found its slot taken after it had locked the row that guards it.
     pub guards_held: u64,
+    /// Complete results that the leader has returned in several parts.
+    pub results_in_parts: u64,
+    /// Complete results of a portal that the leader has suspended and resumed.
+    pub portals_resumed: u64,
+    /// Results whose transaction was lost after the first rows.
+    pub results_lost: u64,
     /// Large writes that were applied, and those among them that needed a second or a third run.
     pub large_writes: u64,
     pub large_writes_in_run_2: u64,

@@ -1,11 +1,13 @@
 //! The `locks` workload: interactive transactions and ordinary commands contend for rows,
 //! constraints and the outbox. [`crate::check::locks`] checks the result.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::decide::SQL_OUTBOX;
 use aerodb_proto as proto;
 use aerodb_raft::{StatementControl, TransactionError};
+use parking_lot::Mutex;
 use proto::IsolationLevel;
 use proto::catalog_change::Change;
 use proto::command::Op;
@@ -16,7 +18,9 @@ use super::{SimClient, attempt};
 use crate::call::{SimReply, SimRequest};
 use crate::check::locks::{COLLECTIONS, LockingWork, ObservedLocking, RESERVATIONS};
 use crate::check::observed_history::ObservedWriteEnd;
+use crate::check::results::{ObservedResult, ResultDelivery};
 use crate::connection::{SimStatement, SimTransaction, SimTransactionEnd};
+use crate::results::SimQuery;
 use crate::world::now;
 
 /// The concurrent connections of each client.
@@ -140,19 +144,33 @@ impl SimClient {
 
         // The highest revision that any client has seen. The commit must come after it.
         let floor = *self.world.floor.lock();
+        let mut result = None;
         let end = if self.rng.random_bool(0.3) {
             // Send all statements as one ordinary command, in a single attempt.
             self.send_command(&command, 1).await.0
         } else {
-            let transaction = self.draw_transaction(work, command.caller, statements);
+            let mut transaction = self.draw_transaction(work, command.caller, statements);
+            if work == LockingWork::Increment && self.rng.random_bool(0.4) {
+                let query = self.draw_query();
+                result = Some(query.result.clone());
+                transaction.statements.insert(0, SimStatement::Query(query));
+            }
             self.send_transaction(transaction).await
         };
         if let ObservedWriteEnd::Answered(outcome) = &end {
             self.world.raise_floor(outcome.revision);
         }
-        let observed = ObservedLocking { token, work, floor, end };
-        observed.count_refusal(&mut self.world.checker.lock().coverage);
+        let observed = ObservedLocking { token, work, floor, end, result };
+        observed.count_coverage(&mut self.world.checker.lock().coverage);
         self.world.history.lock().lockings.push(observed);
+    }
+
+    fn draw_query(&mut self) -> SimQuery {
+        // Parts are rarer, because their padding takes CPU time.
+        let delivery =
+            if self.rng.random_bool(0.25) { ResultDelivery::Parts } else { ResultDelivery::Portal };
+        let pause = Duration::from_millis(self.rng.random_range(0..40));
+        SimQuery { pause, result: Arc::new(Mutex::new(ObservedResult::new(delivery))) }
     }
 
     fn draw_transaction(

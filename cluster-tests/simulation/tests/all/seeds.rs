@@ -143,6 +143,24 @@ fn each_workload_holds() {
     }
 }
 
+/// Runs seeds until results have been read in both ways, and one was lost after its first rows.
+#[test]
+fn results_in_several_responses_are_exact() {
+    let mut missing = vec!["results_in_parts", "portals_resumed", "results_lost"];
+    let is_reached = (1..=60).step_by(6).any(|from| {
+        let summary = run(from, 6, &["--workload=locks"]);
+        assert!(
+            summary.is_clean(),
+            "{}\n{:#?}",
+            summary.text(),
+            (&summary.failed, &summary.unknown)
+        );
+        missing.retain(|counter| summary.seen[*counter] == 0);
+        missing.is_empty()
+    });
+    assert!(is_reached, "no seed reached {missing:?}");
+}
+
 #[test]
 fn advisory_locks_have_one_holder() {
     let summary = run(1, 8, &["--workload=advisory"]);

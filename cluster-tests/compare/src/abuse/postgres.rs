@@ -1,11 +1,13 @@
 //! Abuses of the PostgreSQL port: by a client without a login, by a read-only login, by a login
 //! role, and by an application that leaves transactions open.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use cluster_tests::{Cluster, DatabaseLogin, TestNode};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::NoTlsStream;
+use tokio_postgres::{Client, Connection, NoTls, Socket};
 
 use super::roles::{CompetingRoles, ROLES_SERVICE, stall};
 use super::scenarios::{Abuse, Scenario};
@@ -41,6 +43,9 @@ impl AbusingLogins {
     }
 }
 
+/// A connection that has logged in, and that nothing polls yet.
+pub(super) type OpenConnection = (Client, Connection<Socket, NoTlsStream>);
+
 /// One connection's part in a scenario.
 pub(super) struct AbusiveSession {
     abuse: Abuse,
@@ -67,15 +72,29 @@ impl AbusiveSession {
         }
     }
 
-    /// Abuses one connection until it fails. Returns the SQLSTATE, unless it was only closed.
-    pub(super) async fn run(&self) -> Option<String> {
+    /// Opens a connection in advance, unless the node accepts no more.
+    pub(super) async fn open(&self) -> Result<Option<OpenConnection>> {
+        match tokio_postgres::connect(&self.url, NoTls).await {
+            Ok(opened) => Ok(Some(opened)),
+            Err(error) if error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS) => Ok(None),
+            Err(error) => Err(error).context("opening a connection of the abusing role"),
+        }
+    }
+
+    /// Abuses `opened`, or else a new connection, until it fails. Returns the SQLSTATE, unless it
+    /// was only closed.
+    pub(super) async fn run(&self, opened: Option<OpenConnection>) -> Option<String> {
         if self.abuse == Abuse::PostgresStartups {
             let mut stream = TcpStream::connect(&self.address).await.ok()?;
             stream.write_all(&PARTIAL_STARTUP).await.ok()?;
             tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.ok()?;
             return None;
         }
-        let outcome = match tokio_postgres::connect(&self.url, NoTls).await {
+        let connected = match opened {
+            Some(opened) => Ok(opened),
+            None => tokio_postgres::connect(&self.url, NoTls).await,
+        };
+        let outcome = match connected {
             // The connection is polled here, so that stopping the abuse closes its socket.
             Ok((client, connection)) => tokio::select! {
                 outcome = self.send_statements(&client) => outcome,

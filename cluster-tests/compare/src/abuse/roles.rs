@@ -1,10 +1,13 @@
 //! One login role tries to take all connections, threads or memory of a node, while another role
 //! connects, reads and writes.
 
+use std::io::Cursor;
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Result;
 use cluster_tests::{Cluster, DatabaseLogin, TestNode};
+use futures::SinkExt;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 
@@ -19,7 +22,18 @@ const PASSWORD: &str = "Tall-Window-42";
 const TABLES: &str = "
     create table slots (id int primary key, n int);
     insert into slots select g, g from generate_series(1, 1000) g;
-    create table events (n int)";
+    create table events (n int, note text);
+    create table checked (n int);
+    create function count_slots() returns trigger language plpgsql as $$ begin
+      perform count(*) from slots a, slots b, slots c where a.n + b.n > c.n;
+      return null;
+    end $$;
+    create constraint trigger count_slots after insert on checked deferrable initially deferred
+      for each row execute function count_slots()";
+/// A stalled `COPY` sends so many rows of this size. The leader receives the statement only after a
+/// first batch of 1 MiB.
+const COPIED_ROWS: usize = 20;
+const COPIED_ROW_BYTES: usize = 60_000;
 /// It needs a query thread, and then a transaction on the leader.
 const VISIT: &str = "
     select sum(n) from slots;
@@ -74,10 +88,13 @@ pub(super) fn choose_connection_factor(abuse: Abuse) -> usize {
     if abuse == Abuse::RoleConnections { 32 } else { 10 }
 }
 
-/// Sends `sql`, and then neither reads its rows nor sends those of a `COPY`.
+/// Sends `sql`, and then neither reads its rows nor finishes those of a `COPY`.
 pub(super) async fn stall(client: &Client, sql: &str) -> Result<(), tokio_postgres::Error> {
     if sql.ends_with("from stdin") {
-        let _sink = client.copy_in::<_, &[u8]>(sql).await?;
+        let mut sink = pin!(client.copy_in::<_, Cursor<String>>(sql).await?);
+        for _ in 0..COPIED_ROWS {
+            sink.send(Cursor::new("x".repeat(COPIED_ROW_BYTES) + "\n")).await?;
+        }
         std::future::pending().await
     } else {
         let _rows = client.query_raw(sql, std::iter::empty::<i32>()).await?;

@@ -75,11 +75,11 @@ pub(super) enum Abuse {
     PostgresSavepoints,
     /// Transactions that stay open, and wait for each other's locks
     PostgresTransactions,
-    /// A login role's reads and writes that compute or sleep without an end
+    /// A login role's reads, writes and commits that compute or sleep without an end
     RoleStatements,
     /// A login role's idle transactions, which have a write, a definition or an open cursor
     RoleTransactions,
-    /// A login role's endless results that it does not read, and loads whose rows it does not send
+    /// A login role's endless results that it does not read, and loads that it does not finish
     RoleStalls,
     /// More connections of a login role than a node accepts
     RoleConnections,
@@ -281,6 +281,7 @@ impl Abuse {
                     "insert into events select count(*) from slots a, slots b, slots c \
                      where a.n + b.n > c.n",
                 ),
+                as_role("begin; insert into checked values (1); commit"),
                 as_role("select pg_sleep(3600)"),
                 as_role("begin; insert into events values (1); select pg_sleep(3600)"),
             ],
@@ -291,7 +292,7 @@ impl Abuse {
             ],
             Self::RoleStalls => vec![
                 as_role("select * from slots a, slots b, slots c"),
-                as_role("copy events from stdin"),
+                as_role("copy events (note) from stdin"),
             ],
             Self::RoleConnections => vec![as_role("select 1")],
             Self::FileMetadata => {

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
 use super::fixture::AbusedCluster;
-use super::postgres::{AbusiveSession, POSTGRES_SERVICE};
+use super::postgres::{AbusiveSession, OpenConnection, POSTGRES_SERVICE};
 use super::roles::{ROLES_SERVICE, choose_connection_factor};
 use super::scenarios::{Abuse, Scenario};
 
@@ -86,9 +86,13 @@ fn count_status(statuses: &mut BTreeMap<String, u64>, status: Option<impl ToStri
     *statuses.entry(name).or_default() += 1;
 }
 
-async fn repeat_session(session: AbusiveSession, statuses: StatusCounts) {
+async fn repeat_session(
+    session: AbusiveSession,
+    mut opened: Option<OpenConnection>,
+    statuses: StatusCounts,
+) {
     loop {
-        let sqlstate = session.run().await;
+        let sqlstate = session.run(opened.take()).await;
         count_status(&mut statuses.lock().unwrap_or_else(PoisonError::into_inner), sqlstate);
         sleep(RECONNECT_PAUSE).await;
     }
@@ -119,9 +123,16 @@ pub(super) async fn start_abuse(
     let is_role = scenario.service == ROLES_SERVICE;
     if is_role || scenario.service == POSTGRES_SERVICE {
         let factor = if is_role { choose_connection_factor(scenario.abuse) } else { 2 };
+        let mut sessions = Vec::new();
         for _ in 0..factor * connections {
             let session = AbusiveSession::new(scenario, &cluster.logins, leader);
-            let abuse = repeat_session(session, abusers.statuses.clone());
+            // The client takes seconds to hash a role's password so often, so it logs in before the
+            // measured time. Concurrent logins could exceed the node's startup timeout.
+            let opened = if is_role { session.open().await? } else { None };
+            sessions.push((session, opened));
+        }
+        for (session, opened) in sessions {
+            let abuse = repeat_session(session, opened, abusers.statuses.clone());
             abusers.connections.spawn_on(abuse, SESSION_RUNTIME.handle());
         }
         return Ok(abusers);

@@ -182,6 +182,8 @@ pub const BUGS: &[PlantedBug] = &[
     locking("release-not-journaled", "a statement keeps a snapshot that is older than its lock"),
     locking("commit-unchecked", "a write passes a lock, and the commit does not notice"),
     locking("outbox-id-shared", "transactions on one snapshot give their jobs the same IDs"),
+    locking("rows-sent-before-restart", "a query returns rows where it must wait and restart"),
+    locking("portal-lost-in-restart", "a fetch that waits for a lock loses the remaining rows"),
     deposed("parse-without-round", "a deposed leader keeps describing statements from its catalog"),
     deposed("step-read-without-round", "a read before a transaction's first write is stale"),
     deposed("step-error-without-round", "a deposed leader reports a stale constraint violation"),
@@ -241,6 +243,41 @@ pub const BUGS: &[PlantedBug] = &[
         "a Raft snapshot with dead files is deleted, so that a damaged state cannot be rebuilt",
         "single_node_rebuilds_its_state_after_reclaiming_space",
     ),
+    tested(
+        "sleep-in-decide",
+        "an autocommit statement sleeps in decide, and delays all other writes",
+        "a_command_never_sleeps_in_decide",
+    ),
+    tested(
+        "sleep-keeps-its-permits",
+        "statements in pg_sleep keep others from running",
+        "a_sleeping_step_lets_another_one_run",
+    ),
+    tested(
+        "parked-queries-unlimited",
+        "every unread cursor keeps a thread and a snapshot",
+        "parked_queries_are_limited_and_delay_no_other_query",
+    ),
+    tested(
+        "commit-waits-for-steps",
+        "a commit keeps its locks while it queues behind long statements",
+        "commits_and_rollbacks_do_not_wait_for_running_steps",
+    ),
+    tested(
+        "rollback-waits-for-steps",
+        "a rollback to a savepoint keeps its locks while it queues behind long statements",
+        "commits_and_rollbacks_do_not_wait_for_running_steps",
+    ),
+    tested(
+        "promotion-without-drain",
+        "a promotion aborts the open transactions instead of waiting for them",
+        "no_transaction_fails_across_promotions",
+    ),
+    tested(
+        "idle-transaction-stops-requests",
+        "an idle transaction is never ended, although sign-ins wait for its locks",
+        "only_requests_and_the_definitions_of_other_roles_are_obstructed",
+    ),
     run(
         "lease-too-long",
         "a leader lease outlasts the promises of its voters",
@@ -289,7 +326,7 @@ mod tests {
     fn planted_bugs_are_the_same_in_code_and_list() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         let mut names = BTreeSet::new();
-        for member in ["engine", "raft", "api", "node"] {
+        for member in ["engine", "raft", "api", "api/support/core", "node"] {
             asked_for(&root.join(member).join("src"), &mut names);
         }
         let listed: BTreeSet<String> = BUGS.iter().map(|bug| bug.name.to_owned()).collect();

@@ -54,7 +54,7 @@ pub enum BugTrap {
         /// The first seed.
         seed: u64,
     },
-    /// A unit test, for what depends on RocksDB's files, which the simulation does not have.
+    /// A unit test, for what the simulation does not have, such as RocksDB's files and sleeps.
     Test {
         /// The name of the test's function.
         name: &'static str,

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use aerodb_engine::decide::{Decider, LockTable, PreparedCommit};
+use aerodb_engine::planted;
 use aerodb_proto::{
     ConnectionLock, ConnectionResponse, EarlierLocks, LeaseHolders, LockDescription,
 };
@@ -50,8 +51,8 @@ pub(crate) struct ConnectionHost {
     /// The rows that this node's own clients load.
     pub(super) copy_sources: CopySources,
     last_id: AtomicU64,
-    pub(super) running_steps: Arc<Semaphore>,
-    pub(super) sleeping_steps: Arc<Semaphore>,
+    pub(crate) running_steps: Arc<Semaphore>,
+    pub(crate) sleeping_steps: Arc<Semaphore>,
     pub(super) streamed_copies: Arc<Semaphore>,
     pub(super) step_threads: Semaphore,
     pub(super) commit_threads: Semaphore,
@@ -131,6 +132,9 @@ impl ConnectionHost {
     /// Waits a limited time for the open transactions of `term` to end. New ones wait until the
     /// returned guard is dropped.
     pub(crate) async fn drain(&self, term: u64) -> Option<Box<dyn Send>> {
+        if planted!("promotion-without-drain") {
+            return None;
+        }
         let slots = self.find_registry(term)?.slots.clone();
         // The semaphore is fair, so this request blocks later ones even while it is pending.
         let mut all_slots = Box::pin(maybe_done(slots.acquire_many_owned(LEASES_MAX)));

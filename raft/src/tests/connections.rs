@@ -6,9 +6,13 @@ use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::api_key_id;
 use aerodb_proto as proto;
 use proto::command::Op;
+use proto::savepoint_change::Change;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
 
 use super::group::{GroupMember, RaftGroup, until};
 use super::{KEY, Outcome, PATIENCE, create, insert};
+use crate::connections::SLEEPING_STEPS_MAX;
 use crate::{Error, LeaderConnection, Options, StatementControl, TransactionError};
 
 const INCREMENT: &str = "update notes set n = n::int + 1 returning n";
@@ -75,13 +79,85 @@ async fn commit(connection: &mut LeaderConnection) {
     assert_eq!(describe(outcome), "");
 }
 
-async fn increment_inline(member: &GroupMember, timeout: Duration) -> Result<String, Error> {
-    member.try_write(Op::RunSql(build_run(INCREMENT)), timeout).await.map(describe)
+async fn increment_inline(member: &GroupMember, limit: Duration) -> Result<String, Error> {
+    member.try_write(Op::RunSql(build_run(INCREMENT)), limit).await.map(describe)
 }
 
 async fn wait_for_waiters(leader: &GroupMember, count: i64) {
     let waiters = &leader.node.upkeep.metrics.transactions.lock_waiters;
     until("the waiters", || (waiters.get() == count).then_some(())).await;
+}
+
+/// Takes all but `free_count` of the permits for running steps, as long statements would.
+fn occupy_steps(leader: &GroupMember, free_count: usize) -> OwnedSemaphorePermit {
+    let steps = leader.node.consensus.proposer.host().running_steps.clone();
+    let count = u32::try_from(steps.available_permits() - free_count).unwrap();
+    steps.try_acquire_many_owned(count).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_never_sleeps_in_decide() {
+    let group = start_group(1, |_| {}).await;
+    let request = build_run("update notes set n = n::int + 1 where pg_sleep(0.01) is not null");
+    let autocommit = proto::RunSql { connection: Some(Box::default()), ..request.clone() };
+    let outcome = group.node(1).try_write(Op::RunSql(autocommit), PATIENCE).await.unwrap();
+    assert_eq!(describe(outcome), sqlstate::NO_ACTIVE_SQL_TRANSACTION);
+    let outcome = group.node(1).try_write(Op::RunSql(request), PATIENCE).await.unwrap();
+    assert_eq!(describe(outcome), sqlstate::FEATURE_NOT_SUPPORTED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sleeping_step_lets_another_one_run() {
+    let group = start_group(1, |_| {}).await;
+    let member = group.node(1);
+    let _occupied = occupy_steps(member, 1);
+    let mut sleeper = member.handle.open_connection(1);
+    let mut other = member.handle.open_connection(2);
+    let request =
+        proto::RunSql { connection: Some(Box::default()), ..build_run("select pg_sleep(600)") };
+    let action = Some(proto::transaction_step::Action::Run(request));
+    let step = proto::TransactionStep { caller: build_caller(), action, ..Default::default() };
+    let control = StatementControl::default();
+    let reading = async {
+        let sleeping = &member.node.consensus.proposer.host().sleeping_steps;
+        until("the sleep", || (sleeping.available_permits() < SLEEPING_STEPS_MAX).then_some(()))
+            .await;
+        let read = timeout(PATIENCE, run_with(&mut other, "select 1", &control)).await;
+        control.cancel.cancel();
+        read
+    };
+    let (slept, read) =
+        tokio::join!(sleeper.step(step, proto::IsolationLevel::ReadCommitted, &control), reading);
+    assert_eq!(read.expect("the sleep has kept its permit").unwrap(), "[[1]]");
+    assert_eq!(slept, Err(TransactionError::Cancelled));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_and_rollbacks_do_not_wait_for_running_steps() {
+    let group = start_group(1, |_| {}).await;
+    let member = group.node(1);
+    // The commit of so many rows needs a thread.
+    let build_document =
+        |id: u32| proto::NewDocument { id: id.to_string(), fields: r#"{"n":1}"#.into() };
+    let documents = (0..300).map(build_document).collect();
+    let collection = "notes".to_owned();
+    let rows = proto::InsertDocuments { collection, documents, ..Default::default() };
+    member.write(Op::Insert(rows)).await;
+    let mut writer = member.handle.open_connection(1);
+    let mut aborted = member.handle.open_connection(2);
+    run(&mut writer, INCREMENT).await.unwrap();
+    run(&mut aborted, "select 1").await.unwrap();
+
+    let _occupied = occupy_steps(member, 0);
+    let changes = [Change::Create(true), Change::RollBackTo(0)];
+    let savepoints = changes.map(|it| proto::SavepointChange { change: Some(it) }).to_vec();
+    let step = proto::TransactionStep { caller: build_caller(), savepoints, ..Default::default() };
+    let control = StatementControl::default();
+    let undoing = writer.step(step, proto::IsolationLevel::ReadCommitted, &control);
+    let undone = timeout(PATIENCE, undoing).await.expect("ROLLBACK TO has waited");
+    assert_eq!(describe(undone.unwrap()), "");
+    timeout(PATIENCE, aborted.roll_back()).await.expect("ROLLBACK has waited");
+    timeout(PATIENCE, commit(&mut writer)).await.expect("COMMIT has waited");
 }
 
 #[tokio::test(flavor = "multi_thread")]

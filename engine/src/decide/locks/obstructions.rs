@@ -45,7 +45,8 @@ impl LockTable {
         let mut waiters_by_role: BTreeMap<Option<&String>, Vec<u64>> = BTreeMap::new();
         for (owner, locks) in state.owners.iter().filter(|(_, locks)| locks.awaited.is_some()) {
             let role = roles.get(owner);
-            if role.is_none() || locks.is_defining() {
+            let is_request = role.is_none() && !crate::planted!("idle-transaction-stops-requests");
+            if is_request || locks.is_defining() {
                 waiters_by_role.entry(role).or_default().push(*owner);
             }
         }

@@ -51,6 +51,14 @@ impl OverlayHost<'_, '_> {
             }
             // No connection has a transaction or a lock, so nothing can conflict.
             _ if !locks.is_tracked() => Ok(true),
+            LockCall::Row(..)
+                if planted!("rows-sent-before-restart")
+                    && self.request.is_some_and(|run| {
+                        run.connection.as_ref().is_some_and(|call| call.accepts_result_parts)
+                    }) =>
+            {
+                Ok(true)
+            }
             LockCall::ProbeRow(table, key, mode) => {
                 let id = self.schema.mapped(table)?.id();
                 let all_rows = LockTarget::AllRows(id).in_mode(LockMode::RowShare);

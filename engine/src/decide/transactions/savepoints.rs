@@ -165,5 +165,8 @@ impl SavepointStack {
         overlay.locks.sequences.used.clone_from(&latest.sequences);
         run.context.stamp.revision = latest.revision;
         run.connection.clone_from(&latest.session);
+        if crate::planted!("portal-lost-in-restart") {
+            run.connection.portals.retain(&[]);
+        }
     }
 }

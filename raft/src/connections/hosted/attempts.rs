@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use aerodb_engine::decide::{LockWait, OpenTransaction, PreparedCommit, StepProgress};
+use aerodb_engine::planted;
 use aerodb_proto::command::Op;
 use aerodb_proto::{
     Command, CommitPreparation, ConnectionFailure, Outcome, Refusal, SqlConnectionState,
@@ -62,7 +63,7 @@ impl TransactionWork for TransactionStep {
     /// The role's limit comes first, so that its surplus steps do not queue before those of others.
     fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>> {
         // A rollback to a savepoint releases locks, so it must not wait for long statements.
-        if self.action.is_none() {
+        if self.action.is_none() && !planted!("rollback-waits-for-steps") {
             return Vec::new();
         }
         let of_leader = &connection.context.node.consensus.proposer.host().running_steps;
@@ -96,7 +97,10 @@ impl TransactionWork for CommitPreparation {
     }
 
     /// A commit releases locks, so it must not wait for long statements.
-    fn list_limits(&self, _: &HostedConnection) -> Vec<Arc<Semaphore>> {
+    fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>> {
+        if planted!("commit-waits-for-steps") {
+            return vec![connection.context.node.consensus.proposer.host().running_steps.clone()];
+        }
         Vec::new()
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::decide::StatementSleeper;
+use aerodb_engine::planted;
 use aerodb_engine::sql::interpreter::SqlError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -53,7 +54,9 @@ impl HostedConnection {
                     |_| SqlError::too_many_sleeps(SLEEPING_STEPS_MAX, ROLE_SLEEPING_STEPS_MAX),
                 )?;
             slot_end.cancel();
-            running.held.clear();
+            if !planted!("sleep-keeps-its-permits") {
+                running.held.clear();
+            }
             let waking = cancel.run_until_cancelled(async {
                 tokio::time::sleep(duration).await;
                 running.acquire().await;

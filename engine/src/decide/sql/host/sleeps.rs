@@ -18,6 +18,10 @@ impl OverlayHost<'_, '_> {
         let overlay = &mut *self.writer.overlay;
         // A command would delay all other writes, and could not be cancelled.
         if !overlay.locks.is_transaction() {
+            if crate::planted!("sleep-in-decide") {
+                std::thread::sleep(duration);
+                return Ok(());
+            }
             return Err(HostError::Request(require_transaction()));
         }
         overlay.locks.acquire_requested();

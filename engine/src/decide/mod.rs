@@ -43,7 +43,7 @@ pub use definitions::sql_definitions::detach_copy;
 pub use detached::{CatalogPreview, DetachedRun, DryRun};
 pub use hidden::StepPacing;
 pub use locks::{LockTable, LockWait, pause_if_simulated, set_hidden_step_pause};
-pub use overlay::StatementSleeper;
+pub use overlay::{StatementSleeper, StatementThread};
 pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub use transactions::{OpenTransaction, PreparedCommit, StepProgress, TransactionOptions};
 pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, WorkGrant};

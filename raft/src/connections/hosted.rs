@@ -14,6 +14,7 @@ mod attempts;
 mod commit;
 mod copy_pull;
 mod sleeps;
+mod turns;
 
 use std::sync::Arc;
 use std::time::Duration;

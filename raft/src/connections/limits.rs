@@ -1,5 +1,6 @@
 //! The limits and timeouts of interactive transactions.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// How long a step waits for the leader to apply the entries that it must see.
@@ -13,6 +14,13 @@ pub(super) const LEASES_MAX: u32 = 8_000;
 pub(super) const RUNNING_STEPS_MAX: usize = 256;
 /// How many of those can belong to one login role.
 pub(super) const ROLE_STEPS_MAX: usize = 64;
+/// How many long requests of one login role have their turn on the CPU at once: one per core.
+pub(super) static ROLE_TURNS_MAX: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+/// After this time, such a request gives way at its next check for an interrupt.
+pub(super) const TURN_TIME: Duration = Duration::from_millis(10);
+/// After this time, the next one starts even without that check.
+pub(super) const TURN_TIME_MAX: Duration = Duration::from_millis(100);
 /// The maximum number of steps in `pg_sleep`. Each keeps a blocking thread of the node's runtime,
 /// but does not count as running. Further ones fail.
 pub const SLEEPING_STEPS_MAX: usize = 512;
@@ -32,6 +40,9 @@ pub(super) const COMMIT_THREADS_MAX: usize = 4;
 /// After this time, a thread no longer counts against those two limits, so that long statements
 /// cannot block all others. [`RUNNING_STEPS_MAX`] bounds their number.
 pub(super) const THREAD_SLOT_TIME_MAX: Duration = Duration::from_millis(250);
+/// The maximum number of one login role's commits that run on threads at once. Deferred triggers
+/// can make them as slow as any statement.
+pub(super) const ROLE_COMMITS_MAX: usize = 16;
 
 /// How long a node relies on its locks after it has sent a successful renewal.
 pub(super) const LEASE_DURATION: Duration = Duration::from_secs(5);

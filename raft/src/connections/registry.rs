@@ -26,8 +26,9 @@ use super::copy_source::CopySources;
 use super::hosted::HostedConnection;
 use super::limits::{
     COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LEASES_MAX, LISTED_LOCKS_MAX, OBSTRUCTIONS_AGE_MAX,
-    ROLE_COPIES_MAX, ROLE_REQUEST_BYTES_MAX, ROLE_SLEEPING_STEPS_MAX, ROLE_STEPS_MAX,
-    RUNNING_STEPS_MAX, SLEEPING_STEPS_MAX, STEP_THREADS_MAX, STREAMED_COPIES_MAX,
+    ROLE_COMMITS_MAX, ROLE_COPIES_MAX, ROLE_REQUEST_BYTES_MAX, ROLE_SLEEPING_STEPS_MAX,
+    ROLE_STEPS_MAX, ROLE_TURNS_MAX, RUNNING_STEPS_MAX, SLEEPING_STEPS_MAX, STEP_THREADS_MAX,
+    STREAMED_COPIES_MAX,
 };
 
 /// The low bits of a ticket are a counter, and the others are the term. A term has one leader
@@ -182,6 +183,8 @@ impl GrantedLease {
 #[derive(Clone)]
 pub(super) struct RoleShare {
     pub(super) steps: Arc<Semaphore>,
+    pub(super) commits: Arc<Semaphore>,
+    pub(super) turns: Arc<Semaphore>,
     pub(super) sleeping_steps: Arc<Semaphore>,
     pub(super) copies: Arc<Semaphore>,
     pub(super) request_bytes: Arc<Semaphore>,
@@ -242,6 +245,8 @@ impl ConnectionRegistry {
         }
         let create = || RoleShare {
             steps: Arc::new(Semaphore::new(ROLE_STEPS_MAX)),
+            commits: Arc::new(Semaphore::new(ROLE_COMMITS_MAX)),
+            turns: Arc::new(Semaphore::new(*ROLE_TURNS_MAX)),
             sleeping_steps: Arc::new(Semaphore::new(ROLE_SLEEPING_STEPS_MAX)),
             copies: Arc::new(Semaphore::new(ROLE_COPIES_MAX)),
             request_bytes: Arc::new(Semaphore::new(ROLE_REQUEST_BYTES_MAX)),

@@ -16,8 +16,20 @@ use crate::decide::base::error::DecideError;
 use crate::decide::conflicts::read_set::RecordingSnapshot;
 use crate::query::view::StateView;
 
-/// Blocks the thread of a transaction's statement for `pg_sleep`. Fails if it is cancelled.
-pub type StatementSleeper = Box<dyn FnMut(Duration) -> SqlResult<()> + Send>;
+/// The thread that runs a transaction's statement.
+pub trait StatementThread: Send {
+    /// Blocks for `pg_sleep`.
+    ///
+    /// # Errors
+    /// When the statement is cancelled, or too many statements sleep.
+    fn sleep(&mut self, duration: Duration) -> SqlResult<()>;
+
+    /// Blocks while other statements have their turn on the CPU. Long work calls this regularly.
+    fn give_way(&self);
+}
+
+/// The means by which a transaction's statement blocks its thread.
+pub type StatementSleeper = Box<dyn StatementThread>;
 
 /// The snapshot and limits of the worker's overlay, which never reads the engine's current state.
 pub(in crate::decide) struct DetachedState {

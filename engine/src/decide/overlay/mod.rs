@@ -61,7 +61,7 @@ use changed_keys::ChangedKeys;
 pub(super) use checkpoint::{CatalogSavepoint, OverlayCheckpoint};
 pub(super) use cursor_snapshots::CursorSnapshot;
 pub(super) use detached_state::DetachedState;
-pub use detached_state::StatementSleeper;
+pub use detached_state::{StatementSleeper, StatementThread};
 use messages::HeldMessages;
 pub(super) use messages::{HeldMessage, MessageQueue, MessageTotals};
 pub(super) use own_marks::{OwnSteps, StepSummary};

@@ -96,12 +96,12 @@ impl TransactionWork for CommitPreparation {
         &host.commit_threads
     }
 
-    /// A commit releases locks, so it must not wait for long statements.
+    /// A commit releases locks, so it must not wait for the permits of long statements.
     fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>> {
         if planted!("commit-waits-for-steps") {
             return vec![connection.context.node.consensus.proposer.host().running_steps.clone()];
         }
-        Vec::new()
+        connection.role_share.iter().map(|share| share.commits.clone()).collect()
     }
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
@@ -198,8 +198,9 @@ impl HostedConnection {
         let thread = thread.ok_or(ConnectionFailure::Lost)?;
         let slot_end = interrupt.cancel.child_token();
         let sleeper = self.build_sleeper(permits, interrupt.cancel.clone(), slot_end.clone());
-        // Completes at an interrupt. It also releases the thread's permit at a sleep, or after
-        // `THREAD_SLOT_TIME_MAX`, so that long statements cannot block all others.
+        // Completes at an interrupt. It also releases the thread's permit at a sleep, at the end
+        // of a turn, or after `THREAD_SLOT_TIME_MAX`, so that long statements cannot block all
+        // others.
         let interrupted = async {
             let _ = timeout(THREAD_SLOT_TIME_MAX, slot_end.cancelled()).await;
             drop(thread);

@@ -1,16 +1,19 @@
 //! Lets a step sleep on its thread without delaying other steps. For as long as it is in
-//! `pg_sleep`, it exchanges its permits for those of *sleeping* steps.
+//! `pg_sleep`, it exchanges its permits for those of *sleeping* steps. A long step of a login role
+//! also blocks its thread between its [turns](super::turns).
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::decide::StatementSleeper;
+use aerodb_engine::decide::{StatementSleeper, StatementThread};
 use aerodb_engine::planted;
-use aerodb_engine::sql::interpreter::SqlError;
+use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::HostedConnection;
+use super::turns::AttemptTurns;
+use crate::connections::ConnectionHost;
 use crate::connections::limits::{ROLE_SLEEPING_STEPS_MAX, SLEEPING_STEPS_MAX};
 
 /// A step's permits of some semaphores.
@@ -33,35 +36,71 @@ impl StepPermits {
     }
 }
 
+/// The thread of one attempt.
+struct AttemptThread {
+    host: Arc<ConnectionHost>,
+    running: StepPermits,
+    /// The role's limit on sleeping steps. Like `turns`, it is absent for an API key.
+    role_sleeps: Option<Arc<Semaphore>>,
+    turns: Option<AttemptTurns>,
+    /// Interrupts the request.
+    cancel: CancellationToken,
+    /// Releases the permit with which the thread has started.
+    slot_end: CancellationToken,
+}
+
+impl StatementThread for AttemptThread {
+    fn sleep(&mut self, duration: Duration) -> SqlResult<()> {
+        if duration.is_zero() {
+            return Ok(());
+        }
+        let Self { host, running, role_sleeps, turns, cancel, slot_end } = self;
+        let limits = role_sleeps.iter().chain([&host.sleeping_steps]);
+        let _sleeping = limits
+            .map(|limit| limit.try_acquire())
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|_| SqlError::too_many_sleeps(SLEEPING_STEPS_MAX, ROLE_SLEEPING_STEPS_MAX))?;
+        slot_end.cancel();
+        if !planted!("sleep-keeps-its-permits") {
+            running.held.clear();
+        }
+        if let Some(turns) = turns {
+            turns.release_permit();
+        }
+        let waking = cancel.run_until_cancelled(async {
+            tokio::time::sleep(duration).await;
+            running.acquire().await;
+        });
+        host.runtime.block_on(waking).ok_or_else(SqlError::interrupted_sleep)
+    }
+
+    fn give_way(&self) {
+        if let Some(turns) = &self.turns
+            && turns.is_turn_over()
+        {
+            self.slot_end.cancel();
+            turns.wait_for_turn(&self.host.runtime, &self.cancel);
+        }
+    }
+}
+
 impl HostedConnection {
-    /// Returns the sleeper of a step, which keeps its `running` permits. The first sleep cancels
-    /// `slot_end`.
+    /// Returns the sleeper of a step, which keeps its `running` permits. The first sleep, or the
+    /// end of the first turn, cancels `slot_end`.
     pub(super) fn build_sleeper(
         &self,
-        mut running: StepPermits,
+        running: StepPermits,
         cancel: CancellationToken,
         slot_end: CancellationToken,
     ) -> StatementSleeper {
-        let host = self.context.node.consensus.proposer.host().clone();
-        let of_role = self.role_share.as_ref().map(|share| share.sleeping_steps.clone());
-        Box::new(move |duration: Duration| {
-            if duration.is_zero() {
-                return Ok(());
-            }
-            let limits = of_role.iter().chain([&host.sleeping_steps]);
-            let _sleeping =
-                limits.map(|limit| limit.try_acquire()).collect::<Result<Vec<_>, _>>().map_err(
-                    |_| SqlError::too_many_sleeps(SLEEPING_STEPS_MAX, ROLE_SLEEPING_STEPS_MAX),
-                )?;
-            slot_end.cancel();
-            if !planted!("sleep-keeps-its-permits") {
-                running.held.clear();
-            }
-            let waking = cancel.run_until_cancelled(async {
-                tokio::time::sleep(duration).await;
-                running.acquire().await;
-            });
-            host.runtime.block_on(waking).ok_or_else(SqlError::interrupted_sleep)
+        let share = self.role_share.as_ref();
+        Box::new(AttemptThread {
+            host: self.context.node.consensus.proposer.host().clone(),
+            running,
+            role_sleeps: share.map(|share| share.sleeping_steps.clone()),
+            turns: share.map(|share| AttemptTurns::new(share.turns.clone())),
+            cancel,
+            slot_end,
         })
     }
 }

@@ -16,6 +16,21 @@ async fn leave_definition_open(client: &Client) -> Result<()> {
     Ok(client.batch_execute("begin; create table drafts (id int primary key)").await?)
 }
 
+/// For each thread of the process that has used 100 ms of CPU time, whether it is runnable.
+fn list_busy_threads(pid: u32) -> Result<Vec<bool>> {
+    let mut threads = Vec::new();
+    for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        let stat = std::fs::read_to_string(task?.path().join("stat"))?;
+        let (_, fields) = stat.rsplit_once(") ").context("no thread name")?;
+        let fields: Vec<&str> = fields.split(' ').collect();
+        let ticks = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
+        if ticks >= 10 {
+            threads.push(fields[0] == "R");
+        }
+    }
+    Ok(threads)
+}
+
 #[tokio::test]
 async fn a_connection_limit_refuses_further_connections() -> Result<()> {
     let SharedCluster { cluster, postgres, wiki, shop: _shop } = start_applications(1).await?;
@@ -82,6 +97,43 @@ async fn the_slow_reads_of_one_role_leave_threads_for_another() -> Result<()> {
     tokio::select! {
         ended = join_all(readers.iter().map(|it| it.batch_execute(slow))) => panic!("{ended:?}"),
         card = timeout(SOON * 2, read_beside) => assert_eq!(card??, "4242"),
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_slow_writes_of_one_role_take_turns_on_the_cpu() -> Result<()> {
+    let SharedCluster { cluster, wiki, shop, .. } = start_applications(1).await?;
+    let pid = cluster.node(1).pid().context("the node has exited")?;
+    let cores = std::thread::available_parallelism()?.get();
+    // Fewer than the 64 statements that a role can run at once.
+    let writer_count = (cores + 16).min(60);
+    let mut writers = Vec::new();
+    for _ in 0..writer_count {
+        writers.push(build_login("wiki", PASSWORD).connect(cluster.node(1)).await?);
+    }
+    let slow = "insert into pages (title) select count(*)::text \
+                from generate_series(1, 90000) a, generate_series(1, 90000) b where a + b = 0";
+    let write_beside = async {
+        // Every statement makes progress, but only one per core is runnable.
+        let take_turns = || async {
+            let threads = list_busy_threads(pid)?;
+            ensure!(threads.len() >= writer_count, "{} threads have worked", threads.len());
+            let runnable = threads.into_iter().filter(|is_runnable| *is_runnable).count();
+            ensure!(runnable <= cores, "{runnable} threads are runnable");
+            Ok(())
+        };
+        cluster.wait_until(SOON, "the turns of the slow writes", take_turns).await?;
+        shop.batch_execute("begin; update orders set card = '1111'; commit").await?;
+        // The role's own statements get their turn too.
+        let counting = "begin; insert into pages (title) select count(*)::text \
+                        from generate_series(1, 90000); commit";
+        wiki.batch_execute(counting).await?;
+        read_text(&wiki, "select title from pages").await
+    };
+    tokio::select! {
+        ended = join_all(writers.iter().map(|it| it.batch_execute(slow))) => panic!("{ended:?}"),
+        title = timeout(SOON * 2, write_beside) => assert_eq!(title??, "90000"),
     }
     Ok(())
 }

@@ -270,6 +270,9 @@ impl SessionHost for OverlayHost<'_, '_> {
             return Err(SqlError::new(sqlstate::QUERY_CANCELED, "the call was cancelled")
                 .with_kind(ErrorKind::Host));
         }
+        if let Some(sleeper) = overlay.detached.as_ref().and_then(|it| it.sleeper.as_ref()) {
+            sleeper.give_way();
+        }
         Ok(())
     }
 

@@ -32,7 +32,7 @@ impl OverlayHost<'_, '_> {
         // An inline attempt has no sleeper, so it fails and is repeated on a thread.
         let sleeper = overlay.detached.as_mut().and_then(|state| state.sleeper.as_mut());
         let sleeper = sleeper.ok_or_else(SqlError::unsupported_sleep)?;
-        Ok(sleeper(duration)?)
+        Ok(sleeper.sleep(duration)?)
     }
 
     /// Takes a new snapshot for the statements that begin from now on, if the transaction can.

@@ -47,21 +47,6 @@ pub const FEATURE_LEVEL_HISTORY_BYTES: u32 = 4;
 /// check.
 pub const FEATURE_LEVEL_ROLES: u32 = 5;
 
-impl SqlResultLayout {
-    /// Moves each result of `steps` to the position of its statement.
-    pub fn arrange(&self, steps: SqlResults) -> SqlResults {
-        let count = self.statements.values().max().map_or(0, |last| *last as usize + 1);
-        let mut results = vec![SqlResultSet::default(); count];
-        for (position, result) in (0_u32..).zip(steps.results) {
-            if let Some(statement) = self.statements.get(&position) {
-                results[*statement as usize] = result;
-            }
-        }
-        let notices = [self.notices.clone(), steps.notices].concat();
-        SqlResults { results, notices, ..SqlResults::default() }
-    }
-}
-
 impl refusal_reason::Kind {
     /// The value of a `reason` field, which can be boxed.
     pub fn into_field<T: From<RefusalReason>>(self) -> Option<T> {

@@ -1,7 +1,7 @@
 //! Serves connections that use PostgreSQL's wire protocol.
 //!
 //! `listener` accepts a client, `startup` authenticates it, and `connection` handles its messages.
-//! Statements run in a [`session`], which owns transactions and settings. Their rows wait in
+//! Statements run in a `DatabaseSession`, which owns transactions and settings. Their rows wait in
 //! spools (`wire`) until the client has read them. `activity` lists the connections of all nodes.
 
 // Connections are outside the replicated state machine, so they can use the clock and randomness.
@@ -17,11 +17,8 @@ mod limits;
 mod listener;
 mod logins;
 mod metrics;
-mod quota;
 mod routes;
 mod service;
-pub mod session;
-mod shares;
 mod startup;
 mod wire;
 

@@ -1,8 +1,7 @@
 //! The limits of connections.
 
+use aerodb_api_session::shares::NodeCapacity;
 use std::time::Duration;
-
-use crate::shares::NodeCapacity;
 
 /// The authenticated connections on one node. `max_connections` repeats the total.
 pub(crate) const NODE_CONNECTIONS: NodeCapacity =
@@ -11,16 +10,10 @@ pub(crate) const NODE_CONNECTIONS: NodeCapacity =
 pub(crate) const STARTUP_TIME_MAX: Duration = Duration::from_secs(15);
 /// The part of [`STARTUP_TIME_MAX`] in which a new connection retries to reach a leader.
 pub(crate) const STARTUP_LEADER_WAIT_MAX: Duration = Duration::from_secs(9);
-/// The pause between two attempts to reach a leader.
-pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum size of a message before authentication.
 pub(crate) const STARTUP_MESSAGE_BYTES_MAX: usize = 10_000;
 /// The maximum size of a message, and of a row of `COPY FROM`.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 8 << 20;
-/// How long an idle transaction can keep HTTP requests, or definitions of other roles, waiting.
-pub(crate) const OBSTRUCTION_TIME_MAX: Duration = Duration::from_secs(30);
-/// How long a transaction can keep a snapshot, and with it the space of overwritten data.
-pub(crate) const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(86_400);
 /// The maximum size of a result in memory. A larger result goes to a temporary file.
 pub(crate) const SPOOL_MEMORY_BYTES_MAX: usize = 1 << 20;
 /// How far a query computes rows ahead of its client.

@@ -3,22 +3,25 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
-use aerodb_api_core::sql::definitions::DefinitionService;
-use aerodb_api_core::sql::{CatalogExtensionCell, RoleDisconnectorCell, ScriptRegistrarCell};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::sql::{CatalogExtensionCell, RoleDisconnectorCell};
 use aerodb_api_core::state::ApiState;
+use aerodb_api_session::planners::DefinitionService;
+use aerodb_api_session::quota::{ByteLimit, ByteQuota};
+use aerodb_api_session::shares::{LoginRights, LoginUsages};
+use aerodb_api_session::{ActivitySource, ListedScript, ScriptHost, ScriptHostCell};
 use aerodb_raft::{SpoolDirectory, SystemResourceMonitor};
 use prometheus::Registry;
 
 use crate::activity::{
-    ActivityExtension, ActivityRegistry, disconnect_roles, register_script, serve_peer_requests,
+    ActivityExtension, ActivityRegistry, ActivityViewer, disconnect_roles, register_script,
+    serve_peer_requests,
 };
 use crate::limits::{
     CONNECTION_MEMORY_BYTES_MAX, CONNECTION_SPOOL_BYTES_MAX, NODE_MEMORY_BYTES, NODE_SPOOL_BYTES,
 };
 use crate::logins::LoginGuard;
 use crate::metrics::ConnectionMetrics;
-use crate::quota::{ByteLimit, ByteQuota};
-use crate::shares::{LoginRights, LoginUsages};
 use crate::wire::spool::ConnectionStorage;
 
 /// The services that every connection of a node uses.
@@ -40,15 +43,16 @@ pub fn start(state: &ApiState, definitions: Arc<dyn DefinitionService>) {
         });
         let extension = ActivityExtension(tokio::runtime::Handle::current());
         state.service::<CatalogExtensionCell>().get_or_init(|| Box::new(extension));
-        state.service::<ScriptRegistrarCell>().get_or_init(|| register_script);
         state.service::<RoleDisconnectorCell>().get_or_init(|| disconnect_roles);
         tokio::spawn(serve_peer_requests(state.clone()));
-        Arc::new(PostgresService {
+        let service = Arc::new(PostgresService {
             definitions,
             metrics,
             logins: LoginGuard::default(),
             usages: LoginUsages::default(),
-        })
+        });
+        state.service::<ScriptHostCell>().get_or_init(|| service.clone());
+        service
     });
 }
 
@@ -110,5 +114,26 @@ impl PostgresService {
             directory: state.options().spool_dir.as_path().into(),
             copy_directory,
         })
+    }
+}
+
+impl ScriptHost for PostgresService {
+    fn open_quota(&self, state: &ApiState, caller: &Caller) -> Arc<ByteQuota> {
+        let rights =
+            if caller.is_developer() { LoginRights::Service } else { LoginRights::ReadOnly };
+        self.open_storage(state, caller.id(), rights).memory.clone()
+    }
+
+    fn view_activity(&self, state: &ApiState, caller: &Caller) -> Arc<dyn ActivitySource> {
+        Arc::new(ActivityViewer {
+            state: state.clone(),
+            caller: caller.clone(),
+            connection: None,
+            runtime: tokio::runtime::Handle::current(),
+        })
+    }
+
+    fn list_script(&self, state: &ApiState) -> Box<dyn ListedScript> {
+        register_script(state)
     }
 }

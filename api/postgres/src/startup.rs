@@ -11,6 +11,7 @@ use std::sync::Arc;
 use aerodb_api_core::caller::{Caller, Identity, RouteAccess, ScramVerifier};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
+use aerodb_api_session::{RETRY_INTERVAL, is_transient};
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
 use aerodb_sql::base::sqlstate;
@@ -22,10 +23,9 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::activity::{ActivityRegistry, ConnectionSignal, signal_connection};
 use crate::connection::AuthenticatedClient;
-use crate::limits::{RETRY_INTERVAL, STARTUP_LEADER_WAIT_MAX};
+use crate::limits::STARTUP_LEADER_WAIT_MAX;
 use crate::logins::{DATABASE_NAME, THROTTLE_DELAY, build_decoy, can_connect, find_login};
 use crate::service::PostgresService;
-use crate::session::is_transient;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::{
     MessageFrame, PROTOCOL_VERSION, StartupMessage, StartupParameters, reject_tag, tag,

@@ -53,7 +53,14 @@ pub use export::{
     diff_catalogs, list_relationships, list_storage_policies, plan_dump, render_attempt,
     suspend_custom_defaults,
 };
+pub use migration::files::{FileRouter, route_file};
+pub use migration::forecast::{SessionForecast, find_session_use, resolve_definition};
+pub use migration::joined::JoinedStatements;
 pub use migration::restore_checks::{RestoreCheck, list_restore_checks};
+pub use migration::routing::{
+    NameResolution, RoutedStatement, StatementRoute, StatementSource, count_planned,
+    replace_key_suspensions, route_script,
+};
 pub use migration::row_selections::{GeneratedColumn, render_reindex};
 pub use migration::script_parts::{ScriptPart, ScriptSplitter, ScriptSummary};
 pub use migration::test_script::{
@@ -75,9 +82,8 @@ pub use model::{CopyOnWrite, ModelColumn, TableDeclaration};
 pub use planning::catalog_provider::install_system_catalog;
 pub use planning::exposure::CatalogExposure;
 pub use planning::lenient::find_defined_object;
-pub use planning::local_times::{adds_local_value, resolve_local_times};
+pub use planning::local_times::adds_local_value;
 pub use planning::restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
-pub use planning::search_path::qualify_definition;
 pub use planning::session_parameters::reads_parameters;
 pub use planning::stored_state::PlannerCache;
 pub use planning::table_changes::CollectionOrigins;

@@ -260,9 +260,6 @@ impl Decider {
         let deferral = match decided {
             Err(DecideError::Failed(error)) => return Err(error),
             _ if needs_transaction => return Ok(Ok(self.refuse(locks::require_transaction()))),
-            _ if is_deferred && locks::can_use_transaction(command) => {
-                return Ok(Ok(self.refuse(locks::require_transaction())));
-            }
             _ if is_deferred => work_shares::defer_as_expensive(command, principal),
             Err(DecideError::Refused(refusal)) => return Ok(self.refuse_or_wait(command, refusal)),
             Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,

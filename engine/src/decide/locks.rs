@@ -40,7 +40,7 @@ use std::sync::Arc;
 use aerodb_sql::{AdvisoryKey, LockMode};
 
 pub(super) use admission::{
-    can_use_transaction, is_autocommit, is_failed_statement, is_migration_step, require_transaction,
+    is_autocommit, is_failed_statement, is_migration_step, require_transaction,
 };
 pub(super) use hidden_steps::StepWatch;
 pub use hidden_steps::{pause_if_simulated, set_hidden_step_pause};

@@ -1,5 +1,5 @@
-//! Tests that each layer of the engine, the SQL interpreter, the DDL planner and `raft` imports
-//! only the layers below it. Test code may import any layer.
+//! Tests that each layer of the engine, the SQL interpreter, the DDL planner, `raft` and `api/sql`
+//! imports only the layers below it. Test code may import any layer.
 
 use std::path::{Path, PathBuf};
 
@@ -112,6 +112,23 @@ const RAFT: LayeredModule = LayeredModule {
     ],
 };
 
+const API_SQL: LayeredModule = LayeredModule {
+    source: "../api/sql/src",
+    prefix: "",
+    layers: &[
+        "base",
+        "catalog",
+        "online",
+        "sessions",
+        "vacuum dump listing",
+        "migrations",
+        "upgrade",
+        "restore",
+        "scripts connections",
+    ],
+    exceptions: &[],
+};
+
 fn resolve_directory(relative: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(relative)
 }
@@ -217,7 +234,7 @@ impl LayeredModule {
 
 #[test]
 fn layers_import_only_lower_layers() {
-    let modules = [ENGINE, DDL, SQL, DECIDE, RAFT];
+    let modules = [ENGINE, DDL, SQL, DECIDE, RAFT, API_SQL];
     let violations: Vec<_> = modules.iter().flat_map(LayeredModule::list_violations).collect();
     assert!(violations.is_empty(), "imports that do not name a lower layer: {violations:#?}");
 }

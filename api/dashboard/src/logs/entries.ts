@@ -38,6 +38,7 @@ const COMPONENTS = new Map([
   ['aerodb_api_postgres', 'SQL'],
   ['aerodb_api_postgrest', 'REST API'],
   ['aerodb_api_realtime', 'Realtime'],
+  ['aerodb_api_session', 'SQL'],
   ['aerodb_api_sql', 'SQL'],
   ['aerodb_api_storage', 'Storage'],
   ['aerodb_wasm', 'Function runtime'],

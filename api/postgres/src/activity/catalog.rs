@@ -9,6 +9,7 @@ use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::CatalogExtension;
 use aerodb_api_core::state::ApiState;
+use aerodb_api_session::{ActivitySource, ExportedSnapshots, TransactionCounts, convert_problem};
 use aerodb_engine::StateView;
 use aerodb_proto as proto;
 use aerodb_sql::base::sqlstate;
@@ -25,7 +26,6 @@ use super::registry::{
     ActivityState, ConnectionActivity, ConnectionSignal, NamedValues, SharedConnection,
 };
 use crate::logins::DATABASE_NAME;
-use crate::session::{ActivitySource, ExportedSnapshots, TransactionCounts, convert_problem};
 
 /// The OID in `pg_database`.
 const DATABASE_OID: u32 = 5;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use aerodb_api_core::state::ApiState;
+use aerodb_api_session::shares::LoginRights;
 use aerodb_sql::base::redaction::{RedactedValues, redact_literals};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult, SqlValue};
@@ -19,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
 
 use crate::limits::{ACTIVITY_QUERY_BYTES_MAX, NODE_CONNECTIONS};
-use crate::shares::LoginRights;
 
 /// A process ID is the node's ID, followed by six random digits.
 const PROCESS_IDS_PER_NODE: i32 = 1_000_000;
@@ -114,6 +114,16 @@ pub(crate) struct SharedConnection {
     activity: Mutex<ConnectionActivity>,
     /// Its prepared statements and cursors, by system relation and name.
     pub(super) listed_rows: Mutex<BTreeMap<(&'static str, String), NamedValues>>,
+}
+
+impl SharedConnection {
+    pub(super) fn show_statement(&self, query: &str, now_ms: u64) {
+        let mut activity = self.activity.lock();
+        query[..query.floor_char_boundary(ACTIVITY_QUERY_BYTES_MAX)]
+            .clone_into(&mut activity.query);
+        activity.query_started_ms = Some(now_ms);
+        activity.transaction_started_ms.get_or_insert(now_ms);
+    }
 }
 
 #[derive(Default)]
@@ -283,11 +293,7 @@ impl ActivityEntry {
 
     pub(crate) fn begin_statement(&self, query: &str, now_ms: u64) {
         self.set_state(ActivityState::Active, now_ms);
-        let mut activity = self.shared.activity.lock();
-        query[..query.floor_char_boundary(ACTIVITY_QUERY_BYTES_MAX)]
-            .clone_into(&mut activity.query);
-        activity.query_started_ms = Some(now_ms);
-        activity.transaction_started_ms.get_or_insert(now_ms);
+        self.shared.show_statement(query, now_ms);
     }
 
     pub(crate) fn set_rows_received(&self, count: u64) {

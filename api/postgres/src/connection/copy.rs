@@ -7,6 +7,8 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use aerodb_api_session::quota::QuotaLease;
+use aerodb_api_session::{PauseLimits, StatementRun};
 use aerodb_raft::CopyRows;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::quote_always;
@@ -26,8 +28,6 @@ use super::statements::ClientStatement;
 use super::{ClientConnection, ExchangePhase, build_cancellation_error};
 use crate::activity::ActivityEntry;
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::quota::QuotaLease;
-use crate::session::{PauseLimits, StatementRun};
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::ClientMessage;
 use crate::wire::rows::{FormatList, ResultColumns};

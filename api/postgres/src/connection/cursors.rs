@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::syntax::commands::protocol_commands::{
-    CursorDeclaration, CursorFetch, FetchDirection,
+    CursorDeclaration, CursorFetch, FetchedRange,
 };
 use aerodb_sql::value::wire::WireFormat;
 use aerodb_sql::{SqlError, SqlResult, SqlValue};
@@ -17,37 +17,6 @@ use super::sink::{RowDelivery, RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
 use crate::wire::errors::ConnectionResult;
 use crate::wire::rows::FormatList;
-
-/// The rows that a fetch skips, and the most that it then reads.
-struct FetchedRange {
-    skipped: u64,
-    rows_max: u64,
-}
-
-impl FetchedRange {
-    /// Translates the direction of `fetch` for a cursor that has read `position` rows. Fails if the
-    /// cursor would have to move backward.
-    fn new(fetch: &CursorFetch, position: u64) -> SqlResult<Self> {
-        use FetchDirection::{Absolute, Forward, Relative};
-        Ok(match fetch.direction {
-            // A count of 0 means the current row, which is no longer stored. That works only if no
-            // row is returned: before the first row, or for `MOVE`.
-            Forward(0) | Relative(0) if position == 0 || fetch.is_move => {
-                Self { skipped: 0, rows_max: 0 }
-            }
-            Absolute(0) if position == 0 => Self { skipped: 0, rows_max: 0 },
-            Forward(rows_max @ 1..) => Self { skipped: 0, rows_max },
-            Relative(distance @ 1..) => Self { skipped: distance - 1, rows_max: 1 },
-            Absolute(number) if number > position => {
-                Self { skipped: number - position - 1, rows_max: 1 }
-            }
-            _ => {
-                let message = "cursor can only scan forward";
-                return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-            }
-        })
-    }
-}
 
 impl ClientConnection<'_> {
     pub(super) async fn declare_cursor(

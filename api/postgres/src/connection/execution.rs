@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_api_session::{StatementOutcome, StatementRun, TransactionStatus};
 use aerodb_proto::SqlPortalFetch;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
@@ -19,7 +20,6 @@ use super::sink::{RowDelivery, RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
 use super::stream::{NextPiece, RowStream};
 use super::{ClientConnection, ExchangePhase, build_cancellation_error};
-use crate::session::{StatementOutcome, StatementRun, TransactionStatus};
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::rows::{FormatList, ResultColumns, RowEncoder};
 use crate::wire::spool::ResultSpool;
@@ -114,7 +114,7 @@ impl ClientConnection<'_> {
                 let columns = match self.find_columns(statement) {
                     Some(prepared) => prepared,
                     None => {
-                        let description = crate::session::StatementDescription::default();
+                        let description = aerodb_api_session::StatementDescription::default();
                         self.identify_columns(source, &description, row_type).await?
                     }
                 };

@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
+use aerodb_api_session::shares::LoginRights;
+use aerodb_api_session::{ChannelNotification, DatabaseSession, SessionOptions, TransactionStatus};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult, SqlValue};
 use futures::StreamExt;
@@ -38,8 +40,6 @@ use self::statements::StoredStatement;
 use crate::activity::{ActivityEntry, ActivityState, ActivityViewer, ConnectionActivity};
 use crate::logins::find_connection_limit;
 use crate::service::PostgresService;
-use crate::session::{ChannelNotification, DatabaseSession, SessionOptions, TransactionStatus};
-use crate::shares::LoginRights;
 use crate::wire::errors::{ConnectionError, ConnectionResult, build_error, build_notice};
 use crate::wire::messages::{ClientMessage, MessageFrame, MessageTarget, tag};
 use crate::wire::spool::ConnectionStorage;

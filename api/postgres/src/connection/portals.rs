@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use aerodb_api_session::quota::QuotaLease;
+use aerodb_api_session::{DatabaseSession, ResultSink};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::ValueDecoder;
 use aerodb_sql::{SqlError, SqlResult, SqlValue, limit_conversion};
@@ -19,8 +21,6 @@ use super::statements::ClientStatement;
 use super::stream::{NextPiece, RowStream};
 use super::suspension::PortalSuspension;
 use crate::activity::ListedRow;
-use crate::quota::QuotaLease;
-use crate::session::{DatabaseSession, ResultSink};
 use crate::wire::errors::{ConnectionResult, report_violation};
 use crate::wire::rows::{FormatList, ResultColumns};
 use crate::wire::spool::ResultSpool;

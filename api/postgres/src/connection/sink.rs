@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_api_core::state::QueryParking;
+use aerodb_api_session::{ReadPace, ResultSink};
 use aerodb_sql::value::wire::copy::CopyFormat;
 use aerodb_sql::value::wire::{WireFormat, pack_values, unpack_values};
 use aerodb_sql::{RowType, SqlResult, SqlValue};
@@ -10,7 +11,6 @@ use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 use tokio::sync::oneshot;
 
 use super::stream::{PIECE_BYTES, StreamReader, StreamWriter, open_stream, report_abandoned};
-use crate::session::{ReadPace, ResultSink};
 use crate::wire::messages::{HEADER_BYTES, tag};
 use crate::wire::rows::{RowEncoder, check_row_size};
 use crate::wire::spool::{ConnectionStorage, ResultSpool};

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use aerodb_api_core::sql::wait_for_definitions;
+use aerodb_api_session::quota::QuotaLease;
+use aerodb_api_session::{DescriptionUse, SessionStatement, StatementDescription, convert_problem};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
 use aerodb_sql::value::wire::WireType;
@@ -16,8 +18,6 @@ use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};
 use super::sink::{RowDelivery, RowOutput, read_packed_row};
 use crate::activity::ListedRow;
-use crate::quota::QuotaLease;
-use crate::session::{DescriptionUse, SessionStatement, StatementDescription, convert_problem};
 use crate::wire::errors::ConnectionResult;
 use crate::wire::rows::{FormatList, ResultColumns};
 

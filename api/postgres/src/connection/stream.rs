@@ -8,6 +8,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use aerodb_api_core::state::QueryParking;
+use aerodb_api_session::SNAPSHOT_AGE_MAX;
+use aerodb_api_session::{ReadPace, RunningRead};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -15,8 +17,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use super::ClientConnection;
 use super::execution::watch_disconnect;
 use super::sink::SpoolingSink;
-use crate::limits::{AHEAD_BYTES_MAX, PARKED_TIME_MAX, SNAPSHOT_AGE_MAX};
-use crate::session::{ReadPace, RunningRead};
+use crate::limits::{AHEAD_BYTES_MAX, PARKED_TIME_MAX};
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::spool::ResultSpool;
 

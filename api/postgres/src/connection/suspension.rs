@@ -1,6 +1,7 @@
 //! Continues portals whose query locks rows or has side effects. The leader suspends such a query,
 //! and computes each row when the client fetches it.
 
+use aerodb_api_session::TransactionStatus;
 use aerodb_proto::SqlPortalFetch;
 use aerodb_sql::SqlValue;
 
@@ -9,7 +10,6 @@ use super::execution::{StatementInput, StatementResult};
 use super::portals::{ClientPortal, PortalLifetime};
 use super::sink::{RowDelivery, RowOutput};
 use super::statements::ClientStatement;
-use crate::session::TransactionStatus;
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 
 /// What the next fetch of a suspended portal needs.

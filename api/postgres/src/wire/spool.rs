@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aerodb_api_http::panics;
+use aerodb_api_session::quota::{ByteQuota, QuotaLease};
 use aerodb_raft::SpoolDirectory;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::ByteReader;
@@ -14,7 +15,6 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::messages::{HEADER_BYTES, LENGTH_BYTES};
 use crate::limits::{CONNECTION_SPOOL_BYTES_MAX, SPOOL_MEMORY_BYTES_MAX};
-use crate::quota::{ByteQuota, QuotaLease};
 
 /// The least that is read from the file at a time.
 const READ_BYTES: usize = 256 << 10;

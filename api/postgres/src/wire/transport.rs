@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_api_session::quota::{ByteQuota, QuotaLease};
 use aerodb_sql::value::wire::ByteReader;
 use bytes::{Buf, BytesMut};
 use pgwire::messages::Message;
@@ -14,7 +15,6 @@ use tokio_rustls::TlsAcceptor;
 use super::errors::{ConnectionError, ConnectionResult, build_error, report_violation};
 use super::messages::{HEADER_BYTES, LENGTH_BYTES, MessageFrame, reject_tag, tag};
 use crate::limits::{MESSAGE_BYTES_MAX, STARTUP_MESSAGE_BYTES_MAX};
-use crate::quota::{ByteQuota, QuotaLease};
 
 /// The least free space for a read.
 const READ_BYTES: usize = 4 << 10;

@@ -18,8 +18,8 @@ use futures::stream;
 use http::StatusCode;
 use serde_json::json;
 
-use super::migrations::check_idle;
-use super::run_planner;
+use crate::base::planner_threads::run_planner;
+use crate::catalog::migration_records::check_idle;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::QueryParams;

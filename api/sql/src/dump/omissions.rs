@@ -5,9 +5,9 @@ use aerodb_engine::StateView;
 use aerodb_engine::delayed_jobs::PENDING_JOBS;
 use aerodb_proto::{Collection, NativeTable};
 
-use super::super::changes::OBJECTS;
-use super::super::stored::read_translations;
 use super::rows::{OTHER_USERS, RowFindings};
+use crate::catalog::changes::OBJECTS;
+use crate::catalog::stored::read_translations;
 use aerodb_api_http::error::Problem;
 
 /// System collections, with what their documents are.

@@ -11,11 +11,11 @@ use aerodb_engine::sql::{SqlReadContext, quote_string};
 use aerodb_engine::view::ListQuery;
 use aerodb_proto::RunSql;
 
-use super::super::errors::convert_error;
-use super::super::stored::read_catalog;
 use super::copy_text::CopyText;
 use super::omissions::{NativeDefinitions, describe_findings};
 use super::rows::{KeySequence, RowFindings, RowSource};
+use crate::base::errors::convert_error;
+use crate::catalog::stored::read_catalog;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::error::convert::refusal_problem;
 

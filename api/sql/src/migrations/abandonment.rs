@@ -10,11 +10,12 @@ use aerodb_engine::sql::quote_always;
 use aerodb_proto as proto;
 use proto::{SqlColumn, SqlColumnSource};
 
-use super::super::online::OnlineChange;
-use super::super::{changes, run_planner, stored};
 use super::definitions;
-use super::records::MigrationPhase;
 use super::runner::{CurrentMigration, MigrationRunner, describe_for_audit};
+use crate::base::planner_threads::run_planner;
+use crate::catalog::migration_records::MigrationPhase;
+use crate::catalog::{changes, stored};
+use crate::online::OnlineChange;
 use aerodb_api_http::error::{Code, Problem};
 
 /// How often the rows are examined while clients keep writing to them.

@@ -9,10 +9,10 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use serde_json::{Value, json};
 
-use super::super::errors::sql_problem;
-use super::super::run_planner;
 use super::runner::MigrationRunner;
-use crate::dependencies::get_dependencies;
+use crate::base::dependencies::get_dependencies;
+use crate::base::errors::sql_problem;
+use crate::base::planner_threads::run_planner;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::project::{ProjectPart, ProjectSecrets, PushContext};
 use aerodb_api_http::error::Problem;

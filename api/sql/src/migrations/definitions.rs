@@ -20,10 +20,11 @@ use aerodb_proto as proto;
 use proto::sql_sequence_location::Kind;
 use serde_json::Value;
 
-use super::super::errors::convert_error;
-use super::super::online::undo::plan_originals;
-use super::super::stored;
-use super::records::{MigrationPlan, RunState, compute_checksum};
+use crate::base::errors::convert_error;
+use crate::catalog::migration_records::{MigrationPlan, RunState, compute_checksum};
+use crate::catalog::rewrites::{add_temporary_column, add_unchanged_tables};
+use crate::catalog::stored;
+use crate::online::undo::plan_originals;
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::Problem;
 
@@ -32,8 +33,6 @@ const SEQUENCE_VALUES: SystemCollection =
     SystemCollection { name: SQL_COLLECTION, indexes: &[], history_seconds: 0 };
 /// The role that can call a function while it is closed.
 const SERVICE_ROLE: &str = "service_role";
-/// The check that refuses writes to a column whose values are moving.
-const MOVE_CHECK: &str = "column_is_being_migrated";
 
 /// Identifies a function together with its grantees.
 pub(super) fn compute_fingerprint(function: &proto::SqlFunctionSource) -> String {
@@ -89,37 +88,6 @@ fn complete_plan(
     })
 }
 
-/// Adds the needed tables that `plan` leaves alone.
-fn add_unchanged_tables(
-    catalog: &StoredCatalog,
-    plan: &mut DefinitionPlan,
-    is_needed: impl Fn(&str) -> bool,
-) -> Result<(), Problem> {
-    let missing = catalog.collections.iter().filter(|collection| {
-        let name = &collection.name;
-        is_needed(name)
-            && plan.collections.iter().all(|change| change.name != *name)
-            && !stored::is_renamed(plan, name)
-    });
-    let (missing, mut unchanged): (Vec<_>, _) = (missing.collect(), Vec::new());
-    let translated =
-        if missing.is_empty() { BTreeMap::new() } else { stored::read_translations(catalog)? };
-    for found in missing {
-        let name = &found.name;
-        if let Some(table) = translated.get(name) {
-            unchanged.push(CollectionChange {
-                name: name.clone(),
-                before: Some(table.clone()),
-                after: Some(table.clone()),
-                table: found.table.clone(),
-                ..CollectionChange::default()
-            });
-        }
-    }
-    plan.collections.extend(unchanged);
-    Ok(())
-}
-
 fn close_table(change: &mut CollectionChange) {
     if let Some(after) = &mut change.after {
         after.policies.retain(|policy| policy.restrictive);
@@ -162,70 +130,6 @@ pub(super) fn close_functions(
         }
     }
     withheld
-}
-
-fn add_temporary_column(table: &mut proto::SqlTableSchema, column: &TemporaryColumn) {
-    let expression = format!("{} is null", quote_always(&column.vacated));
-    table.checks = vec![proto::SqlCheck { name: MOVE_CHECK.to_owned(), expression }];
-    table.domain_columns.clear();
-    for other in table.columns.iter_mut().filter(|it| !table.primary_key.contains(&it.name)) {
-        other.not_null = false;
-    }
-    table.columns.push(proto::SqlColumn {
-        name: column.name.clone(),
-        sql_type: column.sql_type.clone(),
-        stores_integer_id: column.stores_integer_id,
-        is_exact: true,
-        ..Default::default()
-    });
-}
-
-/// A step of definitions inside a transaction. Nobody sees its result, so it closes nothing.
-pub(crate) struct DefinitionStep<'s> {
-    pub(crate) statements: &'s [String],
-    /// Later steps rewrite and validate the rows.
-    pub(crate) is_rewrite: bool,
-    /// The column that it adds until the next definitions.
-    pub(crate) temporary: Option<&'s TemporaryColumn>,
-    /// The one that the previous definitions have added.
-    pub(crate) former_temporary: Option<&'s TemporaryColumn>,
-    pub(crate) zone: SessionZone,
-    /// The caller of the connection that has sent the statements.
-    pub(crate) connection: Option<stored::ConnectionSender<'s>>,
-}
-
-impl DefinitionStep<'_> {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.statements.is_empty() && self.temporary.is_none() && self.former_temporary.is_none()
-    }
-
-    pub(crate) fn plan(&self, view: &StateView) -> Result<DefinitionPlan, Problem> {
-        let catalog = StoredCatalog {
-            zone: self.zone.clone(),
-            // The step was checked with the rest of its script, which can be a dump.
-            unapplied: UnappliedStatements::Warn,
-            ..stored::read_catalog_as(view, self.connection)
-        };
-        let script = self.statements.join("\n;\n");
-        let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
-        let mut plan = plan_statements(&catalog, &statements)
-            .map_err(|failure| convert_error(&failure.error))?;
-        let columns = [self.temporary, self.former_temporary];
-        add_unchanged_tables(&catalog, &mut plan, |name| {
-            columns.iter().flatten().any(|column| column.collection == name)
-        })?;
-        for change in &mut plan.collections {
-            if self.is_rewrite && !change.is_recreated {
-                change.requires_empty = None;
-            }
-            if let Some((table, column)) = change.table.as_mut().zip(self.temporary)
-                && column.collection == change.name
-            {
-                add_temporary_column(table, column);
-            }
-        }
-        Ok(plan)
-    }
 }
 
 /// Plans a step of definitions, and advances `run` past it.

@@ -6,13 +6,13 @@ use aerodb_ddl::{
     describe_remainder, diff_catalogs, plan_migration,
 };
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::SqlResult;
+use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 use aerodb_proto::SqlDefinitions;
 
-use super::super::dump::omissions::list_native_parts;
-use super::super::errors::convert_error;
-use super::super::stored::{apply_plan, read_catalog};
 use super::{SqlMigrationFile, SqlMigrationStatus};
+use crate::base::errors::convert_error;
+use crate::catalog::stored::{apply_plan, read_catalog};
+use crate::dump::omissions::list_native_parts;
 use aerodb_api_http::error::Problem;
 
 /// The state that files would leave in a new cluster.
@@ -90,6 +90,11 @@ impl ReplayedFiles {
     fn simulate(&mut self, script: &str) -> SqlResult<()> {
         let mut review =
             |before: &StoredCatalog, plan: &DefinitionPlan| Ok(apply_plan(before, plan));
-        plan_migration(&mut self.catalog, &mut self.inputs, script, &mut review).map(drop)
+        if plan_migration(&mut self.catalog, &mut self.inputs, script, &mut review)?.is_partial {
+            let what =
+                "comparing a file whose definitions depend on a temporary object or a setting";
+            return Err(SqlError::unsupported(what, "Use permanent tables and qualified names."));
+        }
+        Ok(())
     }
 }

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::super::redaction::{RedactedValues, contains_word, redact_literals};
-use super::records::{MigrationLedger, compute_checksum, read_progress};
 use super::{SqlMigrationFile, vault_use};
+use crate::catalog::migration_records::{MigrationLedger, compute_checksum, read_progress};
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::redaction::{RedactedValues, contains_word, redact_literals};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 

@@ -2,11 +2,17 @@
 //! memory. The client splits it into *parts*, and uploads each as one line of JSON.
 //!
 //! The parts are first written to a temporary file, so that a slow client holds no locks and a
-//! retry needs no new upload. As with a small file, everything is planned before anything runs.
+//! retry needs no new upload.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use aerodb_ddl::MigrationBucket;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::body::{body_interrupted, body_timeout};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::budget::BodyReservation;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::panics;
+use aerodb_ddl::{FileRouter, RoutedStatement, UnappliedStatements};
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
@@ -15,24 +21,15 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::super::errors::STEP_LINE;
-use super::super::spool::RecordSpool;
-use super::super::transaction::PlannedTransaction;
-use super::super::{retries, run_planner};
-use super::atomic::{
-    LOCK_CONFLICT, check_contents, check_settled, is_lock_conflict, recommend_steps,
-};
-use super::planning::SimulatedCluster;
-use super::records::{MigrationLedger, MigrationProgress, PART_PREFIX, RunState, compute_checksum};
-use super::runner::{MigrationRunner, describe_for_audit, is_started};
+use super::runner::{MigrationRunner, is_started};
 use super::{BODY_BYTES_MAX, SqlMigrationFile};
-use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body::{body_interrupted, body_timeout};
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::budget::BodyReservation;
-use aerodb_api_http::error::{Code, Problem};
-use aerodb_api_http::panics;
+use crate::base::errors::{STEP_LINE, convert_error};
+use crate::base::planner_threads::run_planner;
+use crate::base::retries;
+use crate::base::spool::RecordSpool;
+use crate::catalog::migration_records::{
+    MigrationLedger, MigrationProgress, OnlineRequest, PART_PREFIX, RunState, compute_checksum,
+};
 
 /// The maximum number of parts, which bounds the memory for their offsets. With the CLI's part
 /// size, this allows about 2 TB.
@@ -45,6 +42,9 @@ struct FilePart {
     sql: String,
     /// Adding this to a line number of `sql` gives the line number in the file.
     line_offset: i64,
+    /// The size of the settings at the start of `sql` that repeat those of earlier parts.
+    #[serde(default)]
+    repeated_bytes: usize,
 }
 
 /// A file that has arrived completely.
@@ -53,6 +53,18 @@ pub(super) struct LargeFile {
     pub(super) record: SqlMigrationFile,
     /// Each [`FilePart`] as JSON.
     parts: Arc<RecordSpool>,
+    /// Depends on whether its first part shows it to be a dump.
+    pub(super) unapplied: UnappliedStatements,
+    /// Whether a part asks to run in steps.
+    needs_steps: bool,
+}
+
+/// Routes the parts of a large file in their order.
+pub(super) struct PartReader {
+    parts: Arc<RecordSpool>,
+    next: usize,
+    /// Absent after the last part.
+    router: Option<FileRouter>,
 }
 
 /// Why a large file was not applied. In both cases, nothing has changed.
@@ -83,6 +95,8 @@ impl LargeFile {
         BodyReservation::current().release_when_read();
         let mut chunks = body.into_data_stream();
         let mut parts = RecordSpool::new(state);
+        let mut unapplied = None;
+        let mut needs_steps = false;
         let mut line: Vec<u8> = Vec::new();
         let time_max = state.options().body_timeout;
         while let Some(chunk) =
@@ -94,10 +108,16 @@ impl LargeFile {
                 // line stays in `line` as the ledger entry.
                 if line.ends_with(b"\n") {
                     let part = std::mem::take(&mut line);
-                    let append = move || parts.append(&part).map(|()| parts);
-                    parts = panics::spawn_blocking(append)
+                    let append = move || -> Result<_, Problem> {
+                        parts.append(&part)?;
+                        Ok((parts, parse_line::<FilePart>(&part)?.sql))
+                    };
+                    let sql;
+                    (parts, sql) = panics::spawn_blocking(append)
                         .await
                         .map_err(Problem::from_join_error)??;
+                    unapplied.get_or_insert_with(|| UnappliedStatements::of_script(&sql));
+                    needs_steps |= OnlineRequest::is_forced(&sql);
                 }
                 let line_end = chunk.iter().position(|byte| *byte == b'\n');
                 let length = line_end.map_or(chunk.len(), |at| at + 1);
@@ -109,60 +129,55 @@ impl LargeFile {
                 }
             }
         }
-        Ok(Self { record: parse_line(&line)?, parts: Arc::new(parts) })
+        let unapplied = unapplied.unwrap_or_default();
+        Ok(Self { record: parse_line(&line)?, parts: Arc::new(parts), unapplied, needs_steps })
     }
 }
 
-/// Sets [`STEP_LINE`] to the line in the file at which the planner has refused a part.
-fn locate_in_file(problem: Problem, line_offset: i64) -> Problem {
-    let line = problem.sql().map_or(1, |failure| failure.line);
-    problem.with(STEP_LINE, line.saturating_add_signed(line_offset).max(1))
+impl FilePart {
+    /// Returns its statements, with their lines in the file.
+    fn route(&self, router: &mut FileRouter) -> Result<Vec<RoutedStatement>, Problem> {
+        let Some((repeated, sql)) = self.sql.split_at_checked(self.repeated_bytes) else {
+            return Err(Problem::parameter("repeated_bytes", "expected an offset in `sql`"));
+        };
+        let offset =
+            self.line_offset.saturating_add_unsigned(repeated.matches('\n').count() as u64);
+        let convert_line = |line: u64| line.saturating_add_signed(offset).max(1);
+        let mut statements = router.route_part(sql).map_err(|error| {
+            convert_error(&error)
+                .with(STEP_LINE, convert_line(error.position.map_or(1, |at| at.line)))
+        })?;
+        statements.iter_mut().for_each(|it| it.position.line = convert_line(it.position.line));
+        Ok(statements)
+    }
 }
 
-/// Plans each part against the catalog that results from the earlier parts. `parts` is a weak
-/// reference, so planning stops if the request is dropped. Also returns the changes of buckets.
-fn plan_parts(
-    state: &ApiState,
-    caller: &Caller,
-    view: &Arc<StateView>,
-    mut file: SqlMigrationFile,
-    parts: &Weak<RecordSpool>,
-) -> Result<(PlannedTransaction, Vec<MigrationBucket>), LargeFileFailure> {
-    let mut cluster = SimulatedCluster::read(state, caller, view)?;
-    let mut preview = state.handle().preview_catalog(view.clone());
-    let mut earlier_parts = RecordSpool::new(state);
-    let mut plain_indexes = Vec::new();
-    let mut buckets = Vec::new();
-    let open_parts = || parts.upgrade().ok_or_else(body_interrupted);
-    let count = open_parts()?.count();
-    for index in 0..count {
-        let FilePart { sql, line_offset } = parse_line(&open_parts()?.read(index)?)?;
-        file.sql = sql;
-        let planned = cluster.plan_part(&file);
-        if index > 0 && cluster.has_assumed_rows() {
-            let reason = "its definitions depend on rows that its earlier parts can write";
-            return Err(LargeFileFailure::NeedsParts(reason.to_owned()));
-        }
-        let mut plan = planned.map_err(|problem| locate_in_file(problem, line_offset))?;
-        check_contents(&plan).map_err(LargeFileFailure::NeedsParts)?;
-        check_settled(view, &plan).map_err(LargeFileFailure::NeedsParts)?;
-        buckets.append(&mut plan.script.buckets);
-        for step in &mut plan.script.steps {
-            step.line = step.line.saturating_add_signed(line_offset).max(1);
-        }
-        let zone = crate::stored::read_zone(view);
-        let (mut part, next) =
-            PlannedTransaction::build_after(state, preview, &plan.script.steps, zone, None)?;
-        preview = next;
-        plain_indexes.append(&mut part.plain_indexes);
-        part.discard_rows();
-        part.move_steps_to(&mut earlier_parts)?;
+impl PartReader {
+    pub(super) fn new(file: &LargeFile) -> Self {
+        Self { parts: file.parts.clone(), next: 0, router: Some(FileRouter::default()) }
     }
-    // All steps are in `earlier_parts`, so the transaction needs none of its own.
-    let mut transaction = PlannedTransaction::build(state, view, &[])?;
-    transaction.plain_indexes = plain_indexes;
-    transaction.earlier_parts = Arc::new(earlier_parts);
-    Ok((transaction, buckets))
+
+    /// Returns the statements of the next part.
+    pub(super) async fn read_next(
+        &mut self,
+        state: &ApiState,
+        caller: &Caller,
+    ) -> Result<Option<Vec<RoutedStatement>>, Problem> {
+        let Some(mut router) = self.router.take() else { return Ok(None) };
+        let index = self.next;
+        if index == self.parts.count() {
+            return Ok(Some(router.finish()));
+        }
+        let parts = self.parts.clone();
+        let route = move || {
+            let statements = parse_line::<FilePart>(&parts.read(index)?)?.route(&mut router)?;
+            Ok((router, statements))
+        };
+        let (router, statements) = run_planner(state, caller, route).await?;
+        self.router = Some(router);
+        self.next += 1;
+        Ok(Some(statements))
+    }
 }
 
 impl MigrationRunner<'_> {
@@ -192,48 +207,21 @@ impl MigrationRunner<'_> {
             if is_started(&view, &progress.version, &progress.checksum)? {
                 return Ok(Vec::new());
             }
-            if let Some(problem) = failure.take() {
-                if is_lock_conflict(&problem) {
-                    return Err(LargeFileFailure::NeedsParts(LOCK_CONFLICT.to_owned()));
-                }
-                if problem.code() != Code::Conflict || attempts == retries::ATTEMPTS_MAX {
-                    return Err(recommend_steps(problem).into());
-                }
+            if let Some(problem) = failure.take()
+                && (problem.code() != Code::Conflict || attempts == retries::ATTEMPTS_MAX)
+            {
+                return Err(problem.into());
             }
-            match self.commit_large_file(view, file, &progress).await {
-                Err(LargeFileFailure::Refused(problem)) => failure = Some(problem),
-                other => return other,
+            if file.needs_steps {
+                return Err(LargeFileFailure::NeedsParts(OnlineRequest::NoTransaction.describe()));
+            }
+            match self.apply_parts(view, file, &progress).await {
+                Ok(warnings) => return Ok(warnings),
+                Err(problem) => failure = Some(problem),
             }
             tokio::time::sleep(retries::RETRY_STEP * attempts).await;
             attempts += 1;
         }
-    }
-
-    /// Makes one attempt to plan all parts on `view`, and to commit them with the file's ledger
-    /// entry. Returns warnings.
-    async fn commit_large_file(
-        &self,
-        view: Arc<StateView>,
-        file: &LargeFile,
-        progress: &MigrationProgress,
-    ) -> Result<Vec<String>, LargeFileFailure> {
-        self.state.acquire_write()?;
-        let mut ledger = MigrationLedger::read(&view)?;
-        ledger.record(progress.to_applied(self.state.now_ms()));
-        let write = ledger.save(RunState::require_none()?)?;
-        let detail = describe_for_audit(progress);
-        let write = with_audit_entry(write, self.caller, "sql_migration_applied", "sql", detail)?;
-
-        let state = self.state.clone();
-        let caller = self.caller.clone();
-        let record = file.record.clone();
-        let parts = Arc::downgrade(&file.parts);
-        let planned = view.clone();
-        let plan = move || Ok(plan_parts(&state, &caller, &planned, record, &parts));
-        let (transaction, buckets) = run_planner(self.state, self.caller, plan).await??;
-        let write = self.add_bucket_changes(&view, buckets, write).await?;
-        let committed = transaction.commit(self.state, self.caller, write).await?;
-        Ok(committed.build_warnings.into_iter().map(|notice| notice.message).collect())
     }
 }
 

@@ -6,9 +6,9 @@ use std::path::Path;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 
-use super::super::errors::sql_problem;
 use super::SqlMigrationFile;
-use super::records::{MigrationLedger, compute_checksum};
+use crate::base::errors::sql_problem;
+use crate::catalog::migration_records::{MigrationLedger, compute_checksum};
 use aerodb_api_http::error::{Code, Problem};
 
 /// Writes `VERSION_NAME.sql`. The file must be applied, or the project's watcher would run it.

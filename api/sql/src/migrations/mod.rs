@@ -1,7 +1,7 @@
 //! `/admin/sql/migrations`: applies SQL migrations, and records them.
 //!
-//! A migration is planned once ([`planning`]). Normally one transaction applies and records it
-//! ([`atomic`]), together with its [`buckets`]. Otherwise its plan is stored ([`records`]). Each
+//! One transaction applies and records a migration ([`atomic`]), together with its [`buckets`]. If
+//! it asks to run in steps ([`online_request`]), its plan ([`planning`]) is stored instead. Each
 //! step then commits together with the migration's progress, on the condition that the progress has
 //! not changed, so a step takes effect once however many clients drive it ([`runner`]). Access that
 //! the migration changes stays closed until its last step ([`definitions`]). After a failure, it is
@@ -18,10 +18,7 @@ mod large_files;
 mod local_files;
 mod online_request;
 mod planning;
-mod policy_bodies;
-mod records;
 mod runner;
-mod samples;
 mod statements;
 mod truncation;
 mod vault_use;
@@ -29,7 +26,6 @@ mod waiting_writers;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -38,9 +34,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::errors::sql_problem;
-use super::retries::retry_conflicts;
-use super::run_planner;
+use crate::base::planner_threads::run_planner;
+use crate::base::retries::retry_conflicts;
+use crate::catalog::migration_records::{
+    AppliedMigration, MigrationLedger, MigrationProgress, PART_PREFIX, check_idle,
+    compute_checksum, read_progress,
+};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
@@ -49,14 +48,11 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
-use atomic::MigrationAtomicity;
-pub(super) use definitions::DefinitionStep;
 use history::{HistoryRecorder, MigrationEvent, MigrationRun};
 use large_files::{LargeFile, LargeFileFailure};
-pub(super) use planning::read_inputs;
-use records::{AppliedMigration, MigrationLedger, MigrationProgress, compute_checksum};
+use online_request::MigrationAtomicity;
 use runner::MigrationRunner;
-pub(super) use runner::{exceeds_limit, query_string};
+pub(super) use runner::query_string;
 pub(super) use statements::run_in_steps;
 
 /// The size of a request, which can contain all pending files.
@@ -110,7 +106,7 @@ pub(crate) struct SqlMigrationStatus {
     applied: Vec<AppliedMigration>,
     /// The migration that has started and not finished.
     current: Option<MigrationProgress>,
-    /// For `check`, the notices about the definitions. For `start`, why an atomic file needs steps.
+    /// For `check`, the notices about the definitions. For `start`, warnings.
     /// For `diff`, what to check in `script`.
     notices: Vec<String>,
     /// For `check`, whether a file rewrites a table, changes buckets or has a planned block.
@@ -144,22 +140,6 @@ pub(crate) struct SqlMigrationStatus {
     /// For a list, whether `PUT` can apply a large file as one transaction.
     #[serde(skip_serializing_if = "Option::is_none")]
     accepts_large_files: Option<bool>,
-}
-
-/// Refuses other definitions during a migration, whose stored steps assume its own.
-pub fn check_idle(view: &StateView) -> Result<(), Problem> {
-    match records::read_progress(view)? {
-        Some(progress) => Err(report_unfinished(&progress)),
-        None => Ok(()),
-    }
-}
-
-fn report_unfinished(progress: &MigrationProgress) -> Problem {
-    let message = format!(
-        "migration {} is unfinished; run `aerodb migration resume` or `aerodb migration revert`",
-        progress.version
-    );
-    sql_problem(sqlstate::OBJECT_IN_USE, message)
 }
 
 /// Lists the applied SQL migrations, and the progress of the current one.
@@ -254,7 +234,7 @@ pub(crate) async fn change(
         }
         SqlMigrationRequest::Start { file, snapshot } => {
             check_labels(&[&file.version, &file.name, &snapshot])?;
-            let is_new = records::read_progress(&view)?.is_none()
+            let is_new = read_progress(&view)?.is_none()
                 && MigrationLedger::read(&view)?
                     .applied
                     .iter()
@@ -263,7 +243,7 @@ pub(crate) async fn change(
             let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
             let time_zone = choose_time_zone(&view, &file.sql);
             let result = runner.start(view, file.clone(), snapshot, &time_zone).await;
-            if is_new && !file.version.starts_with(records::PART_PREFIX) {
+            if is_new && !file.version.starts_with(PART_PREFIX) {
                 history.record(MigrationEvent::Started(&[file]), result.as_ref().err()).await;
             }
             status.notices = result?;
@@ -296,9 +276,10 @@ pub(crate) async fn change(
 
 /// Applies a SQL file of any size as one transaction.
 ///
-/// Each line of the body is a part, with `sql` and `line_offset`. The last line is the file to
-/// record, with `version`, `name` and a `sql` that only identifies its content. If the file cannot
-/// be atomic, nothing changes: `applied` lacks it, and `notices` has the reason.
+/// Each line of the body is a part, with `sql`, `line_offset` and optionally `repeated_bytes`, the
+/// size of a prefix of `sql` that is skipped. The last line is the file to record, with `version`,
+/// `name` and a `sql` that only identifies its content. If the file asks to run in steps, nothing
+/// changes: `applied` lacks it, and `notices` has the reason.
 #[utoipa::path(
     put, path = "/admin/sql/migrations", tag = "admin", operation_id = "applyLargeSqlFile",
     request_body(content = String, content_type = "application/x-ndjson"),
@@ -340,7 +321,7 @@ fn check_labels(labels: &[&str]) -> Result<(), Problem> {
 
 fn respond(view: &StateView, status: SqlMigrationStatus) -> Result<Response, Problem> {
     let applied = MigrationLedger::read(view)?.applied;
-    let current = records::read_progress(view)?;
+    let current = read_progress(view)?;
     serialized(StatusCode::OK, &SqlMigrationStatus { applied, current, ..status })
 }
 

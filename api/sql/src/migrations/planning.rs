@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_ddl::{
-    BlockContext, CatalogExposure, CollectionChange, DefinitionPlan, MigrationInputs,
-    MigrationStep, StepAction, StoredCatalog, StoredCollection, plan_migration,
+    CatalogExposure, CollectionChange, DefinitionPlan, MigrationInputs, MigrationStep, StepAction,
+    StoredCatalog, StoredCollection, plan_migration,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
@@ -15,16 +15,15 @@ use aerodb_engine::sql::interpreter::{
 };
 use serde_json::Value;
 
-use super::super::errors::convert_error;
-use super::super::online::undo::DefinitionUndo;
-use super::super::{builds, changes, stored};
-use super::atomic::{check_allows_steps, check_contents, describe_atomicity};
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
-use super::online_request::OnlineRequest;
-use super::records::MigrationPlan;
+use super::online_request::MigrationAtomicity;
 use super::waiting_writers::{describe_waits, list_locked};
 use super::{SqlMigrationFile, SqlMigrationStatus};
-use crate::dependencies::get_dependencies;
+use crate::base::errors::convert_error;
+use crate::catalog::migration_records::{MigrationPlan, OnlineRequest};
+use crate::catalog::{builds, changes, stored};
+use crate::online::undo::DefinitionUndo;
+use crate::sessions::planning::read_inputs;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -33,7 +32,7 @@ use aerodb_api_http::error::Problem;
 const NOTICES_MAX: usize = 200;
 
 /// The state that the files so far would leave.
-pub(super) struct SimulatedCluster<'a> {
+struct SimulatedCluster<'a> {
     state: &'a ApiState,
     view: &'a StateView,
     catalog: StoredCatalog,
@@ -70,7 +69,7 @@ pub(super) fn check_files(
     for file in files {
         let plan = cluster.plan_file(file)?;
         let waits = describe_waits(view, &cluster.catalog, &cluster.populated_at_start, &plan);
-        atomicity.push(describe_atomicity(&file.version, &plan, view).with_waits(waits));
+        atomicity.push(MigrationAtomicity::predict(&file.version, &plan).with_waits(waits));
         let script = plan.script;
         if has_users || !cluster.populated_at_start.is_empty() {
             let deletes = script
@@ -94,6 +93,12 @@ pub(super) fn check_files(
                         | StepAction::Write { fires_triggers: false, .. }
                 )
             });
+        if script.is_partial {
+            let notice = "a definition depends on a temporary object or a setting, so what follows \
+                          it is checked only when it runs";
+            cluster.notices.push(format!("{}: {notice}", file.version));
+            break;
+        }
     }
     cluster.notices.extend(builds::list_unenforced(view).into_iter().map(|it| it.message));
     // Later files usually settle what the first notices are about.
@@ -214,35 +219,8 @@ pub(super) fn plan_start(
     Ok(plan)
 }
 
-/// What the planner needs to know about `view` besides its definitions.
-pub(crate) fn read_inputs(
-    state: &ApiState,
-    caller: &Caller,
-    view: &Arc<StateView>,
-) -> Result<MigrationInputs, Problem> {
-    let mut populated = BTreeSet::new();
-    for collection in view.collections() {
-        if view.stats(&collection)?.documents > 0 {
-            populated.insert(collection.name.clone());
-        }
-    }
-    let buckets =
-        get_dependencies(state).buckets.files(view)?.into_iter().filter_map(|(path, file)| {
-            Some((path.split_once('/')?.1.to_owned(), file.as_object()?.clone()))
-        });
-    let blocks = BlockContext {
-        now_micros: state.now_ms().cast_signed() * 1_000,
-        seed: rand::random(),
-        buckets: buckets.collect(),
-        written_tables: BTreeSet::new(),
-        row_assumptions: 0,
-        sampler: Some(super::samples::create_sampler(state, caller, view)),
-    };
-    Ok(MigrationInputs { populated, blocks, ..MigrationInputs::default() })
-}
-
 impl<'a> SimulatedCluster<'a> {
-    pub(super) fn read(
+    fn read(
         state: &'a ApiState,
         caller: &Caller,
         view: &'a Arc<StateView>,
@@ -260,21 +238,6 @@ impl<'a> SimulatedCluster<'a> {
             dangers: BTreeSet::new(),
             drops_before_validation: false,
         })
-    }
-
-    /// Plans the next part of a large file. Any table may or may not have rows afterwards.
-    pub(super) fn plan_part(&mut self, part: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {
-        self.inputs.blocks.row_assumptions = 0;
-        let plan = self.plan_file(part)?;
-        self.notices.clear();
-        self.inputs.populated.extend(self.catalog.collections.iter().map(|it| it.name.clone()));
-        self.inputs.uncertain.clone_from(&self.inputs.populated);
-        Ok(plan)
-    }
-
-    /// Whether the definitions of the latest part depend on a sample of the committed rows.
-    pub(super) fn has_assumed_rows(&self) -> bool {
-        self.inputs.blocks.row_assumptions > 0
     }
 
     fn plan_file(&mut self, file: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {
@@ -356,11 +319,8 @@ impl<'a> SimulatedCluster<'a> {
         planned.script = script;
         planned.file_policies = file_policies.unwrap_or_default();
         let rows_max = state.limits().large_documents_max;
-        planned.online_request = OnlineRequest::find(view, catalog, &planned, &file.sql, rows_max)?;
-        if let Err(reason) = check_contents(&planned) {
-            check_allows_steps(&planned, &reason)
-                .map_err(|problem| problem.with("version", file.version.as_str()))?;
-        }
+        planned.online_request = OnlineRequest::find(view, catalog, &planned, &file.sql, rows_max)
+            .map_err(|problem| problem.with("version", file.version.as_str()))?;
         Ok(planned)
     }
 }

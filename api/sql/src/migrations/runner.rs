@@ -14,14 +14,17 @@ use aerodb_raft::ReadConsistency;
 use proto::command::Op;
 use serde_json::{Value, json};
 
-use super::super::errors::{STEP_LINE, sql_problem};
-use super::super::online::{CommittedChange, OnlineChange};
-use super::super::{builds, changes, retries, run_planner};
-use super::atomic::{AtomicOutcome, LOCK_WARNING};
-use super::records::{
-    MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, RunState, compute_checksum,
+use super::online_request::LOCK_WARNING;
+use super::{SqlMigrationFile, definitions, planning, vault_use};
+use crate::base::errors::{STEP_LINE, exceeds_limit, sql_problem};
+use crate::base::planner_threads::run_planner;
+use crate::base::retries;
+use crate::catalog::migration_records::{
+    MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, OnlineRequest, RunState,
+    compute_checksum, report_unfinished,
 };
-use super::{SqlMigrationFile, definitions, planning, report_unfinished, vault_use};
+use crate::catalog::{builds, changes};
+use crate::online::{CommittedChange, OnlineChange};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
@@ -116,21 +119,23 @@ impl MigrationRunner<'_> {
         mut progress: MigrationProgress,
         time_zone: &str,
     ) -> Result<Vec<String>, Problem> {
+        let sql = &file.sql;
+        if !OnlineRequest::is_possible(sql) {
+            return self.apply_atomically(view, sql, &progress).await;
+        }
         let state = self.state.clone();
         let caller = self.caller.clone();
         let planned = view.clone();
-        let sql = &file.sql;
         let file = file.clone();
         let zone = SessionZone::of_connection(time_zone);
         let plan = move || planning::plan_start(&state, &caller, &planned, &file, zone);
-        let plan = Arc::new(run_planner(self.state, self.caller, plan).await?);
-        let mut warnings = match self.apply_atomically(&view, &plan, &progress).await? {
-            AtomicOutcome::Applied(warnings) => return Ok(warnings),
-            AtomicOutcome::NeedsSteps => Vec::new(),
-            AtomicOutcome::Prevented(reason) => {
-                vec![format!("migration {} runs in steps: {reason}", progress.version)]
-            }
-        };
+        let plan = run_planner(self.state, self.caller, plan).await?;
+        if plan.online_request.is_none() {
+            return self.apply_atomically(view, sql, &progress).await;
+        }
+        // A refused bucket must fail the file before its first step.
+        self.add_bucket_changes(&view, plan.script.buckets.clone(), SystemWrite::new()).await?;
+        let mut warnings = Vec::new();
         if plan.script.locks_tables {
             warnings.push(format!("migration {}: {LOCK_WARNING}", progress.version));
         }
@@ -252,7 +257,10 @@ impl MigrationRunner<'_> {
             StepAction::Write { rows, head, .. } => {
                 self.write_batch(run, &rows, &head, step.trigger_mode()).await
             }
-            StepAction::Truncate { .. } => return Box::pin(self.truncate(current, step)).await,
+            StepAction::Truncate { collections, partitions, .. } => {
+                let truncation = proto::SqlTruncation { collections, partitions };
+                return Box::pin(self.truncate(current, truncation)).await;
+            }
             StepAction::Verify { rows, sqlstate, message } => {
                 self.verify_batch(run, &rows, SqlState::decode(&sqlstate), &message).await
             }
@@ -576,18 +584,8 @@ pub(super) fn is_started(view: &StateView, version: &str, checksum: &str) -> Res
     ))
 }
 
-/// Whether a statement or a transaction exceeds a limit that smaller ones can stay within. That
-/// excludes quotas, and the limits of one value, row or schema.
-pub(crate) fn exceeds_limit(problem: &Problem) -> bool {
-    let states = [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY];
-    matches!(problem.code(), Code::TooLarge | Code::QueryTooExpensive)
-        || problem.sql().is_some_and(|failure| {
-            states.contains(&SqlState::decode(&failure.sqlstate)) && !failure.is_oversized_value
-        })
-}
-
 /// Whether a large transaction could not commit in time, as on a table that others keep writing to.
-pub(super) fn is_too_slow(problem: &Problem) -> bool {
+fn is_too_slow(problem: &Problem) -> bool {
     [429, 504].contains(&problem.status().as_u16())
 }
 

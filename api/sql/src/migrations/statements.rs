@@ -7,9 +7,9 @@ use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 
 use super::SqlMigrationFile;
-use super::atomic::NO_TRANSACTION;
-use super::records::{MigrationPhase, SCRIPT_PREFIX};
+use super::online_request::NO_TRANSACTION;
 use super::runner::MigrationRunner;
+use crate::catalog::migration_records::{MigrationPhase, SCRIPT_PREFIX};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};

@@ -7,10 +7,10 @@ use aerodb_ddl::{CollectionChange, MigrationSteps, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{CodeFacts, CodeFeature};
 
-use super::super::stored;
-use super::atomic::NO_TRANSACTION;
+use super::online_request::NO_TRANSACTION;
 use super::planning::{can_mean_table, name_table, read_facts};
-use super::records::MigrationPlan;
+use crate::catalog::migration_records::MigrationPlan;
+use crate::catalog::stored;
 
 /// The collections that `change` locks: its own, and the targets of its new foreign keys.
 pub(super) fn list_locked(change: &CollectionChange) -> Vec<String> {

@@ -6,7 +6,9 @@
 //! resume or revert it. A standalone change stores no progress, so it can run concurrently with
 //! other DDL.
 
-pub(super) mod undo;
+pub(crate) mod planned_change;
+pub(crate) mod statements;
+pub(crate) mod undo;
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -17,11 +19,11 @@ use proto::command::Op;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use super::builds::StartedBuilds;
-use super::changes::build_command;
-use super::errors::sql_problem;
-use super::planned_change::{DefinitionPlanner, PlannedChange};
-use super::retries::retry_conflicts;
+use crate::base::errors::sql_problem;
+use crate::base::retries::retry_conflicts;
+use crate::catalog::builds::StartedBuilds;
+use crate::catalog::changes::build_command;
+use crate::online::planned_change::{DefinitionPlanner, PlannedChange};
 use aerodb_api_core::audit::write_with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;

@@ -7,11 +7,11 @@ use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use serde_json::json;
 
+use super::planned_change::DefinitionPlanner;
 use super::reinstate;
-use crate::changes;
-use crate::errors::{convert_error, sql_problem};
-use crate::planned_change::DefinitionPlanner;
-use crate::stored::{self, SqlScripts};
+use crate::base::errors::{convert_error, sql_problem};
+use crate::catalog::stored::SqlScripts;
+use crate::catalog::{changes, stored};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -70,7 +70,6 @@ impl DefinitionUndo {
              \"{constrained}\", because it could not be undone if they violate it; put the drop \
              between BEGIN and COMMIT"
         );
-        // This code makes a script validate the rows before its commit instead.
         Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }
 

@@ -1,64 +1,19 @@
 //! Stores the conversion of definitions that an earlier release stored with
 //! `aerodb.postgres_rules` off. The planner converts them; clients wait until that is stored.
 
-use std::collections::BTreeSet;
-
 use aerodb_ddl::{
     CollectionChange, DefinitionPlan, StoredCatalog, encode_translation, plan_statements,
 };
 use aerodb_engine::StateView;
-use aerodb_engine::credential::{SIGN_IN_SETTINGS, USERS};
-use aerodb_engine::projection::Projection;
-use aerodb_engine::view::ListQuery;
 use aerodb_proto::catalog_change::Change;
 use aerodb_proto::{Index, NativeTable};
-use serde::Deserialize;
-use serde_json::Value;
 
-use super::super::errors::convert_error;
-use super::super::{changes, migrations, stored};
 use super::steps::{UpgradeCommand, UpgradeStep};
+use crate::base::errors::convert_error;
+use crate::catalog::migration_records::check_idle;
+use crate::catalog::{changes, stored};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
-
-/// How many users one query reads.
-const PAGE_USERS: usize = 1_000;
-
-#[derive(Deserialize)]
-struct UserRole {
-    #[serde(default)]
-    role: Option<String>,
-}
-
-/// The roles that users have, and those that the issuers of third-party tokens may assign.
-pub fn list_user_roles(view: &StateView) -> Result<BTreeSet<String>, Problem> {
-    let mut roles = BTreeSet::new();
-    if let Some(users) = view.system_collection(USERS.name) {
-        let select = Some(Projection::parse("role").map_err(Problem::internal)?);
-        let mut query = ListQuery { select, ..ListQuery::of(PAGE_USERS) };
-        loop {
-            let page = view.list(&users, &query, &|| false)?;
-            for user in &page.items {
-                let user: UserRole = serde_json::from_slice(user).map_err(Problem::internal)?;
-                roles.extend(user.role);
-            }
-            query.cursor = page.next_cursor;
-            if query.cursor.is_none() {
-                break;
-            }
-        }
-    }
-    let (collection, id) = SIGN_IN_SETTINGS;
-    if let Some(collection) = view.system_collection(collection)
-        && let Some(settings) = view.get(&collection, id)?
-    {
-        let settings: Value = serde_json::from_slice(&settings.body).map_err(Problem::internal)?;
-        let issuers = settings["third_party"].as_object().into_iter().flat_map(|it| it.values());
-        let assigned = issuers.filter_map(|issuer| issuer["roles"].as_array()).flatten();
-        roles.extend(assigned.filter_map(Value::as_str).map(str::to_owned));
-    }
-    Ok(roles)
-}
 
 /// The plan that stores the conversion of `catalog`.
 pub(crate) fn plan_conversion(catalog: &StoredCatalog) -> Result<DefinitionPlan, Problem> {
@@ -69,10 +24,10 @@ pub(crate) fn plan_conversion(catalog: &StoredCatalog) -> Result<DefinitionPlan,
 pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<UpgradeStep>, Problem> {
     // Without these roles, their users would lose access for good.
     let catalog =
-        StoredCatalog { user_roles: list_user_roles(view)?, ..stored::read_catalog(view) };
+        StoredCatalog { user_roles: stored::list_user_roles(view)?, ..stored::read_catalog(view) };
     let mut plan = plan_conversion(&catalog)?;
     plan.collections.iter_mut().for_each(preserve_storage);
-    if migrations::check_idle(view).is_err() {
+    if check_idle(view).is_err() {
         preserve_migration(&catalog, &mut plan);
     }
     let mut changes = changes::list_changes(state, view, &plan)?;

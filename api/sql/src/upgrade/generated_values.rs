@@ -11,9 +11,10 @@ use aerodb_proto::command::Op;
 use aerodb_proto::{Collection, Command, RunSql, SqlUpgradeFinding, SqlUpgradeOutcome};
 use aerodb_raft::ReadConsistency;
 
-use super::super::migrations::{exceeds_limit, query_string};
 use super::steps::UpgradeCommand;
 use super::{can_upgrade, is_temporary, submit};
+use crate::base::errors::exceeds_limit;
+use crate::migrations::query_string;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};

@@ -33,7 +33,8 @@ use proto::SqlUpgradeOutcome;
 use proto::catalog_change::Change;
 use serde_json::json;
 
-use super::{migrations, run_planner};
+use crate::base::planner_threads::run_planner;
+use crate::catalog::migration_records::check_idle;
 use aerodb_api_core::audit::with_audit_entry_by;
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::state::ApiState;
@@ -144,7 +145,7 @@ fn list_tables_with(view: &StateView, outcome: SqlUpgradeOutcome) -> Vec<Arc<pro
 /// An unfinished migration has removed client access from its tables. The upgrade waits for it,
 /// because installing new policies would restore that access too early.
 fn can_upgrade(view: &StateView) -> bool {
-    migrations::check_idle(view).is_ok()
+    check_idle(view).is_ok()
 }
 
 async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {

@@ -21,9 +21,9 @@ use aerodb_proto::{
     SqlUpgradeFinding, SqlUpgradeOutcome,
 };
 
-use super::super::errors::convert_error;
-use super::super::{ownership, stored};
 use super::text_indexes;
+use crate::base::errors::convert_error;
+use crate::catalog::{ownership, stored};
 use aerodb_api_core::catalog_change::collections::CollectionDefinition;
 use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
 use aerodb_api_core::state::ApiState;

@@ -16,10 +16,10 @@ use aerodb_proto::{
     SqlUpgradeOutcome,
 };
 
-use super::super::errors::convert_error;
-use super::super::{ownership, stored};
 use super::list_tables_with;
 use super::steps::{UpgradeCommand, UpgradeStep, list_findings};
+use crate::base::errors::convert_error;
+use crate::catalog::{ownership, stored};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 

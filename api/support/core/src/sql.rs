@@ -1,7 +1,5 @@
 //! Runs SQL for a caller: on this node if it cannot write, and otherwise on the leader.
 
-pub mod definitions;
-mod listed_scripts;
 mod role_suspensions;
 mod sequences;
 
@@ -28,7 +26,6 @@ use crate::state::{ApiState, Freshness, FreshnessMode, choose_read_priority};
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
-pub use listed_scripts::{ListedScript, ScriptRegistrarCell};
 pub use role_suspensions::{RoleDisconnectorCell, RoleSuspension};
 pub use sequences::open_leader_sequences;
 

@@ -638,7 +638,7 @@ pub(super) fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()>
 
 /// Reads what follows `SET`. Nothing is stored, so it accepts only settings without an effect, and
 /// values that restate the default.
-pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+pub(crate) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     cursor.eat_any(&["local", "session"]);
     let start = *cursor;
     let name = if cursor.eat("time zone") { "timezone".into() } else { read_setting_name(cursor)? };

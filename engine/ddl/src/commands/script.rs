@@ -72,7 +72,7 @@ impl ScriptStatement<'_> {
                 .any(|pair| pair[1].is("lock") && separators.iter().any(|it| pair[0].is(it)))
     }
 
-    /// Whether it sets the time zone to UTC, the only one that a script can name.
+    /// Whether it sets the time zone, which can only be UTC outside a session.
     pub fn sets_utc(&self) -> bool {
         if self.command != "SET" {
             return false;
@@ -114,7 +114,7 @@ impl ScriptStatement<'_> {
     }
 
     /// Refuses a `BEGIN` with an option that would not be enforced, such as `READ ONLY`.
-    pub fn check_transaction_options(&self) -> SqlResult<()> {
+    pub(crate) fn check_transaction_options(&self) -> SqlResult<()> {
         let is_plain = |text: &str| {
             tokenize(text).iter().all(|token| CONTROL_WORDS.split(' ').any(|word| token.is(word)))
         };
@@ -218,7 +218,7 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
 }
 
 /// Whether this is `SELECT pg_catalog.set_config('search_path', '', false)`, as in every dump.
-pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
+pub(crate) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
     statement.eat("select pg_catalog . set_config (")
         && statement.0.len() == 6
         && statement.literals().eq(["search_path", ""])

@@ -18,7 +18,7 @@ use aerodb_sql::{
 use super::event_commands::CopiedParts;
 use super::materialized_views::split_creation;
 use super::reader::DefinitionReader;
-use super::script::{classify_script, find_block_body};
+use super::script::{ScriptStatement, classify_script, find_block_body};
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::validate::run_probe;
 use crate::model::collations::derive_collation;
@@ -259,17 +259,22 @@ pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut temporary = BTreeSet::new();
     let mut has_temporary_functions = false;
+    let schema_creation = format!("create schema if not exists {TEMPORARY_SCHEMA}");
+    let mut previous = "";
     for statement in classify_script(script)? {
+        // A session plans a rewritten file again, piece by piece, and must not drop anything early.
+        if std::mem::replace(&mut previous, statement.text) == schema_creation {
+            continue;
+        }
         let expanded = match statement.command.as_str() {
             "CREATE TABLE" => expand_table(statement.text, &mut temporary),
             "CREATE MATERIALIZED VIEW" => {
                 split_creation(statement.text).map(|both| both.join("; "))
             }
-            "SELECT" => expand_hypertable(statement.text),
-            "DELETE" => expand_file_deletion(statement.text),
+            "SELECT" | "DELETE" => replace_foreign_statement(&statement),
             "CREATE FUNCTION" | "CREATE PROCEDURE" if is_temporary_function(statement.text) => {
                 has_temporary_functions = true;
-                Some(format!("create schema if not exists {TEMPORARY_SCHEMA}; {}", statement.text))
+                Some(format!("{schema_creation}; {}", statement.text))
             }
             command => {
                 release_temporary_names(command, statement.text, &mut temporary);
@@ -289,6 +294,15 @@ pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
         expanded += &format!("\n;drop schema {TEMPORARY_SCHEMA} cascade");
     }
     Ok(Cow::Owned(expanded + &render_drops(&temporary)))
+}
+
+/// The replacement of a statement for TimescaleDB, or for Supabase's table of files.
+pub(crate) fn replace_foreign_statement(statement: &ScriptStatement<'_>) -> Option<String> {
+    match statement.command.as_str() {
+        "SELECT" => expand_hypertable(statement.text),
+        "DELETE" => expand_file_deletion(statement.text),
+        _ => None,
+    }
 }
 
 /// The end of a script that drops the `temporary` tables.

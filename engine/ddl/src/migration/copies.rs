@@ -10,6 +10,7 @@ use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
 use aerodb_sql::value::wire::copy::{CopyDirection, CopyFormat, CopyOption};
 use aerodb_sql::{RowType, SourcePosition, SqlError, SqlResult};
 
+use super::routing::contains_text;
 use crate::rendering::quote_always;
 use crate::syntax::cursor::refuse;
 use crate::syntax::statement_scanner::StatementScanner;
@@ -41,9 +42,7 @@ pub(super) struct ExpandedCopies<'s> {
 /// Line numbers are preserved, so that errors point to the original file.
 pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
     let mut originals = BTreeMap::new();
-    let has =
-        |word: &[u8]| script.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word));
-    if !has(b"stdin") && !has(b"\\restrict") {
+    if !contains_text(script, "stdin") && !contains_text(script, "\\restrict") {
         return Ok(ExpandedCopies { script: Cow::Borrowed(script), originals });
     }
     let mut scanner = StatementScanner::default();
@@ -116,18 +115,18 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
 }
 
 fn refuse_copy() -> SqlError {
-    refuse("COPY in this form", "Use the text format of pg_dump, or `aerodb import`.")
+    refuse("COPY in this form", "Use `aerodb import`, or a connection.")
 }
 
-/// Parses the options of a `COPY`. It accepts only the text format, in which each line is one row.
+/// Parses the options of a `COPY`. It refuses the binary format, and options that name columns.
 fn read_options(statement: &str) -> SqlResult<Vec<CopyOption>> {
     let command = ProtocolCommand::parse(statement)?;
     let ProtocolCommand::CopyFrom { options, condition: None, .. } = command else {
         return Err(refuse_copy());
     };
     let is_supported = |option: &CopyOption| match option.name.as_str() {
-        "delimiter" | "null" | "encoding" | "freeze" => true,
-        "format" => option.values == ["text"],
+        "delimiter" | "null" | "encoding" | "freeze" | "header" | "quote" | "escape" => true,
+        "format" => option.values == ["text"] || option.values == ["csv"],
         _ => false,
     };
     if !options.iter().all(is_supported) {
@@ -137,6 +136,11 @@ fn read_options(statement: &str) -> SqlResult<Vec<CopyOption>> {
     // Building the format validates the values of the options.
     CopyFormat::new(&options, &row_type, CopyDirection::FromClient)?;
     Ok(options)
+}
+
+/// Whether each line is one row under the `options` of a `COPY`, so that it can be divided there.
+pub(super) fn has_plain_lines(options: &str) -> bool {
+    !contains_text(options, "csv") && !contains_text(options, "header")
 }
 
 /// Consumes the lines up to the end marker, and returns those before it.
@@ -194,5 +198,10 @@ fn render_copy(block: &CopyBlock<'_>) -> String {
         None => option.name.clone(),
     };
     let options = block.options.iter().map(render_option).collect::<Vec<_>>().join(", ");
-    format!("copy {target} from rows{line_breaks}{} ({options});\n", quote_rows(&block.rows))
+    let rows = if contains_text(&options, "csv") {
+        quote_string(&(block.rows.join("\n") + "\n"))
+    } else {
+        quote_rows(&block.rows)
+    };
+    format!("copy {target} from rows{line_breaks}{rows} ({options});\n")
 }

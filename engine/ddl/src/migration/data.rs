@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::{CodeFacts, CodeFeature, FullName, SqlResult, TriggerMode, TriggerState};
 
-use super::copies::quote_rows;
+use super::copies::{has_plain_lines, quote_rows};
 use super::reloads::ReloadFinder;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::data_statements::check_statement;
@@ -84,7 +84,7 @@ impl MigrationPlanner<'_, '_> {
             // In a function, `LOCK` is parsed as this call.
             self.planned.locks_tables |=
                 with_calls.calls.iter().any(|it| it.can_mean("aerodb_guards", "lock_table"));
-            if self.try_add_to_identity_step(&with_calls, statement)? {
+            if self.try_add_to_identity_step(&with_calls, statement) {
                 continue;
             }
             if !is_replica && let Some(action) = read_batched_write(model, text, &facts) {
@@ -164,6 +164,95 @@ impl MigrationPlanner<'_, '_> {
     }
 }
 
+/// An `INSERT ... VALUES` or `COPY` whose rows can be divided between several statements.
+struct ListedRows<'s> {
+    table: FullName,
+    /// The text before the rows and after them, which each piece repeats.
+    head: &'s str,
+    tail: &'s str,
+    rows: RowList<'s>,
+    /// The size of all rows.
+    bytes: usize,
+}
+
+enum RowList<'s> {
+    Values(Vec<&'s str>),
+    /// The lines of a `COPY` in the text format.
+    Lines(String),
+}
+
+impl<'s> ListedRows<'s> {
+    fn read(text: &'s str) -> Option<Self> {
+        let tokens = tokenize(text);
+        let mut cursor = StatementCursor::new(text, &tokens);
+        let is_copy = cursor.eat_any(&INSERT_VERBS)? == "copy";
+        let table = cursor.read_key().ok()?;
+        let keyword = if is_copy { "from rows" } else { "values" };
+        if !cursor.is_at(keyword) {
+            cursor.take_until(&["from", "values", "select", "with"]);
+        }
+        if !cursor.eat(keyword) {
+            return None;
+        }
+        let start = cursor.offset();
+        let rows = if is_copy {
+            RowList::Lines(cursor.read_string().ok()?)
+        } else {
+            let mut rows = Vec::new();
+            for row in cursor.read_list(StatementCursor::take_group).ok()? {
+                // The row is a slice of `text`, but borrowed only for as long as `tokens`.
+                let offset = row.as_ptr().addr() - text.as_ptr().addr();
+                rows.push(&text[offset..offset + row.len()]);
+            }
+            RowList::Values(rows)
+        };
+        let end = cursor.offset();
+        let can_divide = if is_copy {
+            has_plain_lines(&text[end..])
+        } else {
+            cursor.is_done() || cursor.is_at("on conflict") || cursor.is_at("returning")
+        };
+        let listed =
+            Self { table, head: &text[..start], tail: &text[end..], rows, bytes: end - start };
+        (can_divide && listed.count() > 0).then_some(listed)
+    }
+
+    fn count(&self) -> usize {
+        match &self.rows {
+            RowList::Values(rows) => rows.len(),
+            RowList::Lines(lines) => lines.split_terminator('\n').count(),
+        }
+    }
+
+    /// Returns statements of about `bytes` and at most `rows_max` rows each, unless the rows read
+    /// their own table.
+    fn divide(&self, bytes: usize, rows_max: usize) -> Option<Vec<String>> {
+        let size = (bytes * self.count() / self.bytes).clamp(1, rows_max);
+        let enclose = |rows: String| format!("{}{rows} {}", self.head, self.tail);
+        match &self.rows {
+            RowList::Lines(lines) => {
+                let lines: Vec<_> = lines.split_terminator('\n').collect();
+                Some(lines.chunks(size).map(quote_rows).map(enclose).collect())
+            }
+            RowList::Values(rows) => {
+                let lists = rows.chunks(size).map(|rows| format!("({})", rows.join("), (")));
+                let pieces: Vec<_> = lists.map(enclose).collect();
+                let reads_itself =
+                    pieces.iter().any(|it| reads_table(&CodeFacts::of_script(it), &self.table));
+                (!reads_itself).then_some(pieces)
+            }
+        }
+    }
+}
+
+/// Divides an `INSERT ... VALUES` or `COPY` that is too long for the parser.
+pub(super) fn split_long_insert(text: &str) -> Option<Vec<String>> {
+    if text.len() <= CHECKED_BYTES_MAX {
+        return None;
+    }
+    ListedRows::read(text)?.divide(CHECKED_BYTES_MAX / 2, usize::MAX)
+}
+
 /// Divides a long `INSERT ... VALUES` or `COPY` into statements that each fit into a transaction.
 /// Returns `None` if it is short and cheap, or if dividing it could change its result.
 fn split_insert(
@@ -176,63 +265,30 @@ fn split_insert(
     if is_short && !is_replica {
         return None;
     }
-    let tokens = tokenize(text);
-    let mut cursor = StatementCursor::new(text, &tokens);
-    let is_copy = cursor.eat_any(&INSERT_VERBS)? == "copy";
-    let key = cursor.read_key().ok()?;
+    let listed = ListedRows::read(text)?;
+    let key = &listed.table;
 
     // A table that SQL did not create, such as `auth.users`, is divided only in replica mode.
-    let table = derivation.model.tables.get(&key);
-    if table.is_none() && !is_replica {
-        return None;
-    }
-
+    let table = derivation.model.tables.get(key);
     // With a foreign key to its own table, a row could reference one in a later part.
-    let is_recursive = table.is_some_and(|it| it.foreign_keys.iter().any(|it| it.table == key));
-    let keyword = if is_copy { "from rows" } else { "values" };
-    if !cursor.is_at(keyword) {
-        cursor.take_until(&["from", "values", "select", "with"]);
-    }
-    if !cursor.eat(keyword) || is_recursive {
-        return None;
-    }
-    // Each part repeats the text before the rows (`head`) and after them (`tail`).
-    let head = &text[..cursor.offset()];
-    let lines;
-    let rows: Vec<&str> = if is_copy {
-        lines = cursor.read_string().ok()?;
-        lines.split_terminator('\n').collect()
-    } else {
-        let rows = cursor.read_list(StatementCursor::take_group).ok()?;
-        if !cursor.is_done() && !cursor.is_at("on conflict") && !cursor.is_at("returning") {
-            return None;
-        }
-        rows
-    };
-    if rows.is_empty() {
+    let is_recursive = table.is_some_and(|it| it.foreign_keys.iter().any(|it| it.table == *key));
+    if (table.is_none() && !is_replica) || is_recursive {
         return None;
     }
     let is_searched = is_replica
-        && rows.len() > SEARCHED_ROWS_MAX
-        && derivation.tables.get(&key).is_some_and(|it| !it.translation.row_constraints.is_empty());
+        && listed.count() > SEARCHED_ROWS_MAX
+        && derivation.tables.get(key).is_some_and(|it| !it.translation.row_constraints.is_empty());
     // A trigger could observe the parts, and `DO UPDATE` fails if one statement repeats a key.
     let is_observable = (mode == TriggerMode::Replica
-        && fires_in_replica_mode(&derivation.model, &key))
-        || cursor.tokens.0.iter().any(|token| token.is("update"));
+        && fires_in_replica_mode(&derivation.model, key))
+        || tokenize(listed.tail).iter().any(|token| token.is("update"));
     if is_short && (!is_searched || is_observable) {
         return None;
     }
-    let rows_max = if is_searched { SEARCHED_ROWS_MAX } else { INSERT_ROWS_MAX };
-    let tail = &text[cursor.offset()..];
-    let rows_bytes = cursor.offset() - head.len();
-    let rows_per_part = (TRANSACTION_BYTES_MAX * rows.len() / rows_bytes).clamp(1, rows_max);
-    let parts: Vec<_> = rows
-        .chunks(rows_per_part)
-        .map(|rows| if is_copy { quote_rows(rows) } else { format!("({})", rows.join("), (")) })
-        .map(|rows| format!("{head}{rows} {tail}"))
-        .collect();
-    let reads_itself = parts.iter().any(|part| reads_table(&CodeFacts::of_script(part), &key));
-    (!reads_itself).then_some(parts)
+    listed.divide(
+        TRANSACTION_BYTES_MAX,
+        if is_searched { SEARCHED_ROWS_MAX } else { INSERT_ROWS_MAX },
+    )
 }
 
 /// Whether a table has an `ALWAYS` or `REPLICA` trigger.

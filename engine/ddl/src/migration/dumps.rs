@@ -45,9 +45,12 @@ pub(super) struct ReplicaSections {
 
 impl ReplicaSections {
     /// Finds the sections, and removes the statements that change the setting.
-    pub(super) fn extract(statements: &mut Vec<ScriptStatement<'_>>) -> Self {
-        let mut switches = Vec::new();
-        let mut session_value = false;
+    pub(super) fn extract(
+        statements: &mut Vec<ScriptStatement<'_>>,
+        starts_as_replica: bool,
+    ) -> Self {
+        let mut switches = vec![(SourcePosition::default(), starts_as_replica)];
+        let mut session_value = starts_as_replica;
         statements.retain(|statement| {
             // `COMMIT` ends the effect of `SET LOCAL`.
             if statement.kind == StatementKind::Commit {
@@ -94,7 +97,7 @@ pub(super) fn read_altered_table(
 }
 
 /// Whether `statement` only adds a list of rows to `table`.
-fn is_load_of(statement: &ScriptStatement<'_>, table: &FullName) -> bool {
+pub(super) fn is_load_of(statement: &ScriptStatement<'_>, table: &FullName) -> bool {
     let tokens = tokenize(statement.text);
     let mut cursor = StatementCursor::new(statement.text, &tokens);
     if cursor.eat("copy") {
@@ -171,7 +174,7 @@ pub(super) fn replace_trigger_switches(statements: &mut [ScriptStatement<'_>]) -
 }
 
 /// If the statement sets `session_replication_role`, returns `(is_replica, is_local)`.
-fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
+pub(super) fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
     let tokens =
         matches!(&*statement.command, "SET" | "RESET").then(|| tokenize(statement.text))?;
     let mut cursor = StatementCursor::new(statement.text, &tokens);

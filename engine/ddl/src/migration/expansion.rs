@@ -5,7 +5,7 @@
 //! `ALTER TABLE` for each table. The rest of the planner then sees only plain statements.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{CodeFacts, SqlCatalog, SqlError, SqlResult, SqlType};
+use aerodb_sql::{CodeFacts, SqlError, SqlResult};
 
 use super::{MigrationPlanner, PlacedStatement};
 use crate::commands::blocks::{calls_defining, is_defining};
@@ -25,14 +25,6 @@ fn installs_queues(text: &str) -> bool {
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.eat_any(&["create extension if not exists", "create extension"]).is_some()
         && cursor.read_name().is_ok_and(|name| name == QUEUE_EXTENSION)
-}
-
-/// Whether a statement calls a function that executes definitions, and returns no value of it.
-fn is_defining_call(statement: &ScriptStatement<'_>, catalog: &SqlCatalog) -> bool {
-    let facts = CodeFacts::of_script(statement.text);
-    let called = catalog.list_called_functions(&facts);
-    calls_defining(&facts, catalog)
-        && (statement.command == "DO" || called.iter().all(|it| *it.result_type() == SqlType::Void))
 }
 
 impl MigrationPlanner<'_, '_> {
@@ -79,11 +71,10 @@ impl MigrationPlanner<'_, '_> {
         let mut expanded = Vec::new();
         let mut expanded_bytes = 0;
         for (index, statement) in statements.iter().enumerate() {
-            // A transaction returns the result of each data statement, so it must really run.
+            // In a transaction, a data statement can read the catalog when it runs.
             if self.inputs.is_transaction
                 && statement.kind == StatementKind::Data
-                && !(self.inputs.expands_calls
-                    && is_defining_call(statement, reader.compile()?.catalog()))
+                && !self.inputs.source.needs_planner(statement, reader.compile()?.catalog())
             {
                 let targets = CodeFacts::of_script(statement.text).writes;
                 self.inputs.blocks.written_tables.extend(targets);

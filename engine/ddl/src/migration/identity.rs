@@ -2,13 +2,12 @@
 //!
 //! A seed file can call `set_config('request.jwt.claims', ...)` and then insert rows as that user.
 //! Each step of a migration starts as the owner again, so that call and all data statements after
-//! it must share one step.
+//! it must share one step. If a definition comes between them, the file cannot run in steps.
 
-use aerodb_sql::{CodeFacts, SourcePosition, SqlResult, is_identity_setting};
+use aerodb_sql::{CodeFacts, SourcePosition, is_identity_setting};
 
 use super::{MigrationPlanner, StepAction};
 use crate::commands::script::ScriptStatement;
-use crate::syntax::cursor::refuse;
 
 /// Stands for a `COMMIT` within the step, which ends a transaction-local role or claims.
 const END_OF_TRANSACTION: &str = "select aerodb_guards.end_local_identity()";
@@ -34,7 +33,7 @@ impl MigrationPlanner<'_, '_> {
         &mut self,
         facts: &CodeFacts,
         statement: &ScriptStatement<'_>,
-    ) -> SqlResult<bool> {
+    ) -> bool {
         let position = statement.position;
         let is_earlier =
             |it: &SourcePosition| (it.line, it.column) < (position.line, position.column);
@@ -44,7 +43,7 @@ impl MigrationPlanner<'_, '_> {
         let is_replica = self.replica_sections.contains(position);
         if self.identity.step.is_none() {
             if !may_change_identity(facts) {
-                return Ok(false);
+                return false;
             }
             self.identity.step = Some(self.planned.steps.len());
             let build = if is_replica { StepAction::Load } else { StepAction::Run };
@@ -56,16 +55,15 @@ impl MigrationPlanner<'_, '_> {
             Some(StepAction::Run(statements)) if is_last && !is_replica => statements,
             Some(StepAction::Load(statements)) if is_last && is_replica => statements,
             _ => {
-                // A switch to or from replica mode also ends the step, and gets the same error.
-                let what = "a definition between setting the role or claims and a data statement";
-                let error = refuse(what, "Move the definition, or split the file.");
-                return Err(statement.locate_error(error));
+                let feature = format!("the role or claims in line {}", position.line);
+                self.planned.atomic_feature.get_or_insert(feature);
+                return false;
             }
         };
         if passed_commits > 0 {
             statements.push(END_OF_TRANSACTION.to_owned());
         }
         statements.push(statement.text.to_owned());
-        Ok(true)
+        true
     }
 }

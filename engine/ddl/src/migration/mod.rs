@@ -14,14 +14,18 @@ mod data;
 mod dumps;
 mod enum_labels;
 mod expansion;
+pub(crate) mod files;
+pub(crate) mod forecast;
 mod identity;
 mod integer_keys;
+pub(crate) mod joined;
 mod key_changes;
 mod locks;
 mod pending;
 mod reloads;
 pub(crate) mod restore_checks;
 mod rewrite;
+pub(crate) mod routing;
 pub(crate) mod row_selections;
 pub(crate) mod script_parts;
 mod suspended_keys;
@@ -56,7 +60,9 @@ use crate::planning::{
 use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::tokens::tokenize;
 use dumps::{ReplicaSections, SkippedStatement};
+use forecast::SessionForecast;
 use pending::PendingDefinitions;
+use routing::StatementSource;
 
 /// The maximum number of steps in one migration.
 const STEPS_MAX: usize = 5_000;
@@ -211,10 +217,12 @@ pub struct MigrationSteps {
     /// Whether the script has a `LOCK`, which cannot last from one step to the next.
     #[serde(skip)]
     pub locks_tables: bool,
-    /// Whether the script truncates a table with rows and restarts its sequence. It must then run
-    /// as one transaction.
+    /// What the script has that works only in one transaction, such as a savepoint.
     #[serde(skip)]
-    pub restarts_identity: bool,
+    pub atomic_feature: Option<String>,
+    /// Whether later statements are missing, because one has effects that only running it reveals.
+    #[serde(skip)]
+    pub is_partial: bool,
     /// Whether the script has `CREATE INDEX CONCURRENTLY`.
     #[serde(skip)]
     pub builds_concurrently: bool,
@@ -233,10 +241,24 @@ pub struct MigrationInputs {
     pub uncertain: BTreeSet<String>,
     /// The time, randomness and buckets.
     pub blocks: BlockContext,
-    /// The steps only ever run as one transaction, which returns the results of its statements.
+    /// The steps only ever run as one transaction.
     pub is_transaction: bool,
-    /// Whether even a transaction replaces the calls of functions that execute definitions.
-    pub expands_calls: bool,
+    /// Where the statements of that transaction come from.
+    pub source: StatementSource,
+}
+
+impl MigrationInputs {
+    /// Marks all tables of `catalog` as possibly empty and possibly not, as after a write that can
+    /// fill or empty any of them through functions and triggers.
+    pub fn assume_any_rows(&mut self, catalog: &StoredCatalog) {
+        for collection in &catalog.collections {
+            let name = &collection.name;
+            if !self.uncertain.contains(name) || !self.populated.contains(name) {
+                self.populated.insert(name.clone());
+                self.uncertain.insert(name.clone());
+            }
+        }
+    }
 }
 
 /// Checks a plan, and returns the catalog that it leaves.
@@ -254,18 +276,53 @@ pub fn plan_migration(
     if usual == UnappliedStatements::Refuse {
         catalog.unapplied = UnappliedStatements::of_script(script);
     }
-    let planned = MigrationSteps::default();
+    let planned = plan_file(catalog, inputs, script, review);
+    catalog.unapplied = usual;
+    planned
+}
+
+/// Plans `source` as steps, or as a forecast if it is a file that needs a session.
+fn plan_file(
+    catalog: &mut StoredCatalog,
+    inputs: &mut MigrationInputs,
+    source: &str,
+    review: &mut PlanReviewer<'_>,
+) -> SqlResult<MigrationSteps> {
+    if inputs.is_transaction {
+        return plan_steps(catalog, inputs, source, review);
+    }
+    let script = copies::expand_copies(source)?.script;
+    let statements = classify_script(&script)?;
+    let Some(found) = forecast::find_session_use(&statements, StatementSource::File) else {
+        return plan_steps(catalog, inputs, source, review);
+    };
+    let mut session = SessionForecast::new(catalog)?;
+    let planned = session.plan_transaction(catalog, inputs, &files::route_file(source)?, review);
+    let planned = planned.map_err(|failure| failure.error)?;
+    Ok(MigrationSteps {
+        atomic_feature: Some(format!("the {} in line {}", found.command, found.position.line)),
+        is_partial: !session.is_complete(),
+        has_expansions: planned.has_expansions || script != source,
+        ..planned
+    })
+}
+
+fn plan_steps(
+    catalog: &mut StoredCatalog,
+    inputs: &mut MigrationInputs,
+    script: &str,
+    review: &mut PlanReviewer<'_>,
+) -> SqlResult<MigrationSteps> {
     let mut planner = MigrationPlanner {
         catalog,
         inputs,
         review,
-        planned,
+        planned: MigrationSteps::default(),
         awaits_builds: false,
         replica_sections: ReplicaSections::default(),
         identity: identity::IdentitySection::default(),
     };
     let result = run_guarded(|| planner.plan_script(script).map_err(DefinitionError::from));
-    planner.catalog.unapplied = usual;
     result.map_err(|failure| failure.error)?;
     Ok(planner.planned)
 }
@@ -287,25 +344,20 @@ impl MigrationPlanner<'_, '_> {
         self.planned.has_expansions |= script != source;
         let script = expand_script(&script)?;
         let mut statements = classify_script(&script)?;
-        if let Some(found) = statements.iter().find(|it| it.kind == StatementKind::Rollback) {
-            return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
-        }
-        statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         self.planned.locks_tables = statements.iter().any(ScriptStatement::locks_tables);
         self.planned.builds_concurrently =
             statements.iter().any(ScriptStatement::builds_concurrently);
-        let sets_replica_role = dumps::sets_replica_role(&statements);
+        let starts_as_replica = self.catalog.settings.is_replica();
+        let sets_replica_role = starts_as_replica || dumps::sets_replica_role(&statements);
         let mut loads = Vec::new();
-        if self.inputs.is_transaction {
-            transaction::check_reset_all(&statements)?;
-        } else if !sets_replica_role {
+        if !self.inputs.is_transaction && !sets_replica_role {
             loads = dumps::replace_trigger_switches(&mut statements);
         }
         let suspensions = suspended_keys::list_suspensions(&statements);
         for suspension in &suspensions {
             statements[suspension.statement_index].text = &suspension.replacement;
         }
-        self.replica_sections = ReplicaSections::extract(&mut statements);
+        self.replica_sections = ReplicaSections::extract(&mut statements, starts_as_replica);
         self.replica_sections.are_explicit = sets_replica_role;
         if !self.inputs.is_transaction {
             self.skip_service_rows(&mut statements)?;
@@ -347,8 +399,9 @@ impl MigrationPlanner<'_, '_> {
             }
             if group[0].kind == StatementKind::Definition {
                 self.plan_locks_and_definitions(group)?;
-                self.plan_resets(group);
-            } else if self.replica_sections.contains(group[0].position) {
+            } else if !self.inputs.is_transaction
+                && self.replica_sections.contains(group[0].position)
+            {
                 self.plan_load(group)?;
             } else {
                 self.plan_data(group)?;
@@ -390,14 +443,12 @@ impl MigrationPlanner<'_, '_> {
     }
 
     /// Plans data statements in `replica` mode, in which rows can precede those that they
-    /// reference. The affected foreign keys are dropped for that time.
+    /// reference. Those can be in a later step, so the affected foreign keys are dropped meanwhile.
     fn plan_load(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let (drops, additions) = dumps::list_postponed_keys(&stored.model, group);
         let mut ordered = group.to_vec();
-        if !self.inputs.is_transaction {
-            dumps::order_deletions(&stored.model, &mut ordered);
-        }
+        dumps::order_deletions(&stored.model, &mut ordered);
         self.plan_alterations(&drops, group[0].position)?;
         self.plan_data(&ordered)?;
         self.plan_alterations(&additions, group[0].position)

@@ -1,12 +1,15 @@
-//! Divides a script of any size into parts that are planned separately, in bounded memory.
+//! Divides a script of any size into parts, in bounded memory.
 //!
 //! A part ends between statements, or between the rows of a long `INSERT` or `COPY`. It starts with
-//! the session settings of earlier parts. Each piece of an `INSERT` needs the clauses after its
-//! last row, so a script is read twice: for its [`ScriptSummary`], and then for its parts.
+//! the settings of earlier parts, which it needs only if it commits by itself. Each piece of an
+//! `INSERT` needs the clauses after its last row, so a script is read twice: for its
+//! [`ScriptSummary`], and then for its parts.
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{CodeFacts, CodeFeature, SourcePosition, SqlError, SqlResult};
 
+use super::copies::has_plain_lines;
+use super::routing::contains_text;
 use crate::commands::script::{ScriptStatement, StatementKind, classify_script};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::statement_scanner::StatementScanner;
@@ -28,6 +31,8 @@ pub struct ScriptPart {
     pub sql: String,
     /// Adding this to a line number of `sql` gives the line number in the whole script.
     pub line_offset: i64,
+    /// The size of the repeated settings at the start of `sql`.
+    pub repeated_bytes: usize,
 }
 
 /// The result of the first pass over a script.
@@ -39,6 +44,8 @@ pub struct ScriptSummary {
     pub has_transaction: bool,
     /// Whether it has a `LOCK`.
     pub locks_tables: bool,
+    /// Why its parts cannot commit separately, if a setting prevents that.
+    pub unrepeatable_setting: Option<String>,
     /// The number of its parts.
     pub part_count: usize,
     /// Its size, with the rows of each `COPY` counted like those of an `INSERT`.
@@ -78,6 +85,7 @@ pub struct ScriptSplitter {
     /// part the same number of rows in either form.
     expansion_bytes: usize,
     line_offset: i64,
+    repeated_bytes: usize,
     /// The line breaks so far.
     lines: u64,
     statement: Option<OpenStatement>,
@@ -178,10 +186,12 @@ impl ScriptSplitter {
 
     /// Completes the current part, and starts the next with the settings and `head`.
     fn end_part(&mut self, head: &str) {
-        let next = self.settings.concat() + head;
+        let settings = self.settings.concat();
+        let repeated_bytes = std::mem::replace(&mut self.repeated_bytes, settings.len());
+        let next = settings + head;
         let next_offset = self.lines.cast_signed() - next.matches('\n').count() as i64;
         let sql = std::mem::replace(&mut self.text, next);
-        self.parts.push(ScriptPart { sql, line_offset: self.line_offset });
+        self.parts.push(ScriptPart { sql, line_offset: self.line_offset, repeated_bytes });
         self.line_offset = next_offset;
         self.expansion_bytes = 0;
         self.summary.part_count += 1;
@@ -199,6 +209,7 @@ impl ScriptSplitter {
         self.summary.expanded_bytes += gained;
         if self.is_full()
             && let Some(head) = self.copy_head.clone()
+            && copy_target(&head).is_some_and(|(_, options)| has_plain_lines(options))
         {
             self.text += "\\.\n";
             self.end_part(&head);
@@ -301,25 +312,30 @@ impl ScriptSplitter {
             StatementKind::Begin => self.summary.has_transaction = true,
             // `COMMIT` is repeated with the settings, because it ends the `SET LOCAL`s before it.
             kind if kind == StatementKind::Commit || is_setting => {
-                if is_computed_setting(&facts) {
-                    return Err(refuse(
-                        "set_config with a computed value in a large file",
-                        "Use a literal, because every part of the file repeats the call.",
-                    ));
+                // The check of the definitions needs the search path.
+                if contains_text(statement.text, "search_path") && !is_computed_setting(&facts) {
+                    self.add_definition(&source, line)?;
                 }
                 self.settings.retain(|known| *known != source);
                 self.settings.push(source);
-                if self.settings.iter().map(String::len).sum::<usize>() > SETTINGS_BYTES_MAX {
-                    return Err(exceed("the settings of a large file", SETTINGS_BYTES_MAX));
+                let bytes: usize = self.settings.iter().map(String::len).sum();
+                if is_computed_setting(&facts) || bytes > SETTINGS_BYTES_MAX {
+                    self.settings.pop();
+                    self.summary.unrepeatable_setting.get_or_insert_with(|| {
+                        format!("each part would have to repeat the setting in line {line}")
+                    });
                 }
             }
-            StatementKind::Definition => {
-                self.summary.definitions += &format!("/* line {line} */ {source}\n");
-                if self.summary.definitions.len() > SCRIPT_BYTES_MAX {
-                    return Err(exceed("the definitions of a file", SCRIPT_BYTES_MAX));
-                }
-            }
+            StatementKind::Definition => self.add_definition(&source, line)?,
             _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_definition(&mut self, source: &str, line: u64) -> SqlResult<()> {
+        self.summary.definitions += &format!("/* line {line} */ {source}\n");
+        if self.summary.definitions.len() > SCRIPT_BYTES_MAX {
+            return Err(exceed("the definitions of a file", SCRIPT_BYTES_MAX));
         }
         Ok(())
     }
@@ -373,6 +389,7 @@ mod tests {
             assert!(statements[1].text.trim().ends_with("f(1)) on conflict (a) do nothing"));
         }
         assert_eq!(parts[1].line_offset, 5);
+        assert!(parts[1].sql[parts[1].repeated_bytes..].starts_with("insert"));
     }
 
     #[test]
@@ -387,8 +404,13 @@ mod tests {
 
     #[test]
     fn only_constant_settings_are_repeated() {
-        assert!(split("SELECT pg_catalog.set_config('search_path', '', false);").is_ok());
-        assert!(split("select set_config('seed.id', random()::text, false);").is_err());
+        let is_repeatable = |script: &str| {
+            let mut splitter = ScriptSplitter::default();
+            splitter.push(script.as_bytes()).unwrap();
+            splitter.finish().unwrap().1.unrepeatable_setting.is_none()
+        };
+        assert!(is_repeatable("SELECT pg_catalog.set_config('search_path', '', false);"));
+        assert!(!is_repeatable("select set_config('seed.id', random()::text, false);"));
     }
 
     #[test]

@@ -236,7 +236,8 @@ impl MigrationPlanner<'_, '_> {
     fn require_atomic_restart(&mut self, model: &DefinitionModel, table: &ModelTable) {
         let mut sequences = table.columns.iter().filter_map(|it| it.source.sequence());
         if !self.inputs.is_transaction && sequences.any(|key| !is_id_counter(model, key)) {
-            self.planned.restarts_identity = true;
+            let feature = "RESTART IDENTITY of a table with rows".to_owned();
+            self.planned.atomic_feature.get_or_insert(feature);
         }
     }
 

@@ -7,10 +7,8 @@ use super::{StoredCatalog, plan_statements, run_guarded};
 use crate::commands::script::classify_script;
 
 /// Rewrites one statement so that it means in UTC what it means in the zone of `stored`.
-///
-/// # Errors
-/// If it has too many local times.
-pub fn resolve_local_times(stored: &StoredCatalog, text: &str) -> SqlResult<String> {
+/// Fails if it has too many local times.
+pub(crate) fn resolve_local_times(stored: &StoredCatalog, text: &str) -> SqlResult<String> {
     if !stored.zone.changes_input() {
         return Ok(text.to_owned());
     }

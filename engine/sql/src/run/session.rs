@@ -165,6 +165,11 @@ impl<'a> SqlSession<'a> {
         self.meter.zone = zone;
     }
 
+    /// The time zone of the following calls.
+    pub fn zone(&self) -> &SessionZone {
+        &self.meter.zone
+    }
+
     /// Prepares a result for rendering as JSON: instants become strings in the session's time zone.
     pub fn localize(&mut self, value: &SqlValue) -> SqlResult<SqlValue> {
         value.localize(true, &mut self.meter)

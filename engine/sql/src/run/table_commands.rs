@@ -81,7 +81,7 @@ impl SqlSession<'_> {
             }
             TableCommand::CreateView(syntax) => {
                 self.create_temporary_view(syntax, context.path).map_err(|mut error| {
-                    // The position refers to the view's query and not to the program.
+                    // The position refers to the view's query and not to the block.
                     error.position = None;
                     error
                 })?;

@@ -10,7 +10,7 @@
 //! For example, `BEGIN; CREATE UNIQUE INDEX ...; INSERT ...; COMMIT` must reject duplicates before
 //! the index is stored. The *overlay* holds the transaction's uncommitted rows and catalog.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
@@ -31,7 +31,6 @@ use crate::decide::overlay::{LOCKED_MEMORY_DIVISOR, Overlay};
 use crate::decide::write::references;
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::index::{CompiledIndex, IndexEntries};
-use crate::storage::error::Error;
 use crate::storage::state::entry_run::encode_run;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{self, META, keys};
@@ -131,26 +130,10 @@ fn has_schema_from(table: &Collection, revision: u64) -> bool {
 }
 
 /// Whether the transaction at `revision` has added a constraint that is not validated yet.
-pub(super) fn has_new_constraint(overlay: &Overlay, table: &Collection, revision: u64) -> bool {
+fn has_new_constraint(overlay: &Overlay, table: &Collection, revision: u64) -> bool {
     let building = list_new_indexes(overlay, table.id, IndexState::Building);
     has_schema_from(table, revision)
         || building.iter().any(|index| index.definition.unique || index.reference().is_some())
-}
-
-/// Whether a transaction can validate `tables`. It has to load those that it cannot mark.
-pub(super) fn can_validate(overlay: &Overlay, tables: &BTreeSet<u32>) -> Result<bool, Error> {
-    let stored = overlay.snapshot();
-    let mut row_count = 0;
-    let mut bytes = 0;
-    for &id in tables {
-        if overlay.catalog().by_id(id).is_some() && !overlay.supports_marks(id) {
-            let counts = state::collection_counts(&|key| stored.get(META, key), id)?;
-            row_count += counts.documents as usize;
-            bytes += counts.bytes as usize;
-        }
-    }
-    let limits = overlay.limits();
-    Ok(row_count <= limits.large_documents_max && bytes <= limits.large_bytes_max)
 }
 
 /// Validates the rows of the table `id` against its new indexes and schema, and activates those.

@@ -6,7 +6,7 @@ use aerodb_proto::catalog_change::Change;
 use aerodb_proto::{ChangeCatalog, Effect};
 
 use super::builds::{self, RowValidation};
-use crate::catalog::{Catalog, is_system};
+use crate::catalog::Catalog;
 use crate::decide::base::error::DecideError;
 use crate::decide::definitions::catalog_change;
 use crate::decide::write::writer::OverlayWriter;
@@ -41,20 +41,13 @@ impl DefinitionSteps {
     }
 }
 
-/// Applies `change` without validating any rows, so that later statements can be planned. Returns
-/// the tables that need validation.
+/// Applies `change` without validating any rows, so that later statements can be planned.
 pub(super) fn preview(
     writer: &mut OverlayWriter<'_>,
     change: &ChangeCatalog,
-) -> Result<Vec<u32>, DecideError> {
+) -> Result<(), DecideError> {
     catalog_change::stage_step(writer, change)?;
-    let overlay = &*writer.overlay;
-    let revision = writer.stamp.revision;
-    let tables = overlay.catalog().iter().filter(|it| !is_system(&it.name));
-    let constrained = tables.filter(|it| builds::has_new_constraint(overlay, it, revision));
-    let ids: Vec<u32> = constrained.map(|it| it.id).collect();
-    builds::complete_builds(writer, RowValidation::Assumed)?;
-    Ok(ids)
+    builds::complete_builds(writer, RowValidation::Assumed)
 }
 
 /// The tables that `command` drops or renames, or whose columns it changes.

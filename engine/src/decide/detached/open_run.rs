@@ -237,7 +237,7 @@ impl OpenRun {
     }
 
     /// Fires the triggers that the steps have deferred, with the settings that they have left.
-    pub(in crate::decide) fn fire_deferred_triggers(&mut self) -> Result<(), DecideError> {
+    fn fire_deferred_triggers(&mut self) -> Result<(), DecideError> {
         if !self.statements.session.has_deferred_triggers() {
             return Ok(());
         }
@@ -424,8 +424,6 @@ fn collect_reads(
 /// step can be planned. It is a run that examines no rows and never commits.
 pub struct CatalogPreview {
     context: StepContext,
-    /// The tables to which the changes so far add constraints.
-    constrained_tables: BTreeSet<u32>,
 }
 
 impl CatalogPreview {
@@ -433,21 +431,12 @@ impl CatalogPreview {
     pub fn begin(engine: &Arc<Engine>, view: Arc<StateView>) -> Self {
         let now_ms = view.time_ms();
         let context = OpenRun::begin(engine, view, now_ms, Arc::default()).context;
-        Self { context, constrained_tables: BTreeSet::new() }
+        Self { context }
     }
 
     /// The original view with the catalog that the changes so far leave.
     pub fn view(&self) -> StateView {
         self.context.view.with_planned_catalog(self.context.decider.overlay.catalog().clone())
-    }
-
-    /// Whether only an online build can validate the changes so far: they constrain a large table
-    /// that cannot have hidden steps, for example because another constraint on it is being built.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn needs_online_validation(&self) -> Result<bool, Error> {
-        Ok(!builds::can_validate(&self.context.decider.overlay, &self.constrained_tables)?)
     }
 
     /// Makes `change`, or returns why the leader would refuse it.
@@ -456,10 +445,7 @@ impl CatalogPreview {
     /// When the storage fails.
     pub fn apply(&mut self, change: &ChangeCatalog) -> Result<Result<(), Refusal>, Error> {
         match self.context.write(|writer| definitions::preview(writer, change)) {
-            Ok(tables) => {
-                self.constrained_tables.extend(tables);
-                Ok(Ok(()))
-            }
+            Ok(()) => Ok(Ok(())),
             Err(DecideError::Refused(refused)) => Ok(Err(refused)),
             Err(DecideError::Failed(error)) => Err(error),
         }

@@ -35,14 +35,9 @@ use crate::decide::hidden::list_marked_targets;
 use crate::decide::work_shares::CommandDeferral;
 use crate::decide::write::numbers::SEQUENCES;
 
-/// Whether `command` is a connection's statement outside a transaction.
+/// Whether `command` has the statements of a session outside a transaction.
 pub(in crate::decide) fn is_autocommit(command: &Command) -> bool {
     matches!(&command.op, Some(Op::RunSql(run)) if run.connection.is_some())
-}
-
-/// Whether `command` is part of a script that prefers a transaction to a detached run.
-pub(in crate::decide) fn can_use_transaction(command: &Command) -> bool {
-    matches!(&command.op, Some(Op::RunSql(run)) if run.can_use_transaction)
 }
 
 /// Tells the sender to run its statement in a transaction, which can wait and be cancelled.

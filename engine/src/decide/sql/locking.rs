@@ -26,14 +26,6 @@ fn describe_equality(condition: &ScanCondition<'_>) -> Option<String> {
 }
 
 impl OverlayHost<'_, '_> {
-    /// Whether a client can send further statements. A script arrives whole, so it keeps the rules
-    /// of a request for locks and cursors.
-    pub(super) fn is_connection_transaction(&self) -> bool {
-        let overlay = &*self.writer.overlay;
-        overlay.locks.is_transaction()
-            && overlay.sql.transaction_mode == aerodb_proto::SqlTransactionMode::Statement
-    }
-
     /// Takes, probes or releases a lock. Returns false if the lock is unavailable and the call does
     /// not wait, or if a lock to release is not held.
     pub(super) fn run_lock_call(&mut self, call: LockCall<'_>) -> Result<bool, HostError> {
@@ -201,7 +193,7 @@ impl OverlayHost<'_, '_> {
     ) -> Result<bool, HostError> {
         use AccessOperation::{Delete, Insert, Select, Update};
         let table = self.schema.mapped(table)?;
-        if self.is_connection_transaction() {
+        if self.writer.overlay.locks.is_transaction() {
             let sufficient_privileges: &[AccessOperation] = match mode {
                 LockMode::AccessShare => &[Select, Insert, Delete],
                 LockMode::RowShare | LockMode::RowExclusive => &[Insert, Delete],

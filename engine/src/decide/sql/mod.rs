@@ -81,8 +81,6 @@ pub(super) struct OverlaySql {
     pub(super) skips_triggers: bool,
     /// The running statements were generated to rewrite or validate rows for a definition.
     is_internal_step: bool,
-    /// Whether an interactive transaction belongs to a connection or to a script.
-    pub(super) transaction_mode: proto::SqlTransactionMode,
     /// The command has updated or deleted a row that contains a NUL character.
     has_changed_row_with_nul: bool,
     /// The settings that describe the HTTP request of the command, if its route has them.

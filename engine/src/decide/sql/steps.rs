@@ -24,7 +24,7 @@ pub(in crate::decide) struct StatementSteps {
     notices: NoticeLog,
     results: Vec<SqlResultSet>,
     result_bytes: usize,
-    /// The results of an earlier step, which the commit stores for an idempotency key.
+    /// The results of a script, which the commit stores for an idempotency key.
     pub(in crate::decide) stored_results: Option<SqlResults>,
 }
 
@@ -51,16 +51,11 @@ impl StatementSteps {
             return Err(refusal("forbidden", "SQL cannot run without a caller").into());
         };
         let position = self.position();
-        let mut request = RunSql {
-            statements: step.statements.clone(),
-            copy_positions: step.copy_positions.clone(),
-            parameters: step.parameters.clone(),
-            ..RunSql::default()
-        };
+        let mut request = RunSql { statements: step.statements.clone(), ..RunSql::default() };
         if step.is_replica {
             request.settings = TriggerMode::Replica.list_settings();
-        } else if step.skips_triggers && !step.is_internal && !step.is_query {
-            // This stands for `DISABLE TRIGGER ALL`. A query skips them by its request's header.
+        } else if step.skips_triggers && !step.is_internal {
+            // This stands for `DISABLE TRIGGER ALL`.
             request.settings = TriggerMode::Disabled.list_settings();
         }
         let bytes_max = writer.overlay.result_bytes_max().saturating_sub(self.result_bytes);
@@ -79,16 +74,9 @@ impl StatementSteps {
             self.session.take_triggers_from(internal);
         }
         let results = results.map_err(|error| error.with_index_offset(position))?;
-        if step.is_query {
-            report_statistics(writer.overlay, &request, &results);
-        }
-        for mut result in results {
+        for result in results {
             if !step.violation_sqlstate.is_empty() && result.row_count > 0 {
                 return Err(report_violation(step, &result).with_index(self.position()));
-            }
-            if step.discards_rows {
-                result.columns = Vec::new();
-                result.json = Default::default();
             }
             self.result_bytes += result.encoded_len();
             self.results.push(result);

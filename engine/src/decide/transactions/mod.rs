@@ -25,8 +25,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aerodb_proto::savepoint_change::Change;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
-    FEATURE_LEVEL_MIN, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults,
-    SqlTransactionMode, SystemWrite, TransactionStep, outcome,
+    FEATURE_LEVEL_MIN, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults, SystemWrite,
+    TransactionMode, TransactionStep, outcome,
 };
 use aerodb_sql::CopyStream;
 use aerodb_sql::base::sqlstate;
@@ -391,10 +391,7 @@ impl ActiveTransaction {
     fn begin_step(&mut self, work: StepWork<'_>) -> Result<(), Refusal> {
         if let StepWork::Client(step) = work {
             step.savepoints.iter().try_for_each(|change| self.change_savepoints(change))?;
-            if let Some(Action::Define(steps)) = &step.action
-                && steps.mode() != SqlTransactionMode::Statement
-                && self.script_draws.is_none()
-            {
+            if step.mode() != TransactionMode::Connection && self.script_draws.is_none() {
                 self.script_draws = Some(ScriptDraws::new(&self.run.overlay().locks));
             }
         }

@@ -12,13 +12,16 @@ use aerodb_proto::command::Op;
 use aerodb_proto::sql_transaction_step::Action as SubstepAction;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
-    Command, SqlConnectionResult, SqlResultSet, SqlResults, SqlTransaction, SqlTransactionMode,
+    Command, SqlConnectionResult, SqlResultSet, SqlResults, SqlTransaction, TransactionMode,
     TransactionStep,
 };
 use aerodb_sql::ConnectionSettings;
+use aerodb_sql::base::sqlstate;
 
+use crate::base::levels::UPGRADE_UNFINISHED;
 use crate::catalog::policy::SettingScope;
-use crate::decide::base::error::{DecideError, refuse_concurrent};
+use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use crate::decide::base::refusal;
 use crate::decide::detached::open_run::OpenRun;
 use crate::decide::detached::staged_catalog::restamp_staged;
 use crate::decide::sql;
@@ -79,11 +82,25 @@ impl OpenRun {
         self.authorize(&Command {
             caller: step.caller.clone(),
             op: Some(op),
+            skips_triggers: step.skips_triggers,
             ..Command::default()
         })?;
+        let locks_reads = step.mode() == TransactionMode::LockingScript;
         match &step.action {
             Some(Action::Run(request)) => {
-                self.context.write(|writer| sql::run_step(writer, request, &mut self.connection))
+                self.overlay().locks.locks_scanned_tables = locks_reads;
+                self.overlay().sql.skips_triggers = step.skips_triggers;
+                let results = self
+                    .context
+                    .write(|writer| sql::run_step(writer, request, &mut self.connection));
+                self.overlay().sql.skips_triggers = false;
+                results
+            }
+            Some(Action::Define(definitions)) if definitions.script_mode != 0 => {
+                let detail = "scripts with definitions, and migrations, are unavailable through this \
+                              node, because it runs an older version than the leader. Send the \
+                              request to an upgraded node (see GET /cluster)";
+                Err(refusal(UPGRADE_UNFINISHED, detail).into())
             }
             Some(Action::Define(definitions)) => {
                 self.statements.session.take_triggers_from(&mut self.connection);
@@ -92,13 +109,9 @@ impl OpenRun {
                 }
                 let settings = ConnectionSettings::from_map(&definitions.settings);
                 self.statements.session.set_settings(&settings);
-                let defined = self.run_definitions(definitions, settings);
+                let defined = self.run_definitions(definitions, settings, step.mode());
                 self.connection.take_triggers_from(&mut self.statements.session);
                 let mut results = std::mem::take(&mut self.statements).into_results();
-                if let Some(layout) = &definitions.stored_results {
-                    self.statements.stored_results = Some(layout.arrange(results));
-                    return defined.map(|()| SqlResults::default());
-                }
                 // The writes of a `DO` block can have deferred the transaction's first triggers.
                 if self.connection.has_deferred_triggers() {
                     let pending =
@@ -112,6 +125,19 @@ impl OpenRun {
                 self.overlay().request_catalog_lock();
                 Ok(SqlResults::default())
             }
+            Some(Action::StoreResults(results)) => {
+                let bytes_max = self.overlay().result_bytes_max();
+                if prost::Message::encoded_len(results) > bytes_max {
+                    let message = format!(
+                        "with an Idempotency-Key, the results exceed result_bytes_max ({bytes_max})"
+                    );
+                    return Err(
+                        refuse_with_sqlstate(sqlstate::PROGRAM_LIMIT_EXCEEDED, &message).into()
+                    );
+                }
+                self.statements.stored_results = Some(results.clone());
+                Ok(SqlResults::default())
+            }
             None => Ok(SqlResults::default()),
         }
     }
@@ -123,25 +149,13 @@ impl OpenRun {
         &mut self,
         definitions: &SqlTransaction,
         settings: ConnectionSettings,
+        mode: TransactionMode,
     ) -> Result<(), DecideError> {
         if !self.context.view.has_definitions_of(definitions.catalog_revision) {
             return Err(refuse_concurrent("change of definitions").into());
         }
-        let mode = definitions.mode();
-        let is_script = mode != SqlTransactionMode::Statement;
-        let locks_reads = mode == SqlTransactionMode::LockingScript;
-        self.overlay().sql.transaction_mode = mode;
-        let _settings =
-            if is_script { SettingScope::begin() } else { SettingScope::inherit(settings) };
-        if locks_reads {
-            // Such scripts take turns, because their table locks would often deadlock.
-            let overlay = self.overlay();
-            overlay.request_catalog_lock();
-            overlay.locks.acquire_requested();
-            if overlay.locks.conflict.is_some() {
-                return Ok(());
-            }
-        }
+        let locks_reads = mode == TransactionMode::LockingScript;
+        let _settings = SettingScope::inherit(settings);
         for substep in &definitions.steps {
             if matches!(substep.action, Some(SubstepAction::Define(_))) {
                 self.overlay().request_catalog_lock();
@@ -160,10 +174,6 @@ impl OpenRun {
                 // The attempt will be discarded.
                 return Ok(());
             }
-        }
-        if is_script {
-            self.overlay().locks.locks_scanned_tables = locks_reads;
-            self.fire_deferred_triggers()?;
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Runs one statement of a PostgreSQL connection on any host. Its parameters and rows are typed,
-//! and the connection's state travels with the request and the result.
+//! Runs one statement of a session on any host, or several as one command. Parameters and rows are
+//! typed, and the session's state travels with the request and the result.
 //!
 //! A *host* gives the interpreter its data: a read-only snapshot, or the leader's uncommitted
 //! state.
@@ -222,13 +222,14 @@ impl ConnectionStatement<'_> {
         let catalog =
             self.schema.catalog().with_temporary_functions(&self.call.temporary_functions);
         let mut session = SqlSession::new(&catalog, &mut *host, limits);
-        let result = self.run_in_session(&mut session, mode);
+        let mut results = Vec::new();
+        let result = self.run_in_session(&mut session, mode, &mut results);
         // Keep possibly invalid SQL out of the query statistics. They redact literals, but a value
         // in such SQL can look like an identifier.
         if result.as_ref().is_err_and(|it| !matches!(it.kind, ErrorKind::Limit | ErrorKind::Host)) {
             super::trace::discard_trace();
         }
-        let source_bytes = self.run.statements.first().map_or(0, String::len) as u64;
+        let source_bytes = self.run.statements.iter().map(String::len).sum::<usize>() as u64;
         let steps = session.meter().steps() + source_bytes * PARSE_STEPS_PER_BYTE;
         super::trace_session(session.meter());
         let has_failed = result.is_err() && self.who.can_run_transactions();
@@ -237,20 +238,23 @@ impl ConnectionStatement<'_> {
             Box::new(self.list_changes(&lasting, &lasting.settings))
         });
         host.close_savepoint(result.is_ok());
-        SqlOutput {
-            result: result.map(|set| vec![set]),
-            steps,
-            failed_statement: None,
-            lasting_changes,
-        }
+        let failed_statement =
+            (result.is_err() && !results.is_empty()).then_some(results.len() as u32);
+        let result = result.map(|last| {
+            results.push(last);
+            results
+        });
+        SqlOutput { result, steps, failed_statement, lasting_changes }
     }
 
-    /// Restores the connection's state, runs the statement, and returns its result with the changes
-    /// to that state. A request without a statement fires the transaction's deferred triggers.
+    /// Restores the connection's state, runs the statements, and returns the last result with the
+    /// changes to that state. The other results go to `earlier`. A request without a statement
+    /// fires the transaction's deferred triggers.
     fn run_in_session(
         &self,
         session: &mut SqlSession<'_>,
         mut mode: StatementMode<'_>,
+        earlier: &mut Vec<SqlResultSet>,
     ) -> SqlResult<SqlResultSet> {
         if let StatementMode::PreparedRead(read, sink) = mode {
             return self.run_prepared_read(session, read, sink);
@@ -270,7 +274,26 @@ impl ConnectionStatement<'_> {
         if self.call.accepts_postponed && !matches!(mode, StatementMode::Read(_)) {
             session.allow_definitions();
         }
-        if let Some(source) = self.run.statements.first() {
+        let mut result_bytes = 0;
+        if let Some((source, leading)) = self.run.statements.split_last() {
+            for source in leading {
+                let mut result = SqlConnectionResult::default();
+                session.set_has_next_statement(true);
+                let row_count =
+                    self.run_source(session, source, &settings, &tables, &mut mode, &mut result)?;
+                result_bytes += result.row_type.len() + result.rows.len();
+                // The later statements are prepared for the state in which the command began.
+                let (state, _) = session.suspend_connection()?;
+                if state.settings != settings
+                    || state.temporary_tables != tables
+                    || !session.take_postponed().is_empty()
+                    || result_bytes > self.result_bytes_max
+                {
+                    return Err(require_transaction());
+                }
+                let connection = Some(Box::new(result));
+                earlier.push(SqlResultSet { row_count, connection, ..Default::default() });
+            }
             session.set_has_next_statement(matches!(mode, StatementMode::Step(_)));
             row_count =
                 self.run_source(session, source, &settings, &tables, &mut mode, &mut result)?;
@@ -286,7 +309,7 @@ impl ConnectionStatement<'_> {
         if !self.who.can_run_transactions() {
             state.temporary_tables = SavedTables::default();
         }
-        let mut result_bytes = result.rows.len();
+        result_bytes += result.rows.len();
         for statement in session.take_postponed() {
             // The parts would have to wait in the spool while further statements use it.
             if !result.leading_parts.is_empty() {

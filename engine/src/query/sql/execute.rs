@@ -3,15 +3,14 @@
 //! - A function call (RPC).
 //! - *Generated* queries, which a service such as `/rest/v1` has built. If they come with a call,
 //!   they receive its rows as a parameter, for example to filter them.
-//! - Statements that an administrator has written.
+//! - The statements of a session, which `connection` runs.
+//! - Statements that an administrator has written for a job or a migration's step.
 //!
 //! Work is measured in *steps*, the unit of the interpreter's budget.
 
 use std::sync::Arc;
 
-use aerodb_proto::{
-    Refusal, RunSql, SqlCall, SqlNotice, SqlParameter, SqlResultColumn, SqlResultSet, SqlResults,
-};
+use aerodb_proto::{Refusal, RunSql, SqlCall, SqlNotice, SqlParameter, SqlResultSet, SqlResults};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ErrorCause, ErrorKind, QueryResult, SessionState, SessionZone, SqlError, SqlFunction, SqlHost,
@@ -445,29 +444,12 @@ impl RequestExecution<'_> {
             self.statement = Some(position);
             self.session.set_has_next_statement(self.is_step || results.len() + 1 < sources.len());
             self.session.set_is_copy(self.copy_positions.contains(&position));
-            let mut result = self.run_source(source, &[])?;
-            for row in &mut result.rows {
-                for (value, (_, column_type)) in row.iter_mut().zip(result.row_type.fields()) {
-                    // HTTP clients expect a `void` column to be null.
-                    *value = match column_type {
-                        SqlType::Void => SqlValue::Null,
-                        _ => self.session.localize(value)?,
-                    };
-                }
-            }
-            let columns = result.row_type.fields().iter().map(|(name, column_type)| {
-                SqlResultColumn { name: name.clone(), sql_type: column_type.to_string() }
-            });
-            let columns: Vec<_> = columns.collect();
-            self.writer.count_bytes(columns.iter().map(Message::encoded_len).sum())?;
-            self.writer.write_rows(&result.rows)?;
-            let json = self.writer.take_json()?.into();
-            results.push(SqlResultSet {
-                columns,
-                json,
-                row_count: result.row_count,
-                ..SqlResultSet::default()
-            });
+            let result = self.run_source(source, &[])?;
+            let mut rows = self.writer.begin_rows(result.row_type, self.session.zone().clone());
+            result.rows.iter().try_for_each(|row| rows.push(row))?;
+            let set = rows.finish(result.row_count)?;
+            self.writer.count_bytes(set.encoded_len())?;
+            results.push(set);
         }
         Ok(results)
     }

@@ -151,7 +151,8 @@ impl ScanReport {
         }
         rows.iter_mut().for_each(|row| row.truncate(width));
         let mut writer = ResultWriter::new(READ_RESULT_BYTES_MAX);
-        writer.write_rows(&rows)?;
+        let rows_as_arrays = rows.iter().map(|row| SqlValue::array(row.clone()));
+        writer.write_value(&SqlValue::array(rows_as_arrays.collect()))?;
         let columns = COLUMNS[..width].iter().map(|(name, sql_type)| SqlResultColumn {
             name: (*name).to_owned(),
             sql_type: (*sql_type).to_owned(),

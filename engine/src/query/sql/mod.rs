@@ -49,6 +49,7 @@ pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
 pub(crate) use notifications::PendingNotifications;
 pub use random::SqlRandom;
+pub use render::JsonRows;
 pub(crate) use result_parts::read_result_part;
 pub use row_forms::{ParsedRow, RowCodec, RowForm, RowInput, parse_cell, render_json_value};
 pub(crate) use scan::{

@@ -1,7 +1,14 @@
 //! Renders results as JSON, as PostgREST does: the members of a row are in column order.
 
+use std::sync::Arc;
+
+use aerodb_proto::{SqlResultColumn, SqlResultSet};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{ErrorKind, JsonValue, SqlError, SqlResult, SqlValue, UNDECLARED_FIELDS};
+use aerodb_sql::{
+    ErrorKind, JsonValue, RowType, SessionZone, SqlError, SqlResult, SqlType, SqlValue,
+    UNDECLARED_FIELDS,
+};
+use prost::Message;
 
 use crate::catalog::sql::errors::with_hint;
 use crate::document::json::write_string;
@@ -31,6 +38,11 @@ impl ResultWriter {
         Err(with_hint(error, "Return fewer rows or columns."))
     }
 
+    /// Starts a result that counts against what the limit has left.
+    pub(super) fn begin_rows(&self, row_type: Arc<RowType>, zone: SessionZone) -> JsonRows {
+        JsonRows::new(row_type, zone, self.taken_bytes, self.bytes_max)
+    }
+
     /// The JSON that was written since the last call.
     pub(super) fn take_json(&mut self) -> SqlResult<Vec<u8>> {
         let json = std::mem::take(&mut self.json);
@@ -58,13 +70,6 @@ impl ResultWriter {
     fn write_name(&mut self, name: &str) {
         write_string(name, &mut self.json);
         self.json.push(b':');
-    }
-
-    /// Writes an array with one array of values for each row.
-    pub(super) fn write_rows(&mut self, rows: &[Vec<SqlValue>]) -> SqlResult<()> {
-        self.write_list(*b"[]", rows, |writer, row| {
-            writer.write_list(*b"[]", row, Self::write_value)
-        })
     }
 
     pub(super) fn write_value(&mut self, value: &SqlValue) -> SqlResult<()> {
@@ -120,5 +125,61 @@ impl ResultWriter {
             scalar => self.json.extend_from_slice(scalar.to_string().as_bytes()),
         }
         Ok(())
+    }
+}
+
+/// Renders the result of one statement as an array with one array of values for each row.
+pub struct JsonRows {
+    row_type: Arc<RowType>,
+    zone: SessionZone,
+    writer: ResultWriter,
+}
+
+impl JsonRows {
+    /// Starts a result whose instants are shown in `zone`. Together with the `earlier_bytes` of
+    /// other results, it can have `bytes_max`.
+    pub fn new(
+        row_type: Arc<RowType>,
+        zone: SessionZone,
+        earlier_bytes: usize,
+        bytes_max: usize,
+    ) -> Self {
+        let writer = ResultWriter { json: vec![b'['], taken_bytes: earlier_bytes, bytes_max };
+        Self { row_type, zone, writer }
+    }
+
+    /// Appends a row.
+    ///
+    /// # Errors
+    /// If the results exceed their limit.
+    pub fn push(&mut self, row: &[SqlValue]) -> SqlResult<()> {
+        if self.writer.json.len() > 1 {
+            self.writer.json.push(b',');
+        }
+        let cells = row.iter().zip(self.row_type.fields());
+        self.writer.write_list(*b"[]", cells, |writer, (value, (_, column_type))| {
+            // HTTP clients expect a `void` column to be null.
+            if *column_type == SqlType::Void {
+                writer.write_value(&SqlValue::Null)
+            } else {
+                writer.write_value(&*value.localize_json(&self.zone)?)
+            }
+        })
+    }
+
+    /// Returns the columns and rows of a statement that has returned or written `row_count` rows.
+    ///
+    /// # Errors
+    /// If the results exceed their limit.
+    pub fn finish(mut self, row_count: u64) -> SqlResult<SqlResultSet> {
+        let columns = self.row_type.fields().iter().map(|(name, column_type)| SqlResultColumn {
+            name: name.clone(),
+            sql_type: column_type.to_string(),
+        });
+        let columns: Vec<_> = columns.collect();
+        self.writer.count_bytes(columns.iter().map(Message::encoded_len).sum())?;
+        self.writer.json.push(b']');
+        let json = self.writer.take_json()?.into();
+        Ok(SqlResultSet { columns, json, row_count, ..SqlResultSet::default() })
     }
 }

@@ -137,6 +137,7 @@ impl ScriptRunner<'_> {
             let script = request_steps(script);
             return sql_migration::run_script(&self.client, &script, *dry_run, output).await;
         }
+        // The rows of a dump can belong to tables of other services, which only a migration skips.
         let has_copy_rows = can_migrate && script.lines().any(|line| line == r"\.");
         if (has_buckets || has_copy_rows)
             && sql_migration::needs_migration(&self.client, script, output).await
@@ -151,14 +152,6 @@ impl ScriptRunner<'_> {
         };
         let body = self.build_body(script);
         let response = self.client.send(&request.json(&body)?).await;
-        if let Some(problem) = response.as_ref().err().and_then(Error::problem)
-            && can_migrate
-            && problem.body["sql"]["sqlstate"] == "55000"
-            && problem.body["sql"]["committed_statements"] == 0
-            && sql_migration::needs_migration(&self.client, script, output).await
-        {
-            return sql_migration::run_script(&self.client, script, *dry_run, output).await;
-        }
         let response = response.map_err(|error| self.explain_error(error, script))?;
         if output.is_json() {
             // Not parsed, so that `numeric` values keep all their digits.

@@ -44,23 +44,26 @@ struct NameQualifier<'q> {
     edits: Vec<SourceEdit>,
 }
 
+/// Whether the names of a definition mean the same under `path` as under the default path. That
+/// includes the empty path of a dump, which qualifies every name.
+pub(crate) fn is_default_path(path: &[String]) -> bool {
+    path.iter().all(|schema| schema == "public" || NEUTRAL_SCHEMAS.contains(&schema.as_str()))
+}
+
 /// Rewrites one statement so that it means under the default path what it means under `path`.
-///
-/// # Errors
-/// `0A000` if a name depends on the path, but cannot be rewritten.
-pub fn qualify_definition(
+/// Fails with `0A000` if a name depends on the path, but cannot be rewritten.
+pub(crate) fn qualify_definition(
     stored: &StoredCatalog,
     text: &str,
     path: &[String],
 ) -> SqlResult<String> {
     let captured = capture_current_path(text, path);
     let text = captured.as_str();
-    let mut path = path.to_vec();
-    path.retain(|schema| !NEUTRAL_SCHEMAS.contains(&schema.as_str()));
-    // A dump clears the path, and qualifies every name.
-    if path.iter().all(|schema| schema == "public") {
+    if is_default_path(path) {
         return Ok(captured);
     }
+    let mut path = path.to_vec();
+    path.retain(|schema| !NEUTRAL_SCHEMAS.contains(&schema.as_str()));
     let qualified = run_guarded(|| {
         let state = StoredState::load(stored)?;
         // As in PostgreSQL, ignore missing schemas. `public` and the built-in ones always exist.

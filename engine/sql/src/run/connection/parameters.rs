@@ -101,7 +101,7 @@ const PARAMETERS: &[KnownParameter] = {
         declare("row_security", "on", Boolean),
         declare("search_path", DEFAULT_SEARCH_PATH, SearchPath),
         declare("session_authorization", "postgres", Text),
-        declare("session_replication_role", "origin", Fixed(&["origin", "local"])),
+        declare("session_replication_role", "origin", Choice("origin|replica|local")),
         declare("standard_conforming_strings", "on", FixedBoolean),
         declare("statement_timeout", "0", TIMEOUT),
         declare("TimeZone", "UTC", Zone),

@@ -114,6 +114,11 @@ impl ConnectionSettings {
         lines.join("\n")
     }
 
+    /// Whether `session_replication_role` is `replica`.
+    pub fn is_replica(&self) -> bool {
+        self.0.get("session_replication_role").is_some_and(|role| &**role == "replica")
+    }
+
     /// Whether an application has set a parameter of its own, such as `app.tenant`.
     pub fn has_custom_parameters(&self) -> bool {
         let is_custom = |name: &str| name.contains('.') && !name.contains("aerodb.");

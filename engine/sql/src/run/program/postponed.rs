@@ -24,9 +24,6 @@ use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::value::{SqlType, SqlValue, StructuredType};
 
-/// The `routine` field of the error for a definition that a function could not run. It tells the
-/// caller that the script can succeed if it is run again through the migration planner.
-pub const UNPLANNED_DEFINITION: &str = "UnplannedDefinition";
 /// The maximum number of statements that one statement can postpone.
 const POSTPONED_STATEMENTS_MAX: usize = 1_000;
 /// The definitions that change only the relations that they name, unless they contain `AS`, which
@@ -173,14 +170,6 @@ impl SqlSession<'_> {
         Ok(true)
     }
 
-    /// Tags `error` with `UNPLANNED_DEFINITION` if the definition failed only for lack of a runner.
-    fn mark_unplanned(&self, context: &QueryContext<'_>, mut error: SqlError) -> SqlError {
-        if self.definition_runner == DefinitionRunner::Absent && self.has_login_rights(context) {
-            error.object_names.push(("routine", UNPLANNED_DEFINITION.to_owned()));
-        }
-        error
-    }
-
     /// Runs the current statement of a function, which is a definition that starts with `verb`.
     pub(super) fn define_static(
         &mut self,
@@ -192,7 +181,7 @@ impl SqlSession<'_> {
         {
             return Ok(());
         }
-        Err(self.mark_unplanned(context, refuse_in_function(verb)))
+        Err(refuse_in_function(verb))
     }
 
     /// Runs a statement that `EXECUTE` has built and that the interpreter does not implement, by
@@ -209,13 +198,7 @@ impl SqlSession<'_> {
         {
             return Ok(());
         }
-        let result = self.host.apply_definition(source);
-        // A delegated block is a migration's `DO` block. The planner is already running it, so its
-        // errors need no tag.
-        if !context.program.delegated.is_empty() {
-            return result;
-        }
-        result.map_err(|error| self.mark_unplanned(context, error))
+        self.host.apply_definition(source)
     }
 
     /// Whether writes may have to wait for earlier definitions.

@@ -86,6 +86,14 @@ impl crate::run::SqlSession<'_> {
         if ConnectionSettings::is_transaction_mode(name) {
             refuse!(format!("set_config of {name}"), "Use SET TRANSACTION.");
         }
+        // A statement keeps the triggers with which it has started.
+        if name == "session_replication_role" {
+            let current = self.settings.get(name).map(|it| &**it);
+            let is_replica = |value: &str| value.trim().eq_ignore_ascii_case("replica");
+            if value.is_some_and(is_replica) != current.is_some_and(is_replica) {
+                refuse!(format!("changing {name} within a statement"), "Run SET before it.");
+            }
+        }
         if super::identity::list_caller_settings().any(|setting| setting == name) {
             self.authorize_identity_change(name)?;
         } else if name.contains('.') {

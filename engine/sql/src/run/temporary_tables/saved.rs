@@ -210,6 +210,42 @@ impl SavedTables {
         }
         Ok(None)
     }
+
+    /// Adds or removes the names that the DDL `source` would, without running it. The tables can
+    /// then only predict where later definitions run.
+    pub fn foresee_definition(&mut self, source: &str) -> TemporaryUse {
+        if matches!(self.redirect_definition(source), Ok(None)) {
+            return TemporaryUse::None;
+        }
+        let tokens = tokenize(source).unwrap_or_default();
+        let Some(command) = TableCommand::read(&mut TokenCursor::new(&tokens), &mut |_| Ok(0))
+        else {
+            return TemporaryUse::Indirect;
+        };
+        if let TableCommand::Drop(syntax) = &command {
+            self.0.retain(|table| syntax.relations.iter().all(|it| it.name != table.name));
+        }
+        self.0.extend(command.created_name().map(|name| SavedTable {
+            name: name.to_owned(),
+            on_commit: CommitAction::PreserveRows,
+            definition: Arc::default(),
+            segments: Vec::new(),
+            rows: Arc::default(),
+            lost_rows: 0,
+        }));
+        TemporaryUse::Direct
+    }
+}
+
+/// How a definition concerns temporary relations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TemporaryUse {
+    /// It does not name one.
+    None,
+    /// It creates, changes or drops one.
+    Direct,
+    /// It uses one in another way, for example to fill a new permanent table.
+    Indirect,
 }
 
 /// Returns a `DO` block in which the interpreter runs the DDL `source`.

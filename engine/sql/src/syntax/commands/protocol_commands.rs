@@ -3,7 +3,7 @@
 
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
-use crate::base::{SqlError, SqlResult};
+use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::syntax::tokens::{TokenCursor, starts_query, tokenize};
 use crate::syntax::tree::QualifiedName;
 use crate::value::wire::copy::CopyOption;
@@ -88,6 +88,39 @@ pub enum FetchDirection {
     Relative(u64),
     /// Any direction that needs a scrollable cursor.
     Backward,
+}
+
+/// The rows that a fetch reads.
+pub struct FetchedRange {
+    /// The rows that it passes over.
+    pub skipped: u64,
+    /// The most rows that it returns after those.
+    pub rows_max: u64,
+}
+
+impl FetchedRange {
+    /// Translates the direction of `fetch` for a cursor that has read `position` rows. Fails if the
+    /// cursor would have to move backward.
+    pub fn new(fetch: &CursorFetch, position: u64) -> SqlResult<Self> {
+        use FetchDirection::{Absolute, Forward, Relative};
+        Ok(match fetch.direction {
+            // A count of 0 means the current row, which is no longer stored. That works only if no
+            // row is returned: before the first row, or for `MOVE`.
+            Forward(0) | Relative(0) if position == 0 || fetch.is_move => {
+                Self { skipped: 0, rows_max: 0 }
+            }
+            Absolute(0) if position == 0 => Self { skipped: 0, rows_max: 0 },
+            Forward(rows_max @ 1..) => Self { skipped: 0, rows_max },
+            Relative(distance @ 1..) => Self { skipped: distance - 1, rows_max: 1 },
+            Absolute(number) if number > position => {
+                Self { skipped: number - position - 1, rows_max: 1 }
+            }
+            _ => {
+                let message = "cursor can only scan forward";
+                return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+        })
+    }
 }
 
 /// A table in `COPY`.

@@ -120,7 +120,7 @@ pub(crate) struct KeySyntax {
     pub(crate) kind: IndexKind,
 }
 
-/// Parses the query of `CREATE TABLE AS` or `CREATE VIEW`, and adds it to the program.
+/// Parses the query of `CREATE TABLE AS` or `CREATE VIEW`, and adds it to the enclosing block.
 type QueryReader<'r> = &'r mut dyn FnMut(Vec<TokenWithSpan>) -> SqlResult<QueryId>;
 
 impl RelationKind {
@@ -310,7 +310,7 @@ fn read_view(
     }
     cursor.expect("as")?;
     let tokens = cursor.take_until(&CHECK_OPTIONS);
-    // The program's summary must include what the view reads and calls.
+    // The block's summary must include what the view reads and calls.
     add_query(tokens.to_vec())?;
     let check_option = match cursor.eat_any(&CHECK_OPTIONS) {
         None => CheckOption::Absent,

@@ -431,6 +431,16 @@ impl SqlValue {
         })
     }
 
+    /// Prepares a result for rendering as JSON in `zone`, outside a session.
+    pub fn localize_json(&self, zone: &SessionZone) -> SqlResult<std::borrow::Cow<'_, Self>> {
+        if zone.is_default() {
+            return Ok(std::borrow::Cow::Borrowed(self));
+        }
+        let mut meter = SqlMeter::new(crate::base::SqlLimits::STREAMING);
+        meter.zone = zone.clone();
+        self.localize(true, &mut meter).map(std::borrow::Cow::Owned)
+    }
+
     /// Applies the session's time zone before a cast to `target`, so that the cast itself can
     /// assume UTC.
     pub(in crate::value) fn prepare_cast(

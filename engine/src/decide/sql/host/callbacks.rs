@@ -318,7 +318,7 @@ impl CatalogHost for OverlayHost<'_, '_> {
         self.writer.overlay.catalog().compile_sql().open_system_catalog()
     }
 
-    /// Any script can be a step of a migration.
+    /// Statements outside a session can be a step of a migration.
     fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
         let is_script = self
             .request
@@ -604,7 +604,7 @@ impl TransactionHost for OverlayHost<'_, '_> {
     }
 
     fn is_interactive(&self) -> bool {
-        self.is_connection_transaction()
+        self.writer.overlay.locks.is_transaction()
     }
 
     fn set_searched_key(&mut self, hash: Option<u64>) {

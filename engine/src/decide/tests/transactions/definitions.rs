@@ -105,22 +105,3 @@ fn random_transactions_with_savepoints_equal_their_surviving_steps() {
     }
     clients.finish();
 }
-
-#[test]
-fn only_a_large_table_with_an_unfinished_constraint_needs_online_validation() {
-    let limits = Limits { large_documents_max: 10, ..Limits::default() };
-    let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
-    let index = create_index("c", r#"{"name":"pairs","fields":["n","code"],"unique":true}"#);
-    let Some(Op::ChangeCatalog(change)) = together(&[index]).op else { panic!() };
-    let needs_online = |leader: &TestLeader| {
-        let mut preview = CatalogPreview::begin(leader.node.engine(), leader.node.view());
-        preview.apply(&change).unwrap().unwrap();
-        preview.needs_online_validation().unwrap()
-    };
-    clients.leader.submit(&create_index("c", UNIQUE));
-    assert!(!needs_online(&clients.leader));
-    clients.play("http insert into c select g::text, g, g from generate_series(21, 29) g");
-    assert!(needs_online(&clients.leader));
-    clients.leader.build(usize::MAX);
-    assert!(!needs_online(&clients.leader));
-}

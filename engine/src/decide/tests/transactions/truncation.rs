@@ -248,7 +248,6 @@ impl TestClients {
             proto::SqlTruncation { collections: vec![table.to_owned()], partitions: Vec::new() };
         let action = Some(proto::sql_transaction_step::Action::Truncate(truncation));
         let steps = proto::SqlTransaction {
-            mode: proto::SqlTransactionMode::Statement.into(),
             catalog_revision: self.leader.node.view().catalog_revision(),
             steps: vec![proto::SqlTransactionStep { action }],
             ..Default::default()

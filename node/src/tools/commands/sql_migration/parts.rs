@@ -43,6 +43,10 @@ impl MigrationSession<'_> {
         file: &MigrationFile,
         script: &StreamedScript,
     ) -> anyhow::Result<()> {
+        if let Some(reason) = &script.summary.unrepeatable_setting {
+            let error = UserError::usage(format!("{} cannot be committed in parts", file.label()));
+            return Err(error.why(reason.clone()).remedy("apply it as one transaction").into());
+        }
         let count = script.summary.part_count;
         self.output.note(format!("{} is committed in {count} parts", file.label()));
         if script.summary.locks_tables {

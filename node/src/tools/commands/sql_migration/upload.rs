@@ -36,7 +36,11 @@ struct UploadLines {
 impl UploadLines {
     fn read_next(&mut self) -> io::Result<Option<Value>> {
         if let Some(part) = self.parts.read_next()? {
-            return Ok(Some(json!({ "sql": part.sql, "line_offset": part.line_offset })));
+            let mut line = json!({ "sql": part.sql, "line_offset": part.line_offset });
+            if part.repeated_bytes > 0 {
+                line["repeated_bytes"] = part.repeated_bytes.into();
+            }
+            return Ok(Some(line));
         }
         if self.parts.compute_checksum() != self.checksum {
             return Err(io::Error::other("it changed while it was sent"));

@@ -149,7 +149,11 @@ impl OverlayHost<'_, '_> {
             self.find_key_holder(&key.referencing, value, meter)?
         };
         let Some(referrer) = referrer else { return Ok(()) };
-        if self.skipping_mode == aerodb_sql::TriggerMode::Replica && task.is_suspended() {
+        // A dump can load a row before the one that it references.
+        let may_precede = self.skipping_mode.is_load() && task.direction == KeyDirection::Outgoing;
+        if may_precede
+            || (self.skipping_mode == aerodb_sql::TriggerMode::Replica && task.is_suspended())
+        {
             self.defer_check(change)?;
             return Ok(());
         }

@@ -1,0 +1,61 @@
+//! Sends the leader the input that is too large for a statement's request. Parameters go ahead of
+//! it in parts, and the leader pulls the rows of `COPY FROM` while it runs.
+
+use aerodb_proto::transaction_step::Action;
+use aerodb_proto::{RunSql, SqlConnectionCall, SqlResults, TransactionStep};
+use aerodb_raft::CopyRows;
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlResult};
+
+use crate::DatabaseSession;
+use crate::errors::build_hinted_error;
+
+/// The maximum size of the parameters in one request.
+const PART_BYTES_MAX: usize = 2 << 20;
+/// How a leader of 0.4.0, which cannot pull rows, refuses a `COPY` that comes without them.
+const OLDER_LEADER_MESSAGE: &str = "COPY FROM STDIN here is not supported";
+
+fn explain_older_leader(error: SqlError) -> SqlError {
+    if error.code != sqlstate::FEATURE_NOT_SUPPORTED || error.message != OLDER_LEADER_MESSAGE {
+        return error;
+    }
+    let message = "COPY FROM with more than 1 MiB of rows is unavailable through this node, \
+                   because the leader runs an older version";
+    let hint = "Finish the upgrade or promote an upgraded node, then retry.";
+    build_hinted_error(sqlstate::CANNOT_CONNECT_NOW, message, hint)
+}
+
+impl DatabaseSession {
+    /// Sends all parts of the parameters except the last, which it leaves in `call`.
+    pub(crate) async fn send_leading_parts(
+        &mut self,
+        call: &mut SqlConnectionCall,
+    ) -> SqlResult<()> {
+        while call.parameters.len() > PART_BYTES_MAX {
+            let parameters = call.parameters.split_to(PART_BYTES_MAX);
+            let part = SqlConnectionCall { parameters, is_partial: true, ..Default::default() };
+            Box::pin(self.run_transfer(part)).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs `step`, a `COPY FROM` of `rows`. A few rows travel with it, which saves a round trip.
+    pub(crate) async fn run_copy_step(
+        &mut self,
+        mut step: TransactionStep,
+        rows: &CopyRows,
+    ) -> SqlResult<SqlResults> {
+        if let Some(batches) = rows.read_if_small()?
+            && let Some(Action::Run(RunSql { connection: Some(call), .. })) = &mut step.action
+        {
+            call.parameters = batches;
+            call.has_row_batches = true;
+            return self.run_hinted_step(step).await;
+        }
+        step.copy_source = Some(rows.id());
+        let results = self.run_hinted_step(step).await.map_err(explain_older_leader)?;
+        // With `WHERE false`, the statement need not read its rows, but the client can still fail.
+        self.interrupt.guard(rows.wait_for_end()).await?;
+        Ok(results)
+    }
+}

@@ -87,8 +87,8 @@ impl EngineBench {
         let index = Some(prepare::index(index.as_bytes(), &Limits::default()).unwrap());
         self.submit(Op::CreateIndex(proto::CreateIndex { collection: "c".into(), index }));
         let mut builder = IndexBuilder::default();
-        while let Some(step) = builder.prepare_next(&self.view(), 1_000).unwrap() {
-            self.submit_internal(Op::BuildIndex(step));
+        while let Some(batch) = builder.prepare_next(&self.view(), 1_000).unwrap() {
+            self.submit_internal(Op::BuildIndex(batch));
         }
     }
 

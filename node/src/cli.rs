@@ -388,7 +388,7 @@ fn on_all_cores(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Resul
     // Tokio's default, which statements in `pg_sleep` must not use up.
     const WORKING_THREADS_MAX: usize = 512;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.max_blocking_threads(WORKING_THREADS_MAX + aerodb_raft::SLEEPING_STEPS_MAX);
+    builder.max_blocking_threads(WORKING_THREADS_MAX + aerodb_raft::SLEEPING_REQUESTS_MAX);
     builder.thread_stack_size(aerodb_engine::sql::interpreter::SQL_THREAD_STACK_BYTES);
     builder.thread_keep_alive(THREAD_IDLE_MAX).enable_all().build()?.block_on(work)
 }

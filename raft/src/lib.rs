@@ -56,7 +56,7 @@ pub use base::startup_status::StartupStatus;
 pub use base::time::clock::{Clock, SystemClock};
 pub use checkpoint::Checkpoint;
 pub use connections::{
-    CopyRows, LeaderConnection, LockWatch, ObstructionWatch, SLEEPING_STEPS_MAX, SpoolDirectory,
+    CopyRows, LeaderConnection, LockWatch, ObstructionWatch, SLEEPING_REQUESTS_MAX, SpoolDirectory,
     StatementControl, TransactionError, UNLIMITED_TIME,
 };
 pub use handle::{Handle, Readiness};

@@ -40,10 +40,10 @@ pub(super) const FETCHED_MAX: usize = 32;
 /// Documents of a page that an index gives in its own order. Up to about as many the planner takes
 /// such an index without counting its entries.
 const REFERRING_MAX: usize = 500;
-/// Steps for compiling the patterns of all embedded resources of a request.
-const COMPILE_STEPS_MAX: u64 = 100_000_000;
-/// Beyond this many of those steps, the request moves to where it delays no others.
-const UNISOLATED_COMPILE_STEPS_MAX: u64 = 1_000_000;
+/// Work units for compiling the patterns of all embedded resources of a request.
+const COMPILE_UNITS_MAX: u64 = 100_000_000;
+/// Beyond this many of those work units, the request moves to where it delays no others.
+const UNISOLATED_COMPILE_UNITS_MAX: u64 = 1_000_000;
 /// Memory that a row needs for each embedded resource, besides its name and content.
 const EMBEDDED_SLOT_BYTES: usize = 64;
 /// Bytes of an empty column besides its name: `"":null,`.
@@ -58,8 +58,8 @@ pub(super) struct Embedder<'a> {
     pub(super) query: &'a UrlQuery,
     /// What may still be embedded.
     pub(super) left: EmbeddingBudget,
-    /// Steps that compiling the patterns of embedded resources has taken.
-    compile_steps: AtomicU64,
+    /// Work units that compiling the patterns of embedded resources has taken.
+    compile_units: AtomicU64,
 }
 
 impl<'a> Embedder<'a> {
@@ -69,8 +69,8 @@ impl<'a> Embedder<'a> {
         revision: u64,
         query: &'a UrlQuery,
     ) -> Self {
-        let (left, compile_steps) = (EmbeddingBudget::default(), AtomicU64::new(0));
-        Self { state, caller, revision, query, left, compile_steps }
+        let (left, compile_units) = (EmbeddingBudget::default(), AtomicU64::new(0));
+        Self { state, caller, revision, query, left, compile_units }
     }
 
     /// Like [`query`], for one of the many queries of a request, which share one budget for
@@ -82,13 +82,13 @@ impl<'a> Embedder<'a> {
         types: &TableSchema,
         others: Vec<Value>,
     ) -> Result<ListQuery, RestFailure> {
-        let spent = self.compile_steps.load(Ordering::Relaxed);
-        if spent > UNISOLATED_COMPILE_STEPS_MAX {
+        let spent = self.compile_units.load(Ordering::Relaxed);
+        if spent > UNISOLATED_COMPILE_UNITS_MAX {
             isolate_handler().await;
         }
-        let meter = WorkMeter::with_limit(COMPILE_STEPS_MAX.saturating_sub(spent));
+        let meter = WorkMeter::with_limit(COMPILE_UNITS_MAX.saturating_sub(spent));
         let query = build_query_within(conditions, order, types, others, &meter);
-        self.compile_steps.fetch_add(meter.spent(), Ordering::Relaxed);
+        self.compile_units.fetch_add(meter.spent(), Ordering::Relaxed);
         query
     }
 
@@ -657,7 +657,7 @@ pub(super) fn query(
     types: &TableSchema,
     others: Vec<Value>,
 ) -> Result<ListQuery, RestFailure> {
-    build_query_within(conditions, order, types, others, &WorkMeter::with_limit(COMPILE_STEPS_MAX))
+    build_query_within(conditions, order, types, others, &WorkMeter::with_limit(COMPILE_UNITS_MAX))
 }
 
 fn build_query_within(

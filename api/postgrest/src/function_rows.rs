@@ -9,7 +9,7 @@ use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::check_collection_name;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::{CountMode, QueryError};
-use aerodb_engine::work::{WORK_STEPS_MAX, WorkMeter};
+use aerodb_engine::work::{WORK_UNITS_MAX, WorkMeter};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::middleware::Next;
@@ -269,7 +269,7 @@ impl FunctionRowQuery {
             })
         };
         let (mut matched, meter) =
-            (Vec::with_capacity(rows.len()), WorkMeter::with_limit(WORK_STEPS_MAX));
+            (Vec::with_capacity(rows.len()), WorkMeter::with_limit(WORK_UNITS_MAX));
         for row in rows {
             let mut key = Vec::new();
             if self.filter.is_some() || !self.order.is_by_id() {

@@ -7,8 +7,8 @@ use aerodb_engine::sql::interpreter::{AdvisoryKey, LockMode, LockScope};
 use aerodb_proto as proto;
 use aerodb_raft::{Handle, LeaderConnection, ReadConsistency, StatementControl};
 use proto::command::Op;
+use proto::interactive_request::Action;
 use proto::outcome::Result as CommandResult;
-use proto::transaction_step::Action;
 use tokio::time::{sleep, timeout};
 
 use crate::check::advisory_locks::{HolderState, SimAdvisoryLock};
@@ -104,7 +104,7 @@ impl SimLockCall {
         time: Duration,
     ) -> Option<()> {
         let mut connection = handle.open_connection(1);
-        self.run_step(&mut connection, self.build_call()).await?;
+        self.run_request(&mut connection, self.build_call()).await?;
         if self.scope == LockScope::Session {
             self.commit(&mut connection).await?;
         }
@@ -125,7 +125,7 @@ impl SimLockCall {
         if self.scope == LockScope::Session {
             let run =
                 proto::RunSql { statements: vec!["select 1".to_owned()], ..Default::default() };
-            self.run_step(&mut connection, run).await?;
+            self.run_request(&mut connection, run).await?;
         }
         self.commit(&mut connection).await?;
         if is_superseded {
@@ -156,14 +156,21 @@ impl SimLockCall {
         proto::Command { caller: self.caller.clone(), ..Default::default() }
     }
 
-    async fn run_step(&self, connection: &mut LeaderConnection, run: proto::RunSql) -> Option<()> {
+    async fn run_request(
+        &self,
+        connection: &mut LeaderConnection,
+        run: proto::RunSql,
+    ) -> Option<()> {
         let action = Some(Action::Run(run));
-        let step =
-            proto::TransactionStep { caller: self.caller.clone(), action, ..Default::default() };
+        let request =
+            proto::InteractiveRequest { caller: self.caller.clone(), action, ..Default::default() };
         let control =
             StatementControl { statement_timeout: Some(REQUEST_TIMEOUT), ..Default::default() };
         require_success(
-            connection.step(step, proto::IsolationLevel::ReadCommitted, &control).await.ok()?,
+            connection
+                .run_request(request, proto::IsolationLevel::ReadCommitted, &control)
+                .await
+                .ok()?,
         )
     }
 

@@ -8,8 +8,8 @@ use aerodb_engine::sql::interpreter::{ParameterSpool, RowType, SessionZone, SqlR
 use aerodb_proto as proto;
 use aerodb_raft::{CopyRows, Handle, StatementControl, TransactionError};
 use futures::future::join;
+use proto::interactive_request::Action;
 use proto::savepoint_change::Change;
-use proto::transaction_step::Action;
 use tokio::time::sleep;
 
 use crate::results::SimQuery;
@@ -52,11 +52,15 @@ pub struct SimCopy {
 }
 
 impl SimCopy {
-    fn build_step(&self, caller: Option<proto::Caller>, rows: &CopyRows) -> proto::TransactionStep {
+    fn build_request(
+        &self,
+        caller: Option<proto::Caller>,
+        rows: &CopyRows,
+    ) -> proto::InteractiveRequest {
         let statements = vec![format!("copy {} (id, n) from stdin", self.table)];
         let run =
             proto::RunSql { statements, connection: Some(Box::default()), ..Default::default() };
-        proto::TransactionStep {
+        proto::InteractiveRequest {
             caller,
             action: Some(Action::Run(run)),
             is_write: true,
@@ -92,7 +96,7 @@ pub struct SimTransaction {
     pub caller: Option<proto::Caller>,
     /// Its isolation level.
     pub isolation: proto::IsolationLevel,
-    /// One statement for each step.
+    /// One statement for each request.
     pub statements: Vec<SimStatement>,
     /// The client's delay after each statement.
     pub pause: Duration,
@@ -102,12 +106,15 @@ pub struct SimTransaction {
     pub end: SimTransactionEnd,
 }
 
-/// A step with the hints that a connection derives from its statement. Every write claims to be a
-/// point statement, so that the leader must fall back for the others.
-pub(crate) fn build_sql_step(caller: Option<proto::Caller>, sql: String) -> proto::TransactionStep {
+/// A request with the hints that a connection derives from its statement. Every write claims to be
+/// a point statement, so that the leader must fall back for the others.
+pub(crate) fn build_sql_request(
+    caller: Option<proto::Caller>,
+    sql: String,
+) -> proto::InteractiveRequest {
     let is_write = ["insert ", "update ", "delete "].into_iter().any(|verb| sql.starts_with(verb));
     let action = Some(Action::Run(proto::RunSql { statements: vec![sql], ..Default::default() }));
-    proto::TransactionStep { caller, action, is_write, is_point: is_write, ..Default::default() }
+    proto::InteractiveRequest { caller, action, is_write, is_point: is_write, ..Default::default() }
 }
 
 impl SimTransaction {
@@ -119,18 +126,19 @@ impl SimTransaction {
             let outcome = match statement {
                 SimStatement::Sql(sql) => {
                     connection
-                        .step(build_sql_step(caller, sql), self.isolation, &self.control)
+                        .run_request(build_sql_request(caller, sql), self.isolation, &self.control)
                         .await?
                 }
                 SimStatement::Savepoint(change) => {
                     let savepoints = vec![proto::SavepointChange { change: Some(change) }];
-                    let step = proto::TransactionStep { caller, savepoints, ..Default::default() };
-                    connection.step(step, self.isolation, &self.control).await?
+                    let request =
+                        proto::InteractiveRequest { caller, savepoints, ..Default::default() };
+                    connection.run_request(request, self.isolation, &self.control).await?
                 }
                 SimStatement::Copy(copy) => {
                     let rows = handle.open_copy_rows(ParameterSpool::default());
-                    let step = copy.build_step(caller, &rows);
-                    let running = connection.step(step, self.isolation, &self.control);
+                    let request = copy.build_request(caller, &rows);
+                    let running = connection.run_request(request, self.isolation, &self.control);
                     let (outcome, sent) = join(running, copy.send_rows(&rows)).await;
                     sent.expect("the rows are valid, and stay in memory");
                     outcome?

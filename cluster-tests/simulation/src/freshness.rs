@@ -21,7 +21,7 @@ use proto::outcome::Result as CommandResult;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
-use crate::connection::build_sql_step;
+use crate::connection::build_sql_request;
 use crate::world::SimWorld;
 
 /// The table of the probes. The reference model ignores it.
@@ -130,13 +130,13 @@ impl FreshnessProbe {
     async fn run_transaction(mut self, world: &SimWorld, handle: &Handle) -> Option<()> {
         let mut connection = handle.open_connection(1);
         if let Some(sql) = self.opening.build_sql(&self.name) {
-            self.run_step(world, &mut connection, sql).await?;
+            self.run_request(world, &mut connection, sql).await?;
         }
         drop(self.opening_guard.take());
         self.replaced.changed().await.ok()?;
 
         let sql = self.statement.build_sql(&self.name);
-        let rows = self.run_step(world, &mut connection, sql).await?;
+        let rows = self.run_request(world, &mut connection, sql).await?;
         let is_stale = rows != self.statement.count_fresh_rows();
         if is_stale {
             world.checker.lock().coverage.stale_statements += 1;
@@ -167,17 +167,17 @@ impl FreshnessProbe {
     }
 
     /// Returns the number of rows that the statement has returned or changed.
-    async fn run_step(
+    async fn run_request(
         &self,
         world: &SimWorld,
         connection: &mut LeaderConnection,
         sql: String,
     ) -> Option<u64> {
-        let step = build_sql_step(self.caller.clone(), sql);
+        let request = build_sql_request(self.caller.clone(), sql);
         let control =
             StatementControl { statement_timeout: Some(STATEMENT_TIMEOUT), ..Default::default() };
         let isolation = proto::IsolationLevel::ReadCommitted;
-        let outcome = connection.step(step, isolation, &control).await.ok()?;
+        let outcome = connection.run_request(request, isolation, &control).await.ok()?;
         let CommandResult::Sql(sql) = self.require_success(world, outcome)? else { return None };
         sql.results.first().map(|result| result.row_count)
     }

@@ -1,6 +1,6 @@
 //! Runs blocking work on a real thread: that of a transaction which spills rows to the log and
-//! waits for each spill (*hidden step*) to be applied. The thread and the simulation take turns and
-//! never run at the same time, so a seed stays deterministic.
+//! waits for each spill (*hidden batch*) to be applied. The thread and the simulation take turns
+//! and never run at the same time, so a seed stays deterministic.
 
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;
@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use aerodb_engine::decide::set_hidden_step_pause;
+use aerodb_engine::decide::set_hidden_batch_pause;
 use aerodb_engine::sql::interpreter::SQL_THREAD_STACK_BYTES;
 use tokio::time::sleep;
 
@@ -38,7 +38,7 @@ impl LockstepThread {
         let (finished, turn_ends) = mpsc::channel();
         let paused = finished.clone();
         let thread = thread::Builder::new().stack_size(SQL_THREAD_STACK_BYTES).spawn(move || {
-            set_hidden_step_pause(move || {
+            set_hidden_batch_pause(move || {
                 paused.send(TurnEnd::Paused).expect("the receiver outlives the thread");
                 resumed.recv().expect("the sender outlives the thread")
             });

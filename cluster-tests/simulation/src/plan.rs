@@ -392,7 +392,7 @@ impl SimPlan {
             return self;
         }
         let options = Options {
-            build_step_documents_max: *[1, 3, 10, self.options.build_step_documents_max]
+            build_batch_documents_max: *[1, 3, 10, self.options.build_batch_documents_max]
                 .choose(&mut rng)
                 .unwrap_or(&1),
             ..self.options
@@ -478,7 +478,7 @@ fn options(rng: &mut SmallRng) -> Options {
         log: LogOptions {
             ring_bytes_max: pick(&[0, 700, 5_000, log.ring_bytes_max]),
             replication_read_bytes_max: pick(&[1, 900, log.replication_read_bytes_max]),
-            stream_step_entries_max: pick(&[1, 3, log.stream_step_entries_max as u64]) as usize,
+            stream_batch_entries_max: pick(&[1, 3, log.stream_batch_entries_max as u64]) as usize,
             write_batch_bytes_max: pick(&[1, 2_000, log.write_batch_bytes_max]),
             write_batch_jobs_max: pick(&[1, 2, log.write_batch_jobs_max as u64]) as usize,
         },

@@ -9,7 +9,7 @@ use aerodb_engine::sql::interpreter::value::wire::unpack_rows;
 use aerodb_proto as proto;
 use aerodb_raft::{LeaderConnection, TransactionError};
 use parking_lot::Mutex;
-use proto::transaction_step::Action;
+use proto::interactive_request::Action;
 use tokio::time::sleep;
 
 use crate::check::results::{ObservedResult, ObservedResultEnd, ResultDelivery};
@@ -49,12 +49,12 @@ async fn send_call(
         connection: Some(Box::new(call)),
         ..Default::default()
     };
-    let step = proto::TransactionStep {
+    let step = proto::InteractiveRequest {
         caller: transaction.caller.clone(),
         action: Some(Action::Run(run)),
         ..Default::default()
     };
-    connection.step(step, transaction.isolation, &transaction.control).await
+    connection.run_request(step, transaction.isolation, &transaction.control).await
 }
 
 impl SimQuery {

@@ -22,7 +22,7 @@ async fn cheap_writes_pass_a_burst_of_expensive_ones() {
     let policy = json!({ "name": "all", "operation": "all", "roles": ["anon"], "using": {} });
     client.post("/admin/collections/series/policies", &policy).await.unwrap().ok().unwrap();
 
-    // Each takes about 25 million steps, which a slow machine does within the deadline.
+    // Each takes about 25 million work units, which a slow machine does within the deadline.
     let (anonymous, expensive) = (client.with_token(None), json!({ "values": vec![1; 3_000] }));
     let burst = join_all((0..BURST).map(|_| anonymous.post("/api/series", &expensive)));
     let mut passed = 0;

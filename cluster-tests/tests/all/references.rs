@@ -274,7 +274,7 @@ async fn ttl_keeps_documents_that_others_refer_to() {
         let parents: Vec<_> = (from..from + 1_000).map(parent).collect();
         client.post("/api/parents", &json!(parents)).await.unwrap().expect_status(201).unwrap();
     }
-    // A thousand of them, so that many steps meet some, and some meet nothing else.
+    // A thousand of them, so that many batches meet some, and some meet nothing else.
     for of in 0..1_000 {
         let child = json!({"id": format!("k{of:04}"), "of": format!("p{:04}", if of < 600 { of } else { of * 3 })});
         client.post("/api/children", &child).await.unwrap().expect_status(201).unwrap();

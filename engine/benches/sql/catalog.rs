@@ -48,8 +48,8 @@ fn replay(leader: &mut Leader, mut catalog: ChangeCatalog) -> Result<()> {
     }
     leader.submit(Op::ChangeCatalog(catalog))?;
     let mut builder = IndexBuilder::default();
-    while let Some(step) = builder.prepare_next(&*leader.engine.view()?, usize::MAX)? {
-        leader.submit(Op::BuildIndex(step))?;
+    while let Some(batch) = builder.prepare_next(&*leader.engine.view()?, usize::MAX)? {
+        leader.submit(Op::BuildIndex(batch))?;
     }
     Ok(())
 }

@@ -143,15 +143,18 @@ impl<'a> Connection<'a> {
                 Some(transaction) => transaction,
                 None => block.open.insert(self.leader.begin_transaction()?),
             };
-            return self.leader.run_step(transaction, request, is_point);
+            return self.leader.run_request(transaction, request, is_point);
         }
         let outcome = self.leader.propose(Op::RunSql(request), WorkGrant::Large)?;
         if !needs_transaction(&outcome) {
             return Ok(outcome);
         }
         let mut transaction = self.leader.begin_transaction()?;
-        let outcome =
-            self.leader.run_step(&mut transaction, self.build_request(query, columns), is_point)?;
+        let outcome = self.leader.run_request(
+            &mut transaction,
+            self.build_request(query, columns),
+            is_point,
+        )?;
         if matches!(outcome.result, Some(outcome::Result::Sql(_))) {
             self.leader.commit(transaction)?;
         }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use aerodb_engine::apply::{ApplyEntry, ApplyPayload, ApplyResult};
 use aerodb_engine::decide::{
-    CommandNumber, CommandVerdict, Decider, OpenTransaction, StepProgress, TransactionOptions,
+    CommandNumber, CommandVerdict, Decider, OpenTransaction, RequestProgress, TransactionOptions,
     WorkGrant,
 };
 use aerodb_engine::kv::rocks::RocksEnv;
@@ -139,38 +139,39 @@ impl Leader {
             .map_err(describe_refusal)?)
     }
 
-    pub(crate) fn run_step(
+    pub(crate) fn run_request(
         &self,
         transaction: &mut OpenTransaction,
         request: proto::RunSql,
         is_point: bool,
     ) -> Result<Outcome> {
-        let step = proto::TransactionStep {
+        let interactive = proto::InteractiveRequest {
             caller: Some(self.caller.clone()),
-            action: Some(proto::transaction_step::Action::Run(request)),
+            action: Some(proto::interactive_request::Action::Run(request)),
             is_point,
             ..Default::default()
         };
         // As on a real leader, a short statement is first tried inline, under tight limits. If it
         // needs the disk or more work, it is undone and runs again below without those limits.
-        if transaction.can_step_inline(&step)
-            && let StepProgress::Done(outcome) = transaction.step(&step, NOW_MS, Arc::default())?
+        if transaction.can_attempt_inline(&interactive)
+            && let RequestProgress::Done(outcome) =
+                transaction.attempt_request(&interactive, NOW_MS, Arc::default())?
         {
             return Ok(outcome);
         }
-        require_done(transaction.step(&step, NOW_MS, Arc::default())?)
+        require_done(transaction.attempt_request(&interactive, NOW_MS, Arc::default())?)
     }
 
     /// Runs `work` on another thread. Meanwhile, this thread decides and applies the log entries in
-    /// which a large transaction spills its rows (hidden steps), because `work` waits for them.
-    fn serve_hidden_steps<T: Send>(&mut self, work: impl FnOnce() -> T + Send) -> Result<T> {
+    /// which a large transaction spills its rows (hidden batches), because `work` waits for them.
+    fn serve_hidden_batches<T: Send>(&mut self, work: impl FnOnce() -> T + Send) -> Result<T> {
         std::thread::scope(|scope| {
             let worker = scope.spawn(work);
             while !worker.is_finished() {
                 if self.decider.has_work() {
                     self.apply_entry()?;
-                } else if self.decider.locks().has_hidden_step() {
-                    self.decider.decide_hidden_step(NOW_MS)?;
+                } else if self.decider.locks().has_hidden_batch() {
+                    self.decider.decide_hidden_batch(NOW_MS)?;
                 } else {
                     std::thread::sleep(std::time::Duration::from_micros(100));
                 }
@@ -180,9 +181,9 @@ impl Leader {
     }
 
     pub(crate) fn commit(&mut self, mut transaction: OpenTransaction) -> Result<()> {
-        let is_large = transaction.needs_hidden_steps();
+        let is_large = transaction.needs_hidden_batches();
         let mut prepare = || transaction.prepare_commit(None, NOW_MS, Arc::default());
-        let progress = if is_large { self.serve_hidden_steps(prepare)? } else { prepare() };
+        let progress = if is_large { self.serve_hidden_batches(prepare)? } else { prepare() };
         let prepared = require_done(progress?)?;
         let grant = WorkGrant::Commit(prepared.map_err(describe_refusal)?);
         // The grant already holds the prepared commit, so the ticket's number is arbitrary.
@@ -203,10 +204,10 @@ fn open_engine(dir: &TempDir) -> Result<Arc<Engine>> {
     Ok(Arc::new(Engine::open(env, &dir.path().join("state"), limits)?))
 }
 
-fn require_done<T>(progress: StepProgress<T>) -> Result<T> {
+fn require_done<T>(progress: RequestProgress<T>) -> Result<T> {
     match progress {
-        StepProgress::Done(result) => Ok(result),
-        StepProgress::Blocked(_) => Err("the transaction waits for a lock or an xmin".into()),
+        RequestProgress::Done(result) => Ok(result),
+        RequestProgress::Blocked(_) => Err("the transaction waits for a lock or an xmin".into()),
     }
 }
 

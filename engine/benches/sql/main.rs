@@ -55,7 +55,7 @@ fn run() -> Result<()> {
     }
     // Compact now. Otherwise each case's copy could start a compaction during its measurement.
     let mut cursor = VacuumCursor::new(&VacuumScope::Database);
-    while loaded.engine.vacuum_step(&mut cursor, u64::MAX)? == CompactionResult::Compacted {}
+    while loaded.engine.vacuum_batch(&mut cursor, u64::MAX)? == CompactionResult::Compacted {}
 
     for case in cases {
         let measurement = runner::run_case(&loaded, &case, options.repeat)

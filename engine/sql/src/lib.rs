@@ -11,7 +11,7 @@
 //! - Host: the [`SqlHost`] that embeds the interpreter and owns the data.
 //! - Program: the body of a function, a `DO` block or a single statement, with its variables.
 //! - Slot: a position in the array of values that holds a statement's current rows.
-//! - Step: the unit of work. Code charges steps and memory to the [`SqlMeter`].
+//! - Work unit: the measure of CPU work. Code charges work units and memory to the [`SqlMeter`].
 //! - Definer: a function or view that runs with the database owner's rights.
 //! - Refusal: the error for valid PostgreSQL that is not supported (`refuse!`).
 

@@ -10,14 +10,14 @@ use hashbrown::hash_map::Entry;
 use prost::Message;
 use proto::{CollectionCounts, Effects, IdempotencyRecord, StateMeta, effect::Kind};
 
-use super::hidden::{find_hidden_step, list_hidden_effects};
+use super::hidden::{find_hidden_batch, list_hidden_effects};
 use super::indexes::{IndexWrites, PREFETCH_BATCH_ENTRIES};
 use super::sessions::SessionOutcomes;
 use crate::base::hash_maps::HashMap;
 use crate::base::packed_keys::PackedKeys;
 use crate::base::shared_bytes::SharedBytes;
 use crate::catalog;
-use crate::catalog::key_conversions::is_conversion_step;
+use crate::catalog::key_conversions::is_conversion_batch;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::kv::{KvStore, WriteBatch};
@@ -40,7 +40,7 @@ pub(super) struct EffectWriter<'a> {
     /// For each insert of the current log entry, in order: whether the document was absent from the
     /// store before this run. `copy_to_history` consumes one flag per insert.
     absent: std::vec::IntoIter<bool>,
-    /// The stored version for each update and deletion of the current hidden step, in order.
+    /// The stored version for each update and deletion of the current hidden batch, in order.
     replaced: std::vec::IntoIter<Option<Bytes>>,
     /// The keys and values that this run adds to the `history` column family.
     history: Vec<(Vec<u8>, Vec<u8>)>,
@@ -51,8 +51,8 @@ pub(super) struct EffectWriter<'a> {
     /// entry's feature level.
     counts_history: bool,
     pub(super) outcomes: SessionOutcomes,
-    /// Whether the next effect is the hidden step that starts the current log entry.
-    pub(super) expects_hidden_step: bool,
+    /// Whether the next effect is the hidden batch that starts the current log entry.
+    pub(super) expects_hidden_batch: bool,
     /// The collection in which this run reverts hidden writes.
     pub(super) reverted: Option<u32>,
     /// The revision of the latest commit of hidden writes, and the history bytes of its ranges.
@@ -85,7 +85,7 @@ impl<'a> EffectWriter<'a> {
             counts: HashMap::new(),
             counts_history: false,
             outcomes: SessionOutcomes::default(),
-            expects_hidden_step: false,
+            expects_hidden_batch: false,
             reverted: None,
             revealed: (0, 0),
             indexes_to_flag: Vec::new(),
@@ -148,7 +148,7 @@ impl<'a> EffectWriter<'a> {
         self.indexes.counts_roles = batch.feature_level >= proto::FEATURE_LEVEL_ROLES;
         self.indexes.can_rebuild = batch.feature_level >= proto::FEATURE_LEVEL_7;
         self.absent = self.check_new_are_absent(&batch)?.into_iter();
-        self.expects_hidden_step = find_hidden_step(&batch).is_some();
+        self.expects_hidden_batch = find_hidden_batch(&batch).is_some();
         for effects in batch.effects {
             self.apply_effects(effects)?;
         }
@@ -283,8 +283,8 @@ impl<'a> EffectWriter<'a> {
                 self.meta.record_catalog_change();
             }
             Kind::ChangeCollection(change) => self.change_collection(change)?,
-            Kind::IndexStep(step) => self.apply_index_step(step)?,
-            Kind::HiddenStep(step) => self.apply_hidden_step(step)?,
+            Kind::IndexBatch(batch) => self.apply_index_batch(batch)?,
+            Kind::HiddenBatch(batch) => self.apply_hidden_batch(batch)?,
             Kind::CommitHidden(collection) => self.commit_hidden(collection)?,
             Kind::ForgetRange(forget) => self.forget_range(forget)?,
             Kind::NewSession(session) => self.new_session(session.node_id)?,
@@ -531,7 +531,7 @@ impl<'a> EffectWriter<'a> {
             self.batch.delete(META, keys::walk_progress(collection.id, index));
         }
         self.put_meta(key, collection.encode_to_vec());
-        if is_conversion_step(&before, &collection) {
+        if is_conversion_batch(&before, &collection) {
             self.meta.record_key_conversion();
         } else {
             self.meta.record_catalog_change();
@@ -568,13 +568,13 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Applies one step of an online index build: adds the entries of a batch of documents, and
-    /// records the progress.
-    fn apply_index_step(&mut self, step: proto::IndexStep) -> Result<(), Error> {
-        let (collection, index) = (step.collection_id, step.index_id);
-        self.indexes.add_step(&step, self.meta.revision)?;
+    /// Applies one batch of an online index build: adds the entries of its documents, and records
+    /// the progress.
+    fn apply_index_batch(&mut self, batch: proto::IndexBatch) -> Result<(), Error> {
+        let (collection, index) = (batch.collection_id, batch.index_id);
+        self.indexes.add_batch(&batch, self.meta.revision)?;
         let key = keys::walk_progress(collection, index);
-        match step.progress {
+        match batch.progress {
             Some(progress) => self.batch.put(META, key, progress.encode_to_vec()),
             None => self.batch.delete(META, key),
         }
@@ -681,13 +681,13 @@ fn takes_revision(kind: &Kind) -> bool {
         | Kind::CommitHidden(_)
         | Kind::ChangeCollection(_) => true,
         // The new revision keeps older readers from caching the former bytes again.
-        Kind::RewriteDoc(_) | Kind::HiddenStep(_) => true,
+        Kind::RewriteDoc(_) | Kind::HiddenBatch(_) => true,
         Kind::NewSession(_)
         | Kind::Identity(_)
         | Kind::Watermark(_)
         | Kind::ForgetIdempotency(_)
         | Kind::RedateIdempotency(_)
-        | Kind::IndexStep(_)
+        | Kind::IndexBatch(_)
         | Kind::ForgetRange(_)
         | Kind::Release(_)
         | Kind::Backup(_) => false,

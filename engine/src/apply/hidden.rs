@@ -1,18 +1,18 @@
-//! Applies the *hidden steps* by which a large transaction writes its rows before it commits, and
+//! Applies the *hidden batches* by which a large transaction writes its rows before it commits, and
 //! applies their rollback or commit. `decide/hidden.rs` produces them.
 //!
-//! The first step *marks* a collection: until the transaction ends, everyone else reads it at the
-//! revision before the mark. Each write step stores an undo record. The commit turns the mark into
+//! The first batch *marks* a collection: until the transaction ends, everyone else reads it at the
+//! revision before the mark. Each write batch stores an undo record. The commit turns the mark into
 //! a *committed range* of revisions (see `catalog/marks.rs`).
 //!
-//! A *run* is a sequence of log entries that is applied as one atomic batch. A hidden step is the
-//! first command of its run, and no other command of that run touches its collection. The step can
+//! A *run* is a sequence of log entries that is applied as one atomic write. A hidden batch is the
+//! first command of its run, and no other command of that run touches its collection. The batch can
 //! therefore read the store directly, without looking at the run's unwritten changes.
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::hidden_step::Action;
+use aerodb_proto::hidden_batch::Action;
 use aerodb_proto::{
-    Batch, CollectionMarks, CommittedRange, Effect, ForgetRange, HiddenClear, HiddenStep,
+    Batch, CollectionMarks, CommittedRange, Effect, ForgetRange, HiddenBatch, HiddenClear,
     HiddenUndo, OpenMark,
 };
 use bytes::Bytes;
@@ -29,31 +29,31 @@ use crate::storage::state::{
     CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, collection_counts, keys,
 };
 
-/// The hidden step that starts a log entry.
-pub(super) fn find_hidden_step(batch: &Batch) -> Option<&HiddenStep> {
+/// The hidden batch that starts a log entry.
+pub(super) fn find_hidden_batch(batch: &Batch) -> Option<&HiddenBatch> {
     match batch.effects.first()?.effects.as_slice() {
-        [Effect { kind: Some(Kind::HiddenStep(step)) }] => Some(step),
+        [Effect { kind: Some(Kind::HiddenBatch(hidden)) }] => Some(hidden),
         _ => None,
     }
 }
 
-/// The effects inside the hidden step that starts a log entry.
+/// The effects inside the hidden batch that starts a log entry.
 pub(super) fn list_hidden_effects(batch: &Batch) -> &[Effect] {
-    match find_hidden_step(batch) {
-        Some(HiddenStep { action: Some(Action::Write(writes)), .. }) => &writes.effects,
+    match find_hidden_batch(batch) {
+        Some(HiddenBatch { action: Some(Action::Write(writes)), .. }) => &writes.effects,
         _ => &[],
     }
 }
 
 impl EffectWriter<'_> {
-    /// Applies one hidden step. Fails if it is not the first effect of its log entry.
-    pub(super) fn apply_hidden_step(&mut self, step: HiddenStep) -> Result<(), Error> {
-        let collection = step.collection_id;
-        if !std::mem::take(&mut self.expects_hidden_step) {
+    /// Applies one hidden batch. Fails if it is not the first effect of its log entry.
+    pub(super) fn apply_hidden_batch(&mut self, batch: HiddenBatch) -> Result<(), Error> {
+        let collection = batch.collection_id;
+        if !std::mem::take(&mut self.expects_hidden_batch) {
             return Err(mark_error(collection, "has a hidden step that does not start its entry"));
         }
         let raw = self.store.snapshot();
-        match step.action {
+        match batch.action {
             Some(Action::Mark(_)) => self.mark(&*raw, collection),
             Some(Action::Write(writes)) => self.write_hidden(&*raw, collection, writes.effects),
             Some(Action::Clear(clear)) => self.clear(&*raw, collection, &clear),
@@ -78,7 +78,7 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
-    /// Stores the undo record of a write step.
+    /// Stores the undo record of a write batch.
     fn record_undo(
         &mut self,
         raw: &dyn KvSnapshot,
@@ -98,7 +98,7 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
-    /// Applies one step of `TRUNCATE`: deletes the consecutive rows and the consecutive index
+    /// Applies one batch of `TRUNCATE`: deletes the consecutive rows and the consecutive index
     /// entries that `clear` names. The entries need not belong to those rows.
     ///
     /// Rollbacks and garbage collection find deleted index entries through the change events of
@@ -117,7 +117,7 @@ impl EffectWriter<'_> {
         let mut first_entry = keys::collection_prefix(collection);
         first_entry.extend_from_slice(&clear.first_entry);
         // Skip the scan if there are no entries to delete. It would start at the beginning of the
-        // collection, and step over the tombstones of all earlier steps.
+        // collection, and step over the tombstones of all earlier batches.
         let mut entries: Box<dyn KvScan + '_> = if clear.entry_count == 0 {
             Box::new(EmptyScan)
         } else {
@@ -147,7 +147,7 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
-    /// Applies the row writes and index entries of one write step, and stores its undo record. Any
+    /// Applies the row writes and index entries of one write batch, and stores its undo record. Any
     /// other effect is refused, because a rollback could not undo it.
     fn write_hidden(
         &mut self,
@@ -165,20 +165,21 @@ impl EffectWriter<'_> {
                 Some(Kind::DeleteDoc(delete)) if delete.collection_id == collection => {
                     self.delete_doc(&delete, position as u32)?;
                 }
-                Some(Kind::IndexStep(step))
-                    if step.collection_id == collection && step.progress.is_none() =>
+                Some(Kind::IndexBatch(batch))
+                    if batch.collection_id == collection && batch.progress.is_none() =>
                 {
-                    self.indexes.add_step(&step, self.meta.revision)?;
+                    self.indexes.add_batch(&batch, self.meta.revision)?;
                 }
                 _ => return Err(mark_error(collection, "has an irreversible hidden effect")),
             }
         }
-        // The step starts its run, so all added keys are its own.
+        // The batch starts its run, so all added keys are its own.
         let added_index_keys = self.indexes.sort_added_keys();
         self.record_undo(raw, collection, added_index_keys)
     }
 
-    /// Undoes the latest write step of `collection`, or removes its mark if no write step is left.
+    /// Undoes the latest write batch of `collection`, or removes its mark if no write batch is
+    /// left.
     fn revert(&mut self, raw: &dyn KvSnapshot, collection: u32) -> Result<(), Error> {
         let mut marks = self.get_marks(collection)?;
         let mark = marks.open.as_mut().ok_or_else(|| unmarked_error(collection))?;
@@ -199,8 +200,8 @@ impl EffectWriter<'_> {
         self.undo_writes(raw, collection, undo)
     }
 
-    /// Restores the rows, index entries and counters that one write step has changed, and deletes
-    /// its change events. The step's keys are deleted before the earlier values are restored,
+    /// Restores the rows, index entries and counters that one write batch has changed, and deletes
+    /// its change events. The batch's keys are deleted before the earlier values are restored,
     /// because a key can be in both sets.
     fn undo_writes(
         &mut self,
@@ -226,7 +227,7 @@ impl EffectWriter<'_> {
         while let Some((key, value)) = events.next()? {
             let event = ChangeRecord::decode(value)?;
             self.batch.delete(CHANGE, key);
-            // Revision 0 means that the row had no previous version, so the step inserted it.
+            // Revision 0 means that the row had no previous version, so the batch inserted it.
             if event.previous == 0 {
                 inserted.push(keys::doc(collection, &event.id));
             } else {

@@ -15,11 +15,11 @@ use crate::base::shared_bytes::SharedBytes;
 use crate::document::index::EntryRole;
 use crate::storage::error::Error;
 use crate::storage::kv::{KvStore, WriteBatch};
-use crate::storage::state::entry_run::{split_entry, visit_step_keys};
+use crate::storage::state::entry_run::{split_entry, visit_batch_keys};
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{self, INDEX, INDEX_HISTORY, META, keys};
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Effect, IndexChange, IndexCounts, IndexStep};
+use aerodb_proto::{Effect, IndexBatch, IndexChange, IndexCounts};
 
 /// The number of entries that a command must remove for them to be read in batches.
 const PREFETCHED_ENTRIES_MIN: usize = 64;
@@ -250,11 +250,11 @@ impl IndexWrites {
         Ok(historical)
     }
 
-    /// Adds the entries of a build step. They are new, because a build skips the documents that
+    /// Adds the entries of a build batch. They are new, because a build skips the documents that
     /// have changed since the index was created, and never repeats an entry.
-    pub(super) fn add_step(&mut self, step: &IndexStep, revision: u64) -> Result<(), Error> {
-        let delta = self.counts.entry((step.collection_id, step.index_id)).or_default();
-        visit_step_keys(step, |key, role| {
+    pub(super) fn add_batch(&mut self, batch: &IndexBatch, revision: u64) -> Result<(), Error> {
+        let delta = self.counts.entry((batch.collection_id, batch.index_id)).or_default();
+        visit_batch_keys(batch, |key, role| {
             self.fresh.push((self.shared.copy(key), IndexEntry { revision, role }));
             delta.add(role, self.counts_roles);
         })

@@ -78,7 +78,7 @@ pub(crate) struct ApplyBatch {
 }
 
 /// Computes the writes of the first run of `entries` for the state whose counters are `meta`. Later
-/// entries see the effects of earlier ones. An entry with a hidden step is a run of its own.
+/// entries see the effects of earlier ones. An entry with a hidden batch is a run of its own.
 pub(crate) fn plan(
     store: &dyn KvStore,
     cached: &DocumentCache,
@@ -99,7 +99,7 @@ pub(crate) fn plan(
             );
             return Err(Error::Inconsistent(problem));
         }
-        let mut has_hidden_step = false;
+        let mut has_hidden_batch = false;
         let result = match &entry.payload {
             ApplyPayload::Blank => ApplyResult::Internal,
             ApplyPayload::Membership(membership) => {
@@ -115,8 +115,8 @@ pub(crate) fn plan(
                 {
                     batch = whole;
                 }
-                has_hidden_step = hidden::find_hidden_step(&batch).is_some();
-                if has_hidden_step && !applied.is_empty() {
+                has_hidden_batch = hidden::find_hidden_batch(&batch).is_some();
+                if has_hidden_batch && !applied.is_empty() {
                     break;
                 }
                 apply_batch(&mut writer, entry.log_id.term, batch)?
@@ -124,7 +124,7 @@ pub(crate) fn plan(
         };
         applied.push(result);
         writer.meta.applied = Some(entry.log_id);
-        if has_hidden_step {
+        if has_hidden_batch {
             break;
         }
     }

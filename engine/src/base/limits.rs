@@ -43,7 +43,7 @@ pub struct Limits {
     pub large_documents_max: usize,
     /// The size of a large write's log entry. It must stay well below the peers' message size.
     pub large_bytes_max: usize,
-    /// A large write of more documents commits through hidden steps, however small they are.
+    /// A large write of more documents commits through hidden batches, however small they are.
     pub entry_documents_max: usize,
     /// The changed rows that a transaction with full rights keeps in memory. Beyond that, it locks
     /// its largest tables and moves their rows to the log.
@@ -59,8 +59,8 @@ pub struct Limits {
     /// The number of substring index entries that one command adds and removes. They do not count
     /// toward the two limits above. It allows for `bulk_documents_max` documents in one index.
     pub command_substring_entries_max: usize,
-    /// Work that one command may spend on filters, policies, patches and schemas, in the steps of
-    /// [`crate::base::work`].
+    /// Work that one command may spend on filters, policies, patches and schemas, in the work units
+    /// of [`crate::base::work`].
     pub command_steps_max: u64,
     /// Changes of collections, indexes, settings and policies that one command makes.
     pub catalog_changes_max: usize,
@@ -183,7 +183,7 @@ impl Default for Limits {
             command_entries_bytes_max: 6 << 20,
             command_entries_max: 50_000,
             command_substring_entries_max: 600_000,
-            command_steps_max: crate::base::work::WORK_STEPS_MAX,
+            command_steps_max: crate::base::work::WORK_UNITS_MAX,
             catalog_changes_max: 50_000,
             catalog_change_bytes_max: 16 << 20,
             page_items_default: 100,

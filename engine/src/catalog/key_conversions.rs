@@ -99,7 +99,7 @@ pub(super) fn drop_obsolete(collection: &mut Collection) -> Vec<u32> {
 
 /// Whether a change of a collection's record only starts, advances or finishes conversions.
 /// Replicas store state that depends on the result, so changing this rule needs a feature level.
-pub(crate) fn is_conversion_step(before: &Collection, after: &Collection) -> bool {
+pub(crate) fn is_conversion_batch(before: &Collection, after: &Collection) -> bool {
     before.indexes.iter().chain(&after.indexes).any(|index| index.is_conversion)
         && has_same_definition(before, after)
 }

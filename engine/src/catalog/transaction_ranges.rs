@@ -1,9 +1,9 @@
 //! Maps the revisions within a large transaction to those that readers observe.
 //!
-//! A large transaction writes in *hidden steps*, each with its own revision (see
+//! A large transaction writes in *hidden batches*, each with its own revision (see
 //! `decide/hidden.rs`). Its rows, events and column changes are stored with those revisions, but
 //! take effect only at its commit. A *committed range* spans the revisions from before its first
-//! step to its commit, and other readers see none of its changes within that range.
+//! batch to its commit, and other readers see none of its changes within that range.
 
 use super::Catalog;
 use super::marks::CommittedRange;
@@ -39,7 +39,7 @@ impl Catalog {
     }
 
     /// Returns `revision` or, if it is within an open or committed transaction, the revision before
-    /// that transaction's first hidden step. The result refers to the same rows whether the
+    /// that transaction's first hidden batch. The result refers to the same rows whether the
     /// transaction commits or rolls back.
     pub(crate) fn stable_revision(&self, collection: u32, revision: u64) -> u64 {
         match self.find_committed_range(collection, revision) {

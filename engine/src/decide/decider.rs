@@ -12,7 +12,7 @@ use super::base::error::DecideError;
 use super::base::{CommandNumber, CommandVerdict};
 use super::base::{CommitStamp, OperationDecision, refusal, without_bodies};
 use super::conflicts::journal::WriteJournal;
-use super::detached::SteppedRun;
+use super::detached::BatchedRun;
 use super::locks::LockWait;
 use super::overlay::Overlay;
 use super::overlay::disk_demand::estimate_disk_bytes;
@@ -45,8 +45,8 @@ pub struct Decider {
     pub(super) limits: Arc<Limits>,
     /// While a detached run is in progress, records other commands' writes to detect conflicts.
     pub(super) journal: Option<Box<WriteJournal>>,
-    /// That run, while its hidden steps are written.
-    pub(super) stepped: Option<Box<SteppedRun>>,
+    /// That run, while its hidden batches are written.
+    pub(super) batched: Option<Box<BatchedRun>>,
     /// The `seq` of the log entry that contains a large write, until that entry is applied.
     pub(super) large_seq: Option<u64>,
     /// Set if the current command has waited for a lock before.
@@ -93,7 +93,7 @@ impl Decider {
             building: EntryBuilder::default(),
             limits: Arc::new(engine.limits().clone()),
             journal: None,
-            stepped: None,
+            batched: None,
             large_seq: None,
             lock_wait: None,
             engine,
@@ -206,7 +206,7 @@ impl Decider {
         }
         let time_ms = self.times.command_time_ms(now_ms);
         let steps_max = self.limits.command_steps_max;
-        let steps = if holder.is_some() { grant.count_steps(steps_max) } else { steps_max };
+        let units = if holder.is_some() { grant.count_units(steps_max) } else { steps_max };
         let may_defer = match grant {
             WorkGrant::Denied(reason) => return Ok(Ok(self.refuse(reason.to_refusal()))),
             WorkGrant::Detached(run) => {
@@ -217,8 +217,8 @@ impl Decider {
                     time_ms,
                 );
             }
-            WorkGrant::Stepped => {
-                return Ok(match self.stage_stepped_run(command, principal, time_ms) {
+            WorkGrant::AfterBatches => {
+                return Ok(match self.stage_batched_run(command, principal, time_ms) {
                     Ok(Ok(decision)) => {
                         Ok(self.accept_decision(number, idempotency_key, decision, time_ms))
                     }
@@ -240,15 +240,15 @@ impl Decider {
             WorkGrant::Minimal | WorkGrant::Small | WorkGrant::Large => true,
         };
         // Only a command that can be deferred gets a reduced budget.
-        if steps < steps_max && work_shares::estimate_steps(self.overlay.catalog(), command) > steps
+        if units < steps_max && work_shares::estimate_units(self.overlay.catalog(), command) > units
         {
             return Ok(Err(work_shares::defer_as_expensive(command, principal)));
         }
-        let meter = WorkMeter::with_limit(steps);
+        let meter = WorkMeter::with_limit(units);
         let decided = self.evaluate(command, principal, &meter, (time_ms, now_ms));
         // Defer a command that exceeded a reduced budget or the limits of an ordinary write, if it
         // can be retried later with larger limits.
-        let is_expensive = (steps < steps_max && meter.spent() > steps)
+        let is_expensive = (units < steps_max && meter.spent() > units)
             || work_shares::exceeds_ordinary_limits(&decided, principal);
         let is_deferred = is_expensive && may_defer && base::detachable::can_detach(command);
         if !is_deferred {
@@ -359,8 +359,10 @@ impl Decider {
                 definitions::indexes::create(overlay, create, stamp, limits)?
             }
             Op::DropIndex(drop) => definitions::indexes::drop(overlay, drop, stamp)?,
-            Op::BuildIndex(step) => definitions::indexes::build(overlay, step, stamp, limits)?,
-            Op::CheckSchema(step) => definitions::schema::decide_check_step(overlay, step, stamp)?,
+            Op::BuildIndex(batch) => definitions::indexes::build(overlay, batch, stamp, limits)?,
+            Op::CheckSchema(batch) => {
+                definitions::schema::decide_check_batch(overlay, batch, stamp)?
+            }
             Op::Expire(expire) => maintenance::expire::expire(&mut writer, expire, now_ms)?,
             Op::Bootstrap(bootstrap) => definitions::catalog::bootstrap(&mut writer, bootstrap)?,
             Op::OpenSession(open) => admission::sessions::open(overlay, open, self.seq + 1)?,
@@ -381,14 +383,14 @@ impl Decider {
             }
             Op::CreateSnapshot(create) => maintenance::snapshots::create(&mut writer, create)?,
             Op::BeginRestore(begin) => maintenance::restore::begin(&mut writer, begin)?,
-            Op::RestoreStep(step) => maintenance::restore::step(&mut writer, step)?,
+            Op::RestoreBatch(batch) => maintenance::restore::decide_batch(&mut writer, batch)?,
             Op::EndRestore(end) => maintenance::restore::end(&mut writer, end)?,
             Op::RestoreDocuments(restore) => {
                 maintenance::backup_documents::restore_documents(&mut writer, restore)?
             }
             Op::PurgeCollection(id) => maintenance::snapshots::purge(&mut writer, *id)?,
-            Op::EraseDroppedValues(step) => {
-                maintenance::vacuum::erase_dropped_values(overlay, step, stamp)?
+            Op::EraseDroppedValues(batch) => {
+                maintenance::vacuum::erase_dropped_values(overlay, batch, stamp)?
             }
             Op::RunSql(run) => sql::run(&mut writer, run, command)?,
             Op::ApplyMigration(apply) => {

@@ -7,7 +7,7 @@
 //! 3. The decide task validates the run: it conflicts if the journal intersects its reads.
 //!    Otherwise it would have the same result now, so its documents get the current revision and
 //!    time, and are committed as one command. A large run first writes them in
-//!    [hidden steps](stepped).
+//!    [hidden batches](batched).
 //!
 //! A run has one or more [steps](open_run). If these change [definitions], the run also has a
 //! [catalog](staged_catalog) to commit. A [transaction](super::transactions) is a run with locks.
@@ -15,6 +15,7 @@
 //! After a conflict, the run can be retried under a *hold* ([`WriteHold`]), which makes conflicting
 //! writes wait. A run can be dropped at any time. The proposer in `raft` schedules the runs.
 
+mod batched;
 mod build_errors;
 mod builds;
 pub(super) mod definitions;
@@ -22,7 +23,6 @@ mod dry_run;
 mod hidden_builds;
 pub(super) mod open_run;
 pub(super) mod staged_catalog;
-mod stepped;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -39,7 +39,7 @@ use super::conflicts::journal::{WriteHold, WriteJournal};
 use super::conflicts::read_set::ReadSet;
 use super::decider::Decider;
 use super::locks::{CommandLocks, LockTable, RunSequence, is_failed_statement, is_migration_step};
-use super::overlay::{Overlay, OwnSteps, StagedWrites, quota};
+use super::overlay::{Overlay, OwnBatches, StagedWrites, quota};
 use super::sql::OverlaySql;
 use super::work_shares::CommandDeferral;
 use super::write::audit;
@@ -55,15 +55,15 @@ use crate::document::body;
 use crate::engine::Engine;
 use crate::query::sql::WRITE_RESULT_BYTES_MAX;
 use crate::storage::error::Error;
+use batched::BatchPlan;
+pub(super) use batched::BatchedRun;
 pub use dry_run::DryRun;
 pub use open_run::CatalogPreview;
 use open_run::OpenRun;
 use staged_catalog::StagedCatalog;
-use stepped::StepPlan;
-pub(super) use stepped::SteppedRun;
 
-/// The steps that each written document adds to the work limit of a run.
-const DOCUMENT_STEPS: u64 = 40_000;
+/// The work units that each written document adds to the work limit of a run.
+const DOCUMENT_UNITS: u64 = 40_000;
 
 /// The result of running a command on the worker.
 pub struct DetachedRun {
@@ -94,9 +94,9 @@ pub(super) struct StagedRun {
     /// The provisional revision and time that the documents have until they are committed.
     stamp: CommitStamp,
     pub(super) writes: StagedWrites,
-    pub(super) hidden: OwnSteps,
-    /// The steps of a detached run, until they are queued.
-    plan: Option<StepPlan>,
+    pub(super) hidden: OwnBatches,
+    /// The hidden batches of a detached run, until they are queued.
+    plan: Option<BatchPlan>,
     sql: OverlaySql,
     pub(super) locks: CommandLocks,
     /// Set if the run has changed definitions, or created or extended a system collection.
@@ -176,21 +176,21 @@ impl Decider {
         self.journal = Some(Box::new(WriteJournal::new(hold, filtered)));
     }
 
-    /// Ends the journal and its hold. Reverts the hidden steps of a run that has not committed.
+    /// Ends the journal and its hold. Reverts the hidden batches of a run that has not committed.
     pub fn end_journal(&mut self) {
-        self.stepped = None;
+        self.batched = None;
         self.journal = None;
     }
 
     /// Whether the current hold blocks `decision`, which must then be discarded and retried later.
     /// Internal decisions (bookkeeping without a revision) cannot be discarded and do not conflict
-    /// with a run, so they are never blocked. Index build steps are the exception.
+    /// with a run, so they are never blocked. Index build batches are the exception.
     pub(super) fn is_held(&self, command: &Command, decision: &OperationDecision) -> bool {
         let Some(journal) = &self.journal else { return false };
         match (decision, &command.op) {
             (OperationDecision::Change { effects, .. }, _)
             | (OperationDecision::Internal { effects, .. }, Some(Op::BuildIndex(_))) => {
-                match &self.stepped {
+                match &self.batched {
                     Some(run) => journal.would_conflict(effects, run.reads()),
                     None => journal.holds(effects),
                 }
@@ -264,7 +264,7 @@ impl Decider {
                 if adopted.is_ok()
                     && let Some(plan) = run.plan.take()
                 {
-                    return Ok(self.begin_steps(command, *run, plan, time_ms));
+                    return Ok(self.begin_batches(command, *run, plan, time_ms));
                 }
                 adopted.and_then(|()| self.stage_run((command, principal), *run, time_ms))
             }
@@ -278,7 +278,7 @@ impl Decider {
         }
     }
 
-    /// Stages the documents of a valid run, and does the steps that depend on their revision.
+    /// Stages the documents of a valid run, and does the work that depends on their revision.
     pub(super) fn stage_run(
         &mut self,
         (command, principal): (&Command, Option<&Principal>),
@@ -371,7 +371,7 @@ impl OverlayWriter<'_> {
     #[inline]
     pub(super) fn allow_work_for(&self, documents: usize) {
         if self.overlay.detached.is_some() && !self.overlay.is_inline() {
-            let added = DOCUMENT_STEPS * documents as u64;
+            let added = DOCUMENT_UNITS * documents as u64;
             self.meter.raise_limit(self.limits.command_steps_max.saturating_add(added));
         }
     }

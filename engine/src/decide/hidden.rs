@@ -1,21 +1,21 @@
-//! Decides the *hidden steps* by which a large transaction moves its rows to the log before it
+//! Decides the *hidden batches* by which a large transaction moves its rows to the log before it
 //! commits. "Hidden writes" in `docs/design/replication.md` has the rules.
 //!
-//! A step is a log entry that changes one table, usually by writing a batch of rows. The first step
-//! *marks* the table: until the commit, others read it as it was before.
+//! A batch is a log entry that changes one table, usually by writing rows. The first batch *marks*
+//! the table: until the commit, others read it as it was before.
 //!
 //! 1. The transaction's overlay marks its largest tables (`overlay/own_marks.rs`), and turns their
-//!    rows into steps (`overlay/spill.rs`).
-//! 2. The steps wait in a queue (`locks/hidden_steps.rs`). The statement continues until it needs
-//!    their rows (`overlay/awaited_steps.rs`).
-//! 3. The decide task checks each step here, and gives it a revision and a log entry.
+//!    rows into batches (`overlay/spill.rs`).
+//! 2. The batches wait in a queue (`locks/hidden_batches.rs`). The statement continues until it
+//!    needs their rows (`overlay/awaited_batches.rs`).
+//! 3. The decide task checks each batch here, and gives it a revision and a log entry.
 //! 4. Once they are applied, the statement continues on a snapshot that contains them.
 
 use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::hidden_step::Action;
-use aerodb_proto::{Effect, HiddenClear, HiddenStep, HiddenWrites, SqlResults, outcome};
+use aerodb_proto::hidden_batch::Action;
+use aerodb_proto::{Effect, HiddenBatch, HiddenClear, HiddenWrites, SqlResults, outcome};
 
 use super::base::error::{DecideError, refuse_concurrent};
 use super::base::{CommitStamp, OperationDecision};
@@ -31,32 +31,32 @@ use crate::storage::error::Error;
 use crate::storage::state::record::{DocumentRecord, RecordView};
 use crate::storage::state::{self, DOC, keys};
 
-/// A detached run or a transaction uses steps if its effects exceed this size.
+/// A detached run or a transaction uses batches if its effects exceed this size.
 pub(super) const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// A write with fewer bytes of documents is not measured: it is assumed to fit into one log entry
 /// together with its index entries.
 pub(super) const MEASURED_BYTES_MIN: usize = 256 << 10;
-/// A step ends once it has this size. Other writes wait while one is applied.
-pub(super) const STEP_BYTES: usize = 512 << 10;
-/// The maximum number of rows in a step.
-pub(super) const STEP_ROWS_MAX: usize = 2_000;
+/// A batch ends once it has this size. Other writes wait while one is applied.
+pub(super) const BATCH_BYTES: usize = 512 << 10;
+/// The maximum number of rows in a batch.
+pub(super) const BATCH_ROWS_MAX: usize = 2_000;
 
-/// A hidden step that has no revision yet.
-pub(super) struct PlannedStep {
+/// A hidden batch that has no revision yet.
+pub(super) struct PlannedBatch {
     pub(super) collection: u32,
-    pub(super) action: StepAction,
+    pub(super) action: BatchAction,
 }
 
-/// What a step does to its table. `RevertWrite` undoes the latest `Write` or `Clear`, and
+/// What a batch does to its table. `RevertWrite` undoes the latest `Write` or `Clear`, and
 /// `RevertMark` removes the mark.
-pub(super) enum StepAction {
+pub(super) enum BatchAction {
     Mark,
     Write {
         effects: Vec<Effect>,
         /// The creation time that the transaction has given to its new rows.
         provisional_ms: u64,
         demand: DiskDemand,
-        indexes: StepIndexes,
+        indexes: BatchIndexes,
     },
     /// Deletes consecutive rows and index entries for `TRUNCATE`.
     Clear(HiddenClear, DiskDemand),
@@ -64,24 +64,24 @@ pub(super) enum StepAction {
     RevertMark,
 }
 
-/// Whether the index changes of a step must be computed again once it has its revision and time.
-pub(super) enum StepIndexes {
+/// Whether the index changes of a batch must be computed again once it has its revision and time.
+pub(super) enum BatchIndexes {
     /// They depend on neither, so they are used as they are.
     Final,
-    /// They depend on the step's revision or time.
+    /// They depend on the batch's revision or time.
     Provisional,
-    /// They depend on the step's revision or time, and the transaction has redefined the
+    /// They depend on the batch's revision or time, and the transaction has redefined the
     /// collection, so they must be computed with this catalog of the transaction.
     Redefined(Arc<Catalog>),
 }
 
-/// How hidden steps follow each other.
+/// How hidden batches follow each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum StepPacing {
-    /// Only one step is in flight at a time, so other requests wait for at most one.
+pub enum BatchPacing {
+    /// Only one batch is in flight at a time, so other requests wait for at most one.
     #[default]
     Sequential,
-    /// A step can be decided and replicated while the previous one is applied.
+    /// A batch can be decided and replicated while the previous one is applied.
     Pipelined,
 }
 
@@ -94,7 +94,7 @@ pub(super) fn list_marked_targets(catalog: &Catalog, effects: &[Effect]) -> Vec<
         Kind::PutDoc(put) => Some(put.collection_id),
         Kind::DeleteDoc(delete) => Some(delete.collection_id),
         Kind::RewriteDoc(rewrite) => Some(rewrite.collection_id),
-        Kind::IndexStep(step) => Some(step.collection_id),
+        Kind::IndexBatch(batch) => Some(batch.collection_id),
         Kind::CreateCollection(collection) => Some(collection.id),
         Kind::ChangeCollection(change) => change.collection.as_ref().map(|it| it.id),
         Kind::DropCollection(dropped) => Some(dropped.collection_id),
@@ -103,7 +103,7 @@ pub(super) fn list_marked_targets(catalog: &Catalog, effects: &[Effect]) -> Vec<
     targets.filter(|id| catalog.marks().find_open(*id).is_some()).collect()
 }
 
-/// Gives the rows of a step their revision and time.
+/// Gives the rows of a batch their revision and time.
 fn stamp_rows(
     effects: &mut [Effect],
     provisional_ms: u64,
@@ -141,72 +141,72 @@ impl Decider {
         Ok(())
     }
 
-    /// Whether a large transaction, or its rollback, has begun its hidden steps and not ended.
+    /// Whether a large transaction, or its rollback, has begun its hidden batches and not ended.
     pub fn has_open_marks(&self) -> bool {
         self.overlay.catalog().marks().has_open()
     }
 
-    /// Decides the next hidden step, if there is one. It needs an entry of its own, so close the
+    /// Decides the next hidden batch, if there is one. It needs an entry of its own, so close the
     /// entry under construction before and after this call.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn decide_hidden_step(&mut self, now_ms: u64) -> Result<(), Error> {
+    pub fn decide_hidden_batch(&mut self, now_ms: u64) -> Result<(), Error> {
         if self.has_work() {
             return Err(Error::Inconsistent("a hidden step does not start its entry".into()));
         }
         let revision = self.revision + 1;
-        let Some(step) = self.locks().take_hidden_step(revision) else { return Ok(()) };
+        let Some(batch) = self.locks().take_hidden_batch(revision) else { return Ok(()) };
         let time_ms = self.times.command_time_ms(now_ms);
-        let needed_bytes = match &step.action {
-            StepAction::Write { demand, .. } | StepAction::Clear(_, demand) => demand.bytes(),
+        let needed_bytes = match &batch.action {
+            BatchAction::Write { demand, .. } | BatchAction::Clear(_, demand) => demand.bytes(),
             _ => 0,
         };
         let spent_bytes = self.engine.disk_budget().spent_bytes();
-        let action = match step.action {
-            StepAction::Mark => {
-                self.overlay.marks_mut().mark(step.collection, self.revision);
+        let action = match batch.action {
+            BatchAction::Mark => {
+                self.overlay.marks_mut().mark(batch.collection, self.revision);
                 Action::Mark(true)
             }
-            StepAction::Write { demand, .. } | StepAction::Clear(_, demand)
+            BatchAction::Write { demand, .. } | BatchAction::Clear(_, demand)
                 if !self.engine.disk_budget().allows(demand) =>
             {
-                self.locks().refuse_hidden_step(refuse_for_disk_space());
+                self.locks().refuse_hidden_batch(refuse_for_disk_space());
                 return Ok(());
             }
-            StepAction::Clear(..) if self.is_truncation_outdated(step.collection) => {
-                self.locks().refuse_hidden_step(refuse_concurrent("update"));
+            BatchAction::Clear(..) if self.is_truncation_outdated(batch.collection) => {
+                self.locks().refuse_hidden_batch(refuse_concurrent("update"));
                 return Ok(());
             }
-            StepAction::Clear(clear, _) => Action::Clear(clear),
-            StepAction::Write { mut effects, provisional_ms, indexes, .. } => {
+            BatchAction::Clear(clear, _) => Action::Clear(clear),
+            BatchAction::Write { mut effects, provisional_ms, indexes, .. } => {
                 let stamp = CommitStamp { revision, time_ms };
                 stamp_rows(&mut effects, provisional_ms, stamp)?;
                 let checked = self
-                    .check_hidden_writes(step.collection, &effects)
+                    .check_hidden_writes(batch.collection, &effects)
                     .and_then(|()| self.reindex_rows(&mut effects, revision, &indexes));
                 match checked {
                     Ok(()) => {}
                     Err(DecideError::Failed(error)) => return Err(error),
                     Err(DecideError::Refused(refused)) => {
-                        self.locks().refuse_hidden_step(refused);
+                        self.locks().refuse_hidden_batch(refused);
                         return Ok(());
                     }
                 }
-                if let Some(run) = &mut self.stepped {
-                    run.record_step(step.collection, &effects, stamp);
+                if let Some(run) = &mut self.batched {
+                    run.record_batch(batch.collection, &effects, stamp);
                 }
                 Action::Write(HiddenWrites { effects })
             }
-            StepAction::RevertWrite => Action::Revert(true),
-            StepAction::RevertMark => {
-                self.overlay.marks_mut().unmark(step.collection);
+            BatchAction::RevertWrite => Action::Revert(true),
+            BatchAction::RevertMark => {
+                self.overlay.marks_mut().unmark(batch.collection);
                 Action::Revert(true)
             }
         };
-        let step = HiddenStep { collection_id: step.collection, action: Some(action) };
+        let batch = HiddenBatch { collection_id: batch.collection, action: Some(action) };
         let decision = OperationDecision::Change {
-            effects: vec![Effect { kind: Some(Kind::HiddenStep(step)) }],
+            effects: vec![Effect { kind: Some(Kind::HiddenBatch(batch)) }],
             result: outcome::Result::Sql(SqlResults::default()),
         };
         drop(self.accept_decision(None, None, decision, time_ms));
@@ -216,11 +216,11 @@ impl Decider {
         Ok(())
     }
 
-    /// Refuses a step unless the version that each row expects to replace is the stored one. Locks
+    /// Refuses a batch unless the version that each row expects to replace is the stored one. Locks
     /// should ensure that, but a mismatch during apply would stop every node.
     ///
-    /// The previous step may not be applied yet, so the two must not share a row. All earlier steps
-    /// are in the store.
+    /// The previous batch may not be applied yet, so the two must not share a row. All earlier
+    /// batches are in the store.
     fn check_hidden_writes(&self, collection: u32, effects: &[Effect]) -> Result<(), DecideError> {
         let replaced = effects.iter().filter_map(|effect| match effect.kind.as_ref()? {
             Kind::PutDoc(it) => Some((&it.id[..], it.previous_revision)),
@@ -235,7 +235,7 @@ impl Decider {
         }
         let packed = Arc::new(packed);
         let keys: Vec<&[u8]> = packed.iter().collect();
-        if let Some(unapplied) = self.locks().record_step_rows(packed.clone())
+        if let Some(unapplied) = self.locks().record_batch_rows(packed.clone())
             && unapplied.iter().any(|key| keys.binary_search(&key).is_ok())
         {
             return Err(refuse_concurrent("update").into());
@@ -268,18 +268,18 @@ impl Decider {
         Ok(())
     }
 
-    /// Computes the index changes of a step again, now that its rows have `revision` and a time.
+    /// Computes the index changes of a batch again, now that its rows have `revision` and a time.
     fn reindex_rows(
         &self,
         effects: &mut [Effect],
         revision: u64,
-        indexes: &StepIndexes,
+        indexes: &BatchIndexes,
     ) -> Result<(), DecideError> {
         let redefined;
         let overlay = match indexes {
-            StepIndexes::Final => return Ok(()),
-            StepIndexes::Provisional => &self.overlay,
-            StepIndexes::Redefined(catalog) => {
+            BatchIndexes::Final => return Ok(()),
+            BatchIndexes::Provisional => &self.overlay,
+            BatchIndexes::Redefined(catalog) => {
                 let current = self.engine.current();
                 redefined = Overlay::new(self.engine.clone(), &current.meta, catalog.clone());
                 &redefined
@@ -298,7 +298,7 @@ impl Decider {
             let id = String::from_utf8_lossy(&put.id);
             let changes =
                 compute_changes(overlay, &mut reader, collection, &id, base.as_ref(), Some(&now))?;
-            if matches!(indexes, StepIndexes::Provisional) {
+            if matches!(indexes, BatchIndexes::Provisional) {
                 put.indexes = changes.indexes;
                 continue;
             }

@@ -27,7 +27,7 @@
 
 mod admission;
 mod deadlocks;
-mod hidden_steps;
+mod hidden_batches;
 mod obstructions;
 mod queues;
 mod requests;
@@ -42,8 +42,8 @@ use aerodb_sql::{AdvisoryKey, LockMode};
 pub(super) use admission::{
     is_autocommit, is_failed_statement, is_migration_step, require_transaction,
 };
-pub(super) use hidden_steps::StepWatch;
-pub use hidden_steps::{pause_if_simulated, set_hidden_step_pause};
+pub(super) use hidden_batches::BatchWatch;
+pub use hidden_batches::{pause_if_simulated, set_hidden_batch_pause};
 pub(super) use requests::{CommandLocks, LockConflict, LockPurpose, LockRole, StatementSnapshot};
 pub(super) use sequences::{
     ClaimedSequences, DrawKind, PrivateChanges, RunSequence, ScriptDraws, UsedSequences,

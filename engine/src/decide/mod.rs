@@ -14,7 +14,6 @@
 //! - A *void* entry was decided against a different state, so every node ignores it.
 //! - A *refusal* is an error response to the caller. A refused command writes nothing.
 //! - A *native* write uses the document API, as opposed to SQL.
-//! - *Steps* are the deterministic unit of [work budgets](crate::base::work).
 
 mod access;
 mod admission;
@@ -41,11 +40,11 @@ pub use conflicts::journal::WriteHold;
 pub use decider::Decider;
 pub use definitions::sql_definitions::detach_copy;
 pub use detached::{CatalogPreview, DetachedRun, DryRun};
-pub use hidden::StepPacing;
-pub use locks::{LockTable, LockWait, pause_if_simulated, set_hidden_step_pause};
+pub use hidden::BatchPacing;
+pub use locks::{LockTable, LockWait, pause_if_simulated, set_hidden_batch_pause};
 pub use overlay::{StatementSleeper, StatementThread};
 pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
-pub use transactions::{OpenTransaction, PreparedCommit, StepProgress, TransactionOptions};
+pub use transactions::{OpenTransaction, PreparedCommit, RequestProgress, TransactionOptions};
 pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, WorkGrant};
 pub use write::free_numbers::{IdReservation, take_free_ids};
 pub use write::numbers::{

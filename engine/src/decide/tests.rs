@@ -39,6 +39,7 @@ impl Decider {
 mod access;
 mod audit;
 mod backup_documents;
+mod batched;
 mod commands;
 mod date_times;
 mod definitions;
@@ -54,7 +55,6 @@ mod sessions;
 mod snapshots;
 mod sql_host;
 mod sql_transactions;
-mod stepped;
 mod transactions;
 mod triggers;
 mod work_limits;

@@ -49,8 +49,8 @@ pub enum WorkGrant {
     Whole,
     /// The command has run on the worker, and only has to be validated.
     Detached(DetachedRun),
-    /// The command commits its run, after [`CommandDeferral::Stepping`].
-    Stepped,
+    /// The command commits its run, after [`CommandDeferral::WritingBatches`].
+    AfterBatches,
     /// The command commits this interactive transaction. It is never deferred.
     Commit(PreparedCommit),
     /// Nothing: the command is refused with `rate_limited`, unless it was decided before.
@@ -126,9 +126,9 @@ pub enum CallerKind {
 pub enum CommandDeferral {
     /// It needs a detached run, which is charged to this account.
     Expensive(String, CallerKind),
-    /// Its detached run is valid, and has queued hidden steps. Keep the journal, and grant
-    /// [`WorkGrant::Stepped`] once [`super::LockTable::has_run_steps`] is false.
-    Stepping {
+    /// Its detached run is valid, and has queued hidden batches. Keep the journal, and grant
+    /// [`WorkGrant::AfterBatches`] once [`super::LockTable::has_run_batches`] is false.
+    WritingBatches {
         /// The size of the run's changes.
         effect_bytes: usize,
     },
@@ -157,22 +157,24 @@ pub struct SharedVerdict {
 }
 
 impl WorkGrant {
-    /// The step limit for a caller to whom policies apply.
-    pub(super) fn count_steps(&self, steps_max: u64) -> u64 {
+    /// The work limit for a caller to whom policies apply.
+    pub(super) fn count_units(&self, steps_max: u64) -> u64 {
         match self {
             Self::Minimal => steps_max / MINIMAL_FRACTION,
             Self::Small => steps_max / SMALL_FRACTION,
             Self::Large => steps_max / LARGE_FRACTION,
-            Self::Whole | Self::Detached(_) | Self::Stepped | Self::Commit(_) | Self::Denied(_) => {
-                steps_max
-            }
+            Self::Whole
+            | Self::Detached(_)
+            | Self::AfterBatches
+            | Self::Commit(_)
+            | Self::Denied(_) => steps_max,
         }
     }
 }
 
-/// The steps that `command` is expected to take, or 0 if only an attempt can tell. There is an
+/// The work units that `command` is expected to take, or 0 if only an attempt can tell. There is an
 /// estimate for a write by filter that fires triggers, because its search has counted the rows.
-pub(super) fn estimate_steps(catalog: &Catalog, command: &Command) -> u64 {
+pub(super) fn estimate_units(catalog: &Catalog, command: &Command) -> u64 {
     let Some(Op::Bulk(bulk)) = &command.op else { return 0 };
     let operation = match bulk.action {
         Some(Action::Delete(_)) => RowOperation::Delete,
@@ -181,7 +183,7 @@ pub(super) fn estimate_steps(catalog: &Catalog, command: &Command) -> u64 {
     let schema = catalog.sql();
     let is_table = schema.table(bulk.collection_id).is_some();
     if is_table && schema.has_triggers(bulk.collection_id, operation) {
-        bulk.candidates.len() as u64 * sql::TRIGGER_ROW_WORK_STEPS
+        bulk.candidates.len() as u64 * sql::TRIGGER_ROW_WORK_UNITS
     } else {
         0
     }
@@ -195,7 +197,7 @@ pub(super) fn exceeds_ordinary_limits(
     let Err(DecideError::Refused(refused)) = decided else { return false };
     match (refused.code.as_str(), &refused.sql) {
         ("too_large", _) => may_write_large(principal),
-        // The caller has used its share of the SQL steps on the decide task.
+        // The caller has used its share of the SQL work units on the decide task.
         ("rate_limited", _) => true,
         // `program_limit_exceeded` and `out_of_memory`.
         (SQL_ERROR, Some(failure)) => [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY]

@@ -200,21 +200,21 @@ fn find_start(body: &[u8], skips_header: bool) -> usize {
 /// counting their values.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
 
-/// Steps that parsing costs for each byte of such a document.
-const UNCOUNTED_BYTE_STEPS: usize = 4;
+/// Work units that parsing costs for each byte of such a document.
+const UNCOUNTED_BYTE_UNITS: usize = 4;
 
-/// The steps that it costs to parse `document` into values.
+/// The work units that it costs to parse `document` into values.
 #[inline]
-pub(crate) fn estimate_parse_steps(document: &[u8]) -> usize {
+pub(crate) fn estimate_parse_units(document: &[u8]) -> usize {
     if document.len() <= UNCOUNTED_BYTES_MAX {
-        document.len() * UNCOUNTED_BYTE_STEPS
+        document.len() * UNCOUNTED_BYTE_UNITS
     } else {
-        document.len() + json::count_values(document) * PARSED_VALUE_STEPS
+        document.len() + json::count_values(document) * PARSED_VALUE_UNITS
     }
 }
 
-/// Steps that parsing costs for each JSON value or member name.
-const PARSED_VALUE_STEPS: usize = 24;
+/// Work units that parsing costs for each JSON value or member name.
+const PARSED_VALUE_UNITS: usize = 24;
 
 #[cfg(test)]
 mod tests {

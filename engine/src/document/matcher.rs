@@ -7,8 +7,8 @@ use crate::document::json::MemberNames;
 use crate::storage::error::Error;
 use crate::storage::state::body::BodyView;
 
-/// Bytes of a stored document that are searched for members in one step.
-const SKIMMED_BYTES_PER_STEP: usize = 2;
+/// Bytes of a stored document that are searched for members in one work unit.
+const SKIMMED_BYTES_PER_UNIT: usize = 2;
 
 /// A filter with reusable buffers.
 pub struct FilterMatcher<'f> {
@@ -62,7 +62,7 @@ impl<'f> FilterMatcher<'f> {
         body: BodyView<'_>,
         meter: &WorkMeter<'_>,
     ) -> Result<bool, E> {
-        meter.spend(body.len() / SKIMMED_BYTES_PER_STEP)?;
+        meter.spend(body.len() / SKIMMED_BYTES_PER_UNIT)?;
         let document =
             self.reader.read_view(body).map_err(|e| Error::malformed("a document", e))?;
         Ok(self.filter.matches_within(document, meter)?)

@@ -1,7 +1,7 @@
 //! Garbage collection of history. A collection's *watermark* is the oldest revision that can still
 //! be read. Each node deletes the change events up to it, and the versions that they replaced,
-//! independently and in small steps. Nothing readable is removed, so this needs no log entries and
-//! does not affect the state digest.
+//! independently and in small batches. Nothing readable is removed, so this needs no log entries
+//! and does not affect the state digest.
 //!
 //! A named snapshot of a collection *pins* its revision. A version that was current at a pin is
 //! kept. So is the event that replaced it, because that is how the version is found once the pin is
@@ -22,17 +22,17 @@ use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::state::record::{self, ChangeRecord};
 use crate::storage::state::{self, CHANGE, HISTORY, INDEX_HISTORY, META, keys};
 
-/// The maximum size of the events that one step examines.
-const STEP_BYTES_MAX: usize = 4 << 20;
-/// The maximum number of events that one step examines.
-const STEP_EVENTS_MAX: usize = 2_000;
+/// The maximum size of the events that one batch examines.
+const BATCH_BYTES_MAX: usize = 4 << 20;
+/// The maximum number of events that one batch examines.
+const BATCH_EVENTS_MAX: usize = 2_000;
 
 impl Engine {
     /// Deletes a bounded amount of garbage. Returns true if more remains.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn collect_step(&self) -> Result<bool, Error> {
+    pub fn collect_batch(&self) -> Result<bool, Error> {
         let mut pending_purge = self.collecting.lock();
         let current = self.current();
         let view = StateView::new(&current, self.limits().clone())?;
@@ -81,7 +81,7 @@ fn trim_history(
     if progress.next < to {
         let mut scan = snapshot.scan(CHANGE, &progress.next, &to, false);
         while let Some((key, value)) = scan.next()? {
-            if events == STEP_EVENTS_MAX || bytes > STEP_BYTES_MAX {
+            if events == BATCH_EVENTS_MAX || bytes > BATCH_BYTES_MAX {
                 resume_key = Some(key.to_vec());
                 break;
             }
@@ -161,7 +161,7 @@ fn trim_revision_times(
     let mut last: Option<Vec<u8>> = None;
     while let Some((key, value)) = scan.next()? {
         let revision = record::number(value)?;
-        if revision >= oldest || events == STEP_EVENTS_MAX {
+        if revision >= oldest || events == BATCH_EVENTS_MAX {
             break;
         }
         events += 1;
@@ -192,12 +192,12 @@ mod tests {
         leader.submit(&command(Op::AdvanceWatermarks(AdvanceWatermarks { watermarks })));
         leader.apply();
         let engine = leader.node.engine();
-        while engine.collect_step().unwrap() {}
+        while engine.collect_batch().unwrap() {}
 
         // A scan that returned to the collected range would fail on this value.
         let mut batch = WriteBatch::new();
         batch.put(CHANGE, keys::change(collection_id, revision, 0), vec![0xff]);
         engine.current().store.write(batch, false).unwrap();
-        assert!(!engine.collect_step().unwrap());
+        assert!(!engine.collect_batch().unwrap());
     }
 }

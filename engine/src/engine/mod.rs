@@ -55,7 +55,7 @@ pub struct Engine {
     current: ArcSwap<EngineState>,
     /// Held while apply or install changes the state.
     writing: Mutex<()>,
-    /// Held during a step of garbage collection, which resumes where the previous one ended.
+    /// Held during a batch of garbage collection, which resumes where the previous one ended.
     collecting: Mutex<Option<dropped_collections::PendingPurge>>,
     /// The voters that lack this node's Vault key. While there are any, no secret is stored.
     pub(crate) voters_without_vault_key: Mutex<Vec<u64>>,
@@ -206,7 +206,7 @@ impl Engine {
     }
 
     /// Applies committed entries in order, and returns the result of each. They are written as one
-    /// atomic batch, except that an entry with a hidden step has its own.
+    /// atomic write, except that an entry with a hidden batch has its own.
     ///
     /// # Errors
     /// Any error stops the node. Nothing is skipped or retried.

@@ -1,4 +1,4 @@
-//! Finds dead bytes in the state's files, and compacts them away in steps of a bounded size.
+//! Finds dead bytes in the state's files, and compacts them away in batches of a bounded size.
 //!
 //! RocksDB compacts only when writes fill a level, so it never frees the space of the last updates
 //! and deletions. Everything here is derived from the files, so it resumes after a restart. It
@@ -18,7 +18,7 @@ use crate::storage::state::{self, COLLECTION_FAMILIES, DOC, HISTORY, INDEX, INDE
 
 /// A smaller size of a key range can be a rounding error, because it is counted in blocks.
 const RANGE_BYTES_MIN: u64 = 64 << 10;
-/// For how many compactions that may not fit on the disk one step measures the live data.
+/// For how many compactions that may not fit on the disk one batch measures the live data.
 const MEASURED_COMPACTIONS_MAX: usize = 4;
 
 /// The dead bytes in the state's files that are worth a compaction.
@@ -40,7 +40,7 @@ impl DeadData {
     }
 }
 
-/// The result of a compaction step.
+/// The result of a compaction batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionResult {
     /// Files were rewritten, and more may remain.
@@ -100,7 +100,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn reclaim_step(
+    pub fn reclaim_batch(
         &self,
         dead: &DeadData,
         spare_bytes: u64,

@@ -64,7 +64,7 @@ impl Engine {
     /// When the storage fails.
     pub fn begin_vacuum(&self) -> Result<OpenViews, Error> {
         self.with_store(|store| {
-            while self.collect_step()? {}
+            while self.collect_batch()? {}
             // A dropped collection may still wait for its files to be deleted. That could uncover
             // values behind this vacuum, so leave the files to the compaction.
             let _collecting = self.collecting.lock();
@@ -80,7 +80,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn vacuum_step(
+    pub fn vacuum_batch(
         &self,
         cursor: &mut VacuumCursor,
         spare_bytes: u64,

@@ -1,5 +1,5 @@
 //! Finds the net changes of a large transaction among its change events. The transaction writes in
-//! *hidden steps*, each with its own revision, and can write one document many times
+//! *hidden batches*, each with its own revision, and can write one document many times
 //! (`decide/hidden.rs`).
 //!
 //! In this module, `before` is the last revision before the transaction *marked* the collection,
@@ -10,12 +10,12 @@ use super::kv::KvSnapshot;
 use super::state::record::{ChangeRecord, HistoryRecord};
 use super::state::{CHANGE, DOC, HISTORY, keys};
 
-/// Whether `event`, of the step `step_revision`, is the transaction's first one for its document.
+/// Whether `event`, of the batch `batch_revision`, is the transaction's first one for its document.
 pub(crate) fn is_first_write(
     snapshot: &dyn KvSnapshot,
     collection: u32,
     before: u64,
-    step_revision: u64,
+    batch_revision: u64,
     event: &ChangeRecord,
 ) -> Result<bool, Error> {
     if event.previous != 0 {
@@ -23,16 +23,16 @@ pub(crate) fn is_first_write(
     }
     // The event is an insert. It is not the first write if the same transaction has deleted the
     // document earlier, so check when the previous version ended.
-    let from = keys::history(collection, &event.id, step_revision - 1);
+    let from = keys::history(collection, &event.id, batch_revision - 1);
     let to = keys::history_end(collection, &event.id);
     let mut scan = snapshot.scan(HISTORY, &from, &to, false);
     let Some((_, deleted)) = scan.next()? else { return Ok(true) };
     Ok(HistoryRecord::decode_to(deleted)? <= before)
 }
 
-/// Calls `visit` once for each document that an open transaction's steps have written. The
-/// arguments are its ID, whether it existed before the steps, and whether it exists now. `snapshot`
-/// must include the hidden writes.
+/// Calls `visit` once for each document that an open transaction's batches have written. The
+/// arguments are its ID, whether it existed before the batches, and whether it exists now.
+/// `snapshot` must include the hidden writes.
 pub(crate) fn visit_written_documents(
     snapshot: &dyn KvSnapshot,
     collection: u32,

@@ -100,8 +100,9 @@ impl TestLeader {
             self.apply();
             // The decider still has the unedited record.
             self.new_term();
-            let step = self.builder.prepare_next(&self.node.view(), 1_000).unwrap();
-            next = step.map(|step| super::command(proto::command::Op::BuildIndex(step)));
+            let prepared = self.builder.prepare_next(&self.node.view(), 1_000).unwrap();
+            next =
+                prepared.map(|prepared| super::command(proto::command::Op::BuildIndex(prepared)));
         }
     }
 
@@ -183,11 +184,11 @@ impl TestLeader {
         }))
     }
 
-    /// Proposes the next step of the build that is under way, of up to `limit` documents, or in
+    /// Proposes the next batch of the build that is under way, of up to `limit` documents, or in
     /// key order four times as many entries. Returns `None` if there is none.
-    pub(crate) fn build_step(&mut self, limit: usize) -> Option<CommandVerdict> {
-        let step = self.builder.prepare_next(&self.node.view(), limit).unwrap()?;
-        Some(self.decide(&super::command(proto::command::Op::BuildIndex(step))))
+    pub(crate) fn build_batch(&mut self, limit: usize) -> Option<CommandVerdict> {
+        let batch = self.builder.prepare_next(&self.node.view(), limit).unwrap()?;
+        Some(self.decide(&super::command(proto::command::Op::BuildIndex(batch))))
     }
 
     /// Proposes the deletion of expired documents among `limit` entries of the first TTL index.
@@ -200,20 +201,20 @@ impl TestLeader {
         (!expired.command.documents.is_empty()).then(|| self.decide(&command))
     }
 
-    /// Proposes the next step of the check of a schema, of up to `limit` documents; `None` when
+    /// Proposes the next batch of the check of a schema, of up to `limit` documents; `None` when
     /// there is none.
-    pub(crate) fn schema_step(&mut self, limit: u64) -> Option<CommandVerdict> {
-        let step = self.node.view().schema_step(limit, usize::MAX).unwrap()?;
-        Some(self.decide(&super::command(proto::command::Op::CheckSchema(step))))
+    pub(crate) fn schema_batch(&mut self, limit: u64) -> Option<CommandVerdict> {
+        let batch = self.node.view().schema_batch(limit, usize::MAX).unwrap()?;
+        Some(self.decide(&super::command(proto::command::Op::CheckSchema(batch))))
     }
 
-    /// Proposes the next step of the running restore, of up to `limit` documents. Returns `None` if
-    /// there is none.
-    pub(crate) fn restore_step(&mut self, limit: usize) -> Option<CommandVerdict> {
+    /// Proposes the next batch of the running restore, of up to `limit` documents. Returns `None`
+    /// if there is none.
+    pub(crate) fn restore_batch(&mut self, limit: usize) -> Option<CommandVerdict> {
         let view = self.node.view();
         let job = view.running_restore().unwrap()?;
         let op = match view.restore_work(&job, limit).unwrap() {
-            RestoreWork::Step(step) => proto::command::Op::RestoreStep(step),
+            RestoreWork::Batch(batch) => proto::command::Op::RestoreBatch(batch),
             RestoreWork::End(end) => proto::command::Op::EndRestore(end),
         };
         Some(self.decide(&super::command(op)))
@@ -224,7 +225,7 @@ impl TestLeader {
         self.append();
         self.apply();
         let job = self.node.view().running_restore().unwrap().expect("a restore is under way");
-        while self.restore_step(limit).is_some() {
+        while self.restore_batch(limit).is_some() {
             self.append();
             self.apply();
         }
@@ -235,7 +236,7 @@ impl TestLeader {
     pub(crate) fn build(&mut self, limit: usize) {
         self.append();
         self.apply();
-        while self.build_step(limit).is_some() {
+        while self.build_batch(limit).is_some() {
             self.append();
             self.apply();
         }

@@ -98,7 +98,7 @@ pub(crate) fn replay(log: &[ApplyEntry], dice: &mut SeededRandom) -> TestEngine 
             }
             2 => node.open().unwrap(),
             // Each node collects garbage independently.
-            3 => drop(node.engine().collect_step().unwrap()),
+            3 => drop(node.engine().collect_batch().unwrap()),
             _ => {}
         }
     }

@@ -7,9 +7,9 @@
 //! upsert C ID BODY          a patch that creates a missing document
 //! transact BODY
 //! change C FILTER BODY      remove C FILTER       … max=COUNT           searches the applied state
-//! index C BODY              unindex C NAME        build [COUNT]          one build step
+//! index C BODY              unindex C NAME        build [COUNT]          one build batch
 //! schema C JSON|none [warn|off]        validation C warn
-//! check [COUNT]             one step of a schema check, of COUNT documents
+//! check [COUNT]             one batch of a schema check, of COUNT documents
 //! schemas C                 the active schema and the next one
 //! expire                    deletes the expired documents of the applied state
 //! indexes C                 their states
@@ -116,16 +116,16 @@ fn play(leader: &mut TestLeader, words: &[&str]) -> String {
             format!("@{revision} {}", fields_of(json::tests::value(&body)))
         }),
         ["build"] => {
-            leader.build_step(usize::MAX).map_or("nothing".into(), |verdict| show(&verdict))
+            leader.build_batch(usize::MAX).map_or("nothing".into(), |verdict| show(&verdict))
         }
-        ["build", _] => {
-            leader.build_step(number(1) as usize).map_or("nothing".into(), |verdict| show(&verdict))
-        }
+        ["build", _] => leader
+            .build_batch(number(1) as usize)
+            .map_or("nothing".into(), |verdict| show(&verdict)),
         ["check"] => {
-            leader.schema_step(u64::MAX).map_or("nothing".into(), |verdict| show(&verdict))
+            leader.schema_batch(u64::MAX).map_or("nothing".into(), |verdict| show(&verdict))
         }
         ["check", _] => {
-            leader.schema_step(number(1)).map_or("nothing".into(), |verdict| show(&verdict))
+            leader.schema_batch(number(1)).map_or("nothing".into(), |verdict| show(&verdict))
         }
         ["schemas", name] => schemas(leader, name),
         ["expire"] => leader.expire(usize::MAX).map_or("nothing".into(), |verdict| show(&verdict)),
@@ -143,7 +143,7 @@ fn play(leader: &mut TestLeader, words: &[&str]) -> String {
             )
         }
         ["collect"] => {
-            while leader.node.engine().collect_step().unwrap() {}
+            while leader.node.engine().collect_batch().unwrap() {}
             "done".into()
         }
         ["grant", secret] => {

@@ -180,7 +180,7 @@ impl<'a> SoakUser<'a> {
                 }
                 _ => sent,
             };
-            let Err(failure) = self.attempt_step(step, node, attempt).await else { break };
+            let Err(failure) = self.attempt_request(step, node, attempt).await else { break };
             traffic.record_failure(step, exposed_since, &failure)?;
             ensure!(begun.elapsed() < RECOVERY_TIME_MAX, "{step:?} keeps failing: {failure}");
         }
@@ -188,7 +188,7 @@ impl<'a> SoakUser<'a> {
         Ok(())
     }
 
-    async fn attempt_step(
+    async fn attempt_request(
         &mut self,
         step: &SoakStep,
         node: &TestClient,

@@ -42,7 +42,7 @@ enum TransferMethod {
     Snapshot,
     /// One statement outside a transaction.
     Autocommit,
-    /// [`SPILLED_PAYERS`] accounts pay, so a reader that sees a hidden step gets a wrong total.
+    /// [`SPILLED_PAYERS`] accounts pay, so a reader that sees a hidden batch gets a wrong total.
     Spilled,
 }
 

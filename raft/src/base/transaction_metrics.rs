@@ -13,7 +13,7 @@ pub(crate) struct TransactionMetrics {
     pub(crate) lock_wait_seconds: Histogram,
     pub(crate) committed: IntCounter,
     pub(crate) lost: IntCounter,
-    pub(crate) hidden_steps: IntCounter,
+    pub(crate) hidden_batches: IntCounter,
 }
 
 impl TransactionMetrics {
@@ -40,7 +40,7 @@ impl TransactionMetrics {
                 "aerodb_transactions_committed_total",
                 "Transactions of this node's database connections that have committed changes.",
             )?,
-            hidden_steps: counter(
+            hidden_batches: counter(
                 "aerodb_hidden_steps_total",
                 "Log entries by which this leader has written or reverted uncommitted rows.",
             )?,

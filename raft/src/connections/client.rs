@@ -1,10 +1,10 @@
 //! The side of an interactive transaction that runs on the connection's node.
 //!
 //! It sends one numbered request at a time. If a request or the lease is lost, the transaction is
-//! aborted. Only the first step, which starts over, and the commit command are ever sent again.
+//! aborted. Only the first request, which starts over, and the commit command are ever sent again.
 //!
-//! A *step* is a request that runs a statement. The leader keeps the connection's transaction and
-//! locks only while this node renews their *lease*.
+//! The leader keeps the connection's transaction and locks only while this node renews their
+//! *lease*.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -18,7 +18,7 @@ use aerodb_proto::command::Op;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::{
     Command, CommitPreparation, ConnectionLock, ConnectionRequest, ConnectionResponse,
-    EarlierLocks, IsolationLevel, Outcome, SqlConnectionState, TransactionEnd, TransactionStep,
+    EarlierLocks, InteractiveRequest, IsolationLevel, Outcome, SqlConnectionState, TransactionEnd,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -99,8 +99,8 @@ impl StatementInterrupt {
 enum TransactionStage {
     Idle,
     Open,
-    /// The leader no longer has the transaction. Later steps must not start another one, which
-    /// would commit without the earlier steps.
+    /// The leader no longer has the transaction. Later requests must not start another one, which
+    /// would commit without the earlier requests.
     Aborted,
 }
 
@@ -124,7 +124,7 @@ enum CommitRoute {
 }
 
 /// A database connection's transaction and session-level locks on the leader. Dropping it releases
-/// both. It must be dropped if the future of a step, commit or rollback is.
+/// both. It must be dropped if the future of a request, commit or rollback is.
 pub struct LeaderConnection {
     handle: Handle,
     process_id: u32,
@@ -150,7 +150,7 @@ pub struct LeaderConnection {
 
 impl Handle {
     /// Creates the transaction state of a database connection. Nothing is sent until its first
-    /// step. `process_id` identifies it in [`Handle::list_locks`].
+    /// request. `process_id` identifies it in [`Handle::list_locks`].
     pub fn open_connection(&self, process_id: u32) -> LeaderConnection {
         LeaderConnection {
             handle: self.clone(),
@@ -235,7 +235,8 @@ impl LeaderConnection {
         self.stage == TransactionStage::Open
     }
 
-    /// On a follower, the leader's catalog revision after the latest step of a writing transaction.
+    /// On a follower, the leader's catalog revision after the latest request of a writing
+    /// transaction.
     pub fn find_catalog_revision(&self) -> Option<u64> {
         if self.is_in_transaction() { self.catalog_revision } else { None }
     }
@@ -252,8 +253,8 @@ impl LeaderConnection {
         self.lock_scope == Some(LockScope::Session)
     }
 
-    /// The last values that a step drew for temporary tables before its wait for a lock failed, by
-    /// counter ID.
+    /// The last values that a request drew for temporary tables before its wait for a lock failed,
+    /// by counter ID.
     pub fn take_drawn_serials(&mut self) -> BTreeMap<i64, i64> {
         std::mem::take(&mut self.drawn_serials)
     }
@@ -304,25 +305,25 @@ impl LeaderConnection {
         }
     }
 
-    /// Runs `step`. If no transaction is open, it begins one at the level `isolation`.
+    /// Runs `request`. If no transaction is open, it begins one at the level `isolation`.
     ///
     /// # Errors
-    /// If the step is interrupted or the transaction is lost. A SQL error is in the outcome.
-    pub async fn step(
+    /// If the request is interrupted or the transaction is lost. A SQL error is in the outcome.
+    pub async fn run_request(
         &mut self,
-        step: TransactionStep,
+        interactive: InteractiveRequest,
         isolation: IsolationLevel,
         control: &StatementControl,
     ) -> Result<Outcome, TransactionError> {
         let interrupt = control.start();
-        let mut request = build_request(Action::Step(step));
+        let mut request = build_request(Action::Interactive(interactive));
         let result = if self.stage == TransactionStage::Idle {
             request.begin = Some(isolation.into());
             request.lifts_time_limits = true;
             request.is_script = self.user == ConnectionUser::Script;
             self.begin(&mut Arc::new(request), &interrupt).await
         } else {
-            self.send_step(&mut Arc::new(request), &interrupt).await
+            self.send_interactive(&mut Arc::new(request), &interrupt).await
         };
         self.drop_unused_lease();
         result
@@ -388,7 +389,7 @@ impl LeaderConnection {
         self.end_transaction(TransactionEnd { releases_session_locks: true }).await;
     }
 
-    /// Sends the first step of a transaction. If its leader is lost, the client has seen nothing
+    /// Sends the first request of a transaction. If its leader is lost, the client has seen nothing
     /// yet, so the transaction starts again on the next leader.
     async fn begin(
         &mut self,
@@ -405,8 +406,8 @@ impl LeaderConnection {
                 self.lease = resumed.or_else(|| LeaderLink::find(node).map(start));
             }
             let began = Instant::now();
-            let result = self.send_step(request, interrupt).await;
-            // No earlier step can have been lost, so a new transaction may begin.
+            let result = self.send_interactive(request, interrupt).await;
+            // No earlier request can have been lost, so a new transaction may begin.
             if self.stage == TransactionStage::Aborted {
                 self.stage = TransactionStage::Idle;
             }
@@ -423,7 +424,7 @@ impl LeaderConnection {
         }
     }
 
-    async fn send_step(
+    async fn send_interactive(
         &mut self,
         request: &mut Arc<ConnectionRequest>,
         interrupt: &StatementInterrupt,

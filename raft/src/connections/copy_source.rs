@@ -57,7 +57,7 @@ impl CopyRows {
         Self { node, id, spool, progress }
     }
 
-    /// The value for `TransactionStep::copy_source`.
+    /// The value for `InteractiveRequest::copy_source`.
     pub fn id(&self) -> u64 {
         self.id
     }

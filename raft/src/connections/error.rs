@@ -7,7 +7,7 @@ use aerodb_proto::ConnectionFailure;
 use super::limits::LEASES_MAX;
 use crate::base::error::Error;
 
-/// Why a step or a commit failed. Only [`TransactionError::OutcomeUnknown`] may have committed.
+/// Why a request or a commit failed. Only [`TransactionError::OutcomeUnknown`] may have committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
     /// The client cancelled the statement.

@@ -1,12 +1,12 @@
 //! The leader's state of one connection. Its requests run in order, each on the task that has
 //! received it. Only a statement that can block uses a worker thread.
 //!
-//! A *step* is a request that runs a statement. It alternates between an attempt and a wait for a
-//! lock, until it has an outcome. Another node receives a large outcome in pages. Each open
-//! transaction occupies a *slot*, for which a promotion waits.
+//! A request that runs a statement alternates between an attempt and a wait for a lock, until it
+//! has an outcome. Another node receives a large outcome in pages. Each open transaction occupies a
+//! *slot*, for which a promotion waits.
 //!
 //! A *round* confirms with a quorum that this node still leads. A commit in the same term proves
-//! that too, so steps need no round from the transaction's first write on. One remains for each
+//! that too, so requests need no round from the transaction's first write on. One remains for each
 //! result that no commit will confirm: an earlier read, an error, an advisory lock, and a commit
 //! without writes.
 
@@ -24,8 +24,8 @@ use aerodb_engine::planted;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::outcome::Result as CommandResult;
 use aerodb_proto::{
-    ConnectionFailure, ConnectionRequest, ConnectionResponse, IsolationLevel, Outcome, Refusal,
-    TransactionStep,
+    ConnectionFailure, ConnectionRequest, ConnectionResponse, InteractiveRequest, IsolationLevel,
+    Outcome, Refusal,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -201,7 +201,9 @@ impl HostedConnection {
             self.end_transaction();
         }
         match &request.action {
-            Some(Action::Step(step)) => self.run_step(request, step, &interrupt).await.map(Some),
+            Some(Action::Interactive(interactive)) => {
+                self.run_interactive(request, interactive, &interrupt).await.map(Some)
+            }
             Some(Action::PrepareCommit(preparation)) => {
                 self.withdraw_offer();
                 self.prepare_commit(preparation, request.supported_term, &interrupt).await.map(Some)
@@ -286,16 +288,17 @@ impl HostedConnection {
         }
     }
 
-    /// Runs `step`, which is the action of `request`, with at most one round.
-    async fn run_step(
+    /// Runs `interactive`, which is the action of `request`, with at most one round.
+    async fn run_interactive(
         &mut self,
         request: &ConnectionRequest,
-        step: &TransactionStep,
+        interactive: &InteractiveRequest,
         interrupt: &RequestInterrupt,
     ) -> RequestResult<Outcome> {
-        // An empty step asks whether the transaction's locks are still valid.
-        let is_empty = step.action.is_none() && step.savepoints.is_empty();
-        let is_writing = step.is_write || self.has_writes() || planted!("step-read-without-round");
+        // An empty request asks whether the transaction's locks are still valid.
+        let is_empty = interactive.action.is_none() && interactive.savepoints.is_empty();
+        let is_writing =
+            interactive.is_write || self.has_writes() || planted!("step-read-without-round");
         let starts_with_round = is_empty || !is_writing;
         let index = if starts_with_round {
             self.context.confirm_leadership(request.supported_term).await?.index
@@ -312,14 +315,14 @@ impl HostedConnection {
         {
             build_outcome(CommandResult::Refusal(refusal))
         } else {
-            let _permits = match step.copy_source {
+            let _permits = match interactive.copy_source {
                 // A cancelled statement does not wait for its client, so it needs no permits.
                 Some(id) => {
                     interrupt.cancel.run_until_cancelled(Box::pin(self.admit_copy(id))).await
                 }
                 None => None,
             };
-            self.run_to_end(step, interrupt).await?
+            self.run_to_end(interactive, interrupt).await?
         };
         let is_refused = matches!(outcome.result, Some(CommandResult::Refusal(_)));
         if is_refused && interrupt.cancel.is_cancelled() {

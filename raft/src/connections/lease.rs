@@ -212,7 +212,7 @@ impl IdleLease {
 /// A lease that a background task renews. Dropping it releases everything on the leader.
 pub(super) struct ConnectionLease {
     pub(super) link: LeaderLink,
-    /// The sequence number of the last step or other request that the leader must run in order.
+    /// The sequence number of the last request that the leader must run in order.
     pub(super) number: u64,
     /// Cancelled when the lease is lost or dropped.
     pub(super) ended: CancellationToken,

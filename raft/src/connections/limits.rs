@@ -3,17 +3,17 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-/// How long a step waits for the leader to apply the entries that it must see.
+/// How long a request waits for the leader to apply the entries that it must see.
 pub(super) const APPLY_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Stands for a limit that is switched off. Unlike `Duration::MAX`, it can be added to an instant.
 pub const UNLIMITED_TIME: Duration = Duration::from_secs(365 * 86_400);
 
 /// The maximum number of connections that have a transaction or hold session-level locks.
 pub(super) const LEASES_MAX: u32 = 8_000;
-/// The maximum number of steps that run on threads at once. Further ones wait, as for a lock.
-pub(super) const RUNNING_STEPS_MAX: usize = 256;
+/// The maximum number of requests that run on threads at once. Further ones wait, as for a lock.
+pub(super) const RUNNING_REQUESTS_MAX: usize = 256;
 /// How many of those can belong to one login role.
-pub(super) const ROLE_STEPS_MAX: usize = 64;
+pub(super) const ROLE_REQUESTS_MAX: usize = 64;
 /// How many long requests of one login role have their turn on the CPU at once: one per core.
 pub(super) static ROLE_TURNS_MAX: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
@@ -21,24 +21,24 @@ pub(super) static ROLE_TURNS_MAX: LazyLock<usize> =
 pub(super) const TURN_TIME: Duration = Duration::from_millis(10);
 /// After this time, the next one starts even without that check.
 pub(super) const TURN_TIME_MAX: Duration = Duration::from_millis(100);
-/// The maximum number of steps in `pg_sleep`. Each keeps a blocking thread of the node's runtime,
-/// but does not count as running. Further ones fail.
-pub const SLEEPING_STEPS_MAX: usize = 512;
+/// The maximum number of requests in `pg_sleep`. Each keeps a blocking thread of the node's
+/// runtime, but does not count as running. Further ones fail.
+pub const SLEEPING_REQUESTS_MAX: usize = 512;
 /// How many of those can belong to one login role.
-pub(super) const ROLE_SLEEPING_STEPS_MAX: usize = 256;
-/// The maximum number of running steps that are a `COPY FROM` whose client is still sending.
+pub(super) const ROLE_SLEEPING_REQUESTS_MAX: usize = 256;
+/// The maximum number of running requests that are a `COPY FROM` whose client is still sending.
 pub(super) const STREAMED_COPIES_MAX: usize = 16;
 /// How many of those can belong to one login role.
 pub(super) const ROLE_COPIES_MAX: usize = 4;
 /// How much of the leader's inbox the large requests of one login role can take. They stay there
 /// while they wait for locks.
 pub(super) const ROLE_REQUEST_BYTES_MAX: usize = 32 << 20;
-/// The maximum number of threads that have recently started a step.
-pub(super) const STEP_THREADS_MAX: usize = 16;
+/// The maximum number of threads that have recently started a request.
+pub(super) const REQUEST_THREADS_MAX: usize = 16;
 /// The maximum number of separate threads for commits, which must not wait for slow statements.
 pub(super) const COMMIT_THREADS_MAX: usize = 4;
 /// After this time, a thread no longer counts against those two limits, so that long statements
-/// cannot block all others. [`RUNNING_STEPS_MAX`] bounds their number.
+/// cannot block all others. [`RUNNING_REQUESTS_MAX`] bounds their number.
 pub(super) const THREAD_SLOT_TIME_MAX: Duration = Duration::from_millis(250);
 /// The maximum number of one login role's commits that run on threads at once. Deferred triggers
 /// can make them as slow as any statement.

@@ -1,9 +1,9 @@
 //! Interactive transactions and session-level locks, for database connections on any node.
 //!
-//! A connection's [`LeaderConnection`] sends each *step* of a transaction to the leader, which runs
-//! it and waits for its locks ([`hosted`]). On the leader itself, that is a call ([`local`]). Steps
-//! are never resent, so a lost message aborts the transaction. The leader's state belongs to its
-//! epoch ([`registry`]), and lasts only while the connection's node renews a [`lease`].
+//! A connection's [`LeaderConnection`] sends each request of a transaction to the leader, which
+//! runs it and waits for its locks ([`hosted`]). On the leader itself, that is a call ([`local`]).
+//! Requests are never resent, so a lost message aborts the transaction. The leader's state belongs
+//! to its epoch ([`registry`]), and lasts only while the connection's node renews a [`lease`].
 //!
 //! A commit has two parts. The leader first prepares it, and keeps the result under a *ticket*. An
 //! ordinary numbered command then names that ticket, so it can be resent: any leader finds the
@@ -30,7 +30,7 @@ pub use copy_source::CopyRows;
 pub use error::TransactionError;
 pub(crate) use hosted::submit_forwarded;
 pub use lease::ObstructionWatch;
-pub use limits::{SLEEPING_STEPS_MAX, UNLIMITED_TIME};
+pub use limits::{SLEEPING_REQUESTS_MAX, UNLIMITED_TIME};
 pub(crate) use query_disk::QueryDisk;
 pub(crate) use registry::{ConnectionHost, ConnectionRegistry};
 pub(crate) use server::start;

@@ -26,9 +26,9 @@ use super::copy_source::CopySources;
 use super::hosted::HostedConnection;
 use super::limits::{
     COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LEASES_MAX, LISTED_LOCKS_MAX, OBSTRUCTIONS_AGE_MAX,
-    ROLE_COMMITS_MAX, ROLE_COPIES_MAX, ROLE_REQUEST_BYTES_MAX, ROLE_SLEEPING_STEPS_MAX,
-    ROLE_STEPS_MAX, ROLE_TURNS_MAX, RUNNING_STEPS_MAX, SLEEPING_STEPS_MAX, STEP_THREADS_MAX,
-    STREAMED_COPIES_MAX,
+    REQUEST_THREADS_MAX, ROLE_COMMITS_MAX, ROLE_COPIES_MAX, ROLE_REQUEST_BYTES_MAX,
+    ROLE_REQUESTS_MAX, ROLE_SLEEPING_REQUESTS_MAX, ROLE_TURNS_MAX, RUNNING_REQUESTS_MAX,
+    SLEEPING_REQUESTS_MAX, STREAMED_COPIES_MAX,
 };
 
 /// The low bits of a ticket are a counter, and the others are the term. A term has one leader
@@ -52,10 +52,10 @@ pub(crate) struct ConnectionHost {
     /// The rows that this node's own clients load.
     pub(super) copy_sources: CopySources,
     last_id: AtomicU64,
-    pub(crate) running_steps: Arc<Semaphore>,
-    pub(crate) sleeping_steps: Arc<Semaphore>,
+    pub(crate) running_requests: Arc<Semaphore>,
+    pub(crate) sleeping_requests: Arc<Semaphore>,
     pub(super) streamed_copies: Arc<Semaphore>,
-    pub(super) step_threads: Semaphore,
+    pub(super) request_threads: Semaphore,
     pub(super) commit_threads: Semaphore,
     /// Provides the tasks and worker threads of all requests, wherever those arrive.
     pub(super) runtime: Handle,
@@ -69,10 +69,10 @@ impl ConnectionHost {
             claims: LockClaims::default(),
             copy_sources: CopySources::default(),
             last_id: AtomicU64::new(0),
-            running_steps: Arc::new(Semaphore::new(RUNNING_STEPS_MAX)),
-            sleeping_steps: Arc::new(Semaphore::new(SLEEPING_STEPS_MAX)),
+            running_requests: Arc::new(Semaphore::new(RUNNING_REQUESTS_MAX)),
+            sleeping_requests: Arc::new(Semaphore::new(SLEEPING_REQUESTS_MAX)),
             streamed_copies: Arc::new(Semaphore::new(STREAMED_COPIES_MAX)),
-            step_threads: Semaphore::new(STEP_THREADS_MAX),
+            request_threads: Semaphore::new(REQUEST_THREADS_MAX),
             commit_threads: Semaphore::new(COMMIT_THREADS_MAX),
             runtime: Handle::current(),
         }
@@ -182,10 +182,10 @@ impl GrantedLease {
 /// What one login role can use of the leader at once.
 #[derive(Clone)]
 pub(super) struct RoleShare {
-    pub(super) steps: Arc<Semaphore>,
+    pub(super) requests: Arc<Semaphore>,
     pub(super) commits: Arc<Semaphore>,
     pub(super) turns: Arc<Semaphore>,
-    pub(super) sleeping_steps: Arc<Semaphore>,
+    pub(super) sleeping_requests: Arc<Semaphore>,
     pub(super) copies: Arc<Semaphore>,
     pub(super) request_bytes: Arc<Semaphore>,
 }
@@ -244,10 +244,10 @@ impl ConnectionRegistry {
             return None;
         }
         let create = || RoleShare {
-            steps: Arc::new(Semaphore::new(ROLE_STEPS_MAX)),
+            requests: Arc::new(Semaphore::new(ROLE_REQUESTS_MAX)),
             commits: Arc::new(Semaphore::new(ROLE_COMMITS_MAX)),
             turns: Arc::new(Semaphore::new(*ROLE_TURNS_MAX)),
-            sleeping_steps: Arc::new(Semaphore::new(ROLE_SLEEPING_STEPS_MAX)),
+            sleeping_requests: Arc::new(Semaphore::new(ROLE_SLEEPING_REQUESTS_MAX)),
             copies: Arc::new(Semaphore::new(ROLE_COPIES_MAX)),
             request_bytes: Arc::new(Semaphore::new(ROLE_REQUEST_BYTES_MAX)),
         };

@@ -92,7 +92,9 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
 /// The ID of the password of the login role that sent `request`, or else an empty string.
 fn read_password_id(request: &ConnectionRequest) -> &str {
     match &request.action {
-        Some(Action::Step(step)) => step.caller.as_ref().map_or("", |caller| &caller.password_id),
+        Some(Action::Interactive(interactive)) => {
+            interactive.caller.as_ref().map_or("", |caller| &caller.password_id)
+        }
         _ => "",
     }
 }

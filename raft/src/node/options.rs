@@ -88,8 +88,8 @@ pub struct Options {
     pub promotion_lag_max: u64,
     /// How long a promotion waits for a replica that is a little behind.
     pub promotion_catch_up: Duration,
-    /// The maximum number of documents in one step of an index build. They are decided serially.
-    pub build_step_documents_max: usize,
+    /// The maximum number of documents in one batch of an index build. They are decided serially.
+    pub build_batch_documents_max: usize,
     /// How often all data is read and verified; zero disables scheduled scrubs.
     pub scrub_interval: Duration,
     /// The maximum rate at which a scrub reads.
@@ -145,7 +145,7 @@ impl Options {
             session_window_bytes_max: 64 << 20,
             promotion_lag_max: 100,
             promotion_catch_up: Duration::from_secs(5),
-            build_step_documents_max: 1_000,
+            build_batch_documents_max: 1_000,
             scrub_interval: Duration::from_secs(7 * 24 * 3_600),
             scrub_bytes_per_second: 32 << 20,
             repairs_per_hour_max: 3,

@@ -1,4 +1,4 @@
-//! Paces bulk commands on the leader, such as import batches and index build steps.
+//! Paces bulk commands on the leader, such as the batches of imports and index builds.
 //!
 //! Entries are applied in order, so a small write or a linearizable read waits for every bulk
 //! command in flight before it. While such requests arrive, few bulk commands are in flight, and
@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use aerodb_engine::decide::StepPacing;
+use aerodb_engine::decide::BatchPacing;
 use aerodb_proto::command::Op;
 use tokio::time::Instant;
 
@@ -44,14 +44,14 @@ pub(super) fn bulk_weight(task: &PendingCommand) -> usize {
     let weight = |documents: usize| task.bytes + documents * DOCUMENT_WEIGHT;
     let documents = match &task.command.op {
         Some(Op::Insert(insert) | Op::Upsert(insert)) => insert.documents.len(),
-        // Every build step is bulk, even an empty one, so that it cannot overtake its predecessor.
-        Some(Op::BuildIndex(step)) => {
-            let entry_count = step.sorted.as_ref().map_or(0, |range| range.entry_count as usize);
-            return 1 + weight(step.documents.len()) + entry_count * SORTED_ENTRY_WEIGHT;
+        // Every build batch is bulk, even an empty one, so that it cannot overtake its predecessor.
+        Some(Op::BuildIndex(batch)) => {
+            let entry_count = batch.sorted.as_ref().map_or(0, |range| range.entry_count as usize);
+            return 1 + weight(batch.documents.len()) + entry_count * SORTED_ENTRY_WEIGHT;
         }
-        Some(Op::RestoreStep(step)) => step.documents.len(),
+        Some(Op::RestoreBatch(batch)) => batch.documents.len(),
         Some(Op::RestoreDocuments(restore)) => restore.documents.len(),
-        Some(Op::Expire(step)) => step.documents.len(),
+        Some(Op::Expire(batch)) => batch.documents.len(),
         _ => 0,
     };
     if documents > 1 && weight(documents) >= BULK_WEIGHT_MIN { weight(documents) } else { 0 }
@@ -63,7 +63,7 @@ pub(super) struct BulkQueue {
     held: VecDeque<PendingCommand>,
     /// The weight in flight is limited until this time.
     window_until: Option<Instant>,
-    /// Hidden steps do not overlap until this time.
+    /// Hidden batches do not overlap until this time.
     sequential_until: Option<Instant>,
     /// Bulk commands pause for compaction until this time.
     paused_until: Option<Instant>,
@@ -102,18 +102,19 @@ impl BulkQueue {
         self.paused_until
     }
 
-    /// Forgets the requests that preceded the first hidden step of a transaction, which do not wait
-    /// for any step. They nearly always include its own first attempt, or its earlier statements.
-    pub(super) fn begin_hidden_steps(&mut self) {
+    /// Forgets the requests that preceded the first hidden batch of a transaction, which do not
+    /// wait for any batch. They nearly always include its own first attempt, or its earlier
+    /// statements.
+    pub(super) fn begin_hidden_batches(&mut self) {
         self.sequential_until = self.paused_until.map(|until| until + WINDOW_HOLDS_FOR);
     }
 
-    /// Hidden steps overlap unless other requests arrive between them, or compaction is behind.
-    pub(super) fn choose_step_pacing(&self) -> StepPacing {
+    /// Hidden batches overlap unless other requests arrive between them, or compaction is behind.
+    pub(super) fn choose_batch_pacing(&self) -> BatchPacing {
         if self.sequential_until.is_some_and(|until| until > Instant::now()) {
-            StepPacing::Sequential
+            BatchPacing::Sequential
         } else {
-            StepPacing::Pipelined
+            BatchPacing::Pipelined
         }
     }
 
@@ -157,23 +158,23 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_requests_between_hidden_steps_stop_them_from_overlapping() {
+    async fn only_requests_between_hidden_batches_stop_them_from_overlapping() {
         let mut queue = BulkQueue::default();
         queue.record_other_request(Instant::now());
-        queue.begin_hidden_steps();
-        assert_eq!(queue.choose_step_pacing(), StepPacing::Pipelined);
+        queue.begin_hidden_batches();
+        assert_eq!(queue.choose_batch_pacing(), BatchPacing::Pipelined);
 
         queue.record_other_request(Instant::now());
-        assert_eq!(queue.choose_step_pacing(), StepPacing::Sequential);
+        assert_eq!(queue.choose_batch_pacing(), BatchPacing::Sequential);
         advance(WINDOW_HOLDS_FOR).await;
-        assert_eq!(queue.choose_step_pacing(), StepPacing::Pipelined);
+        assert_eq!(queue.choose_batch_pacing(), BatchPacing::Pipelined);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn hidden_steps_do_not_overlap_while_compaction_is_behind() {
+    async fn hidden_batches_do_not_overlap_while_compaction_is_behind() {
         let mut queue = BulkQueue::default();
         queue.record_bulk_entry(Instant::now(), UNPACED_BACKLOG_MAX + 1);
-        queue.begin_hidden_steps();
-        assert_eq!(queue.choose_step_pacing(), StepPacing::Sequential);
+        queue.begin_hidden_batches();
+        assert_eq!(queue.choose_batch_pacing(), BatchPacing::Sequential);
     }
 }

@@ -29,7 +29,7 @@ use aerodb_engine::decide::{CallerKind, DenialReason, LockTable, WorkGrant, Writ
 use aerodb_proto::Command;
 use tokio::time::Instant;
 
-use super::worker::{DetachedWorker, RunEnd, RunHistory, RunOrder, RunSteps, deny_as_busy};
+use super::worker::{DetachedWorker, RunBatches, RunEnd, RunHistory, RunOrder, deny_as_busy};
 use super::{PendingCommand, sleep_until_deadline};
 
 /// Under contention, a caller may use `1 / SHARE_PARTS` of the decide task's time.
@@ -100,8 +100,8 @@ enum QueuedStage {
     Running,
     /// It is decided at this time. The grant holds the result of its run, or a denial.
     Granted(WorkGrant, Instant),
-    /// Its run is valid and large, and commits once its hidden steps are applied.
-    Stepping,
+    /// Its run is valid and large, and commits once its hidden batches are applied.
+    WritingBatches,
 }
 
 /// The action that the leader's write loop (`epoch.rs`) must perform for a turn.
@@ -143,8 +143,8 @@ pub(super) struct CallerQueue {
     /// Shares are enforced until this time, because another caller has written recently.
     contended_until: Option<Instant>,
     worker: DetachedWorker,
-    /// Has the hidden steps of the last run, or their reverts. The next run waits for them.
-    step_queue: Option<LockTable>,
+    /// Has the hidden batches of the last run, or their reverts. The next run waits for them.
+    batch_queue: Option<LockTable>,
     /// A storage error from a detached run, which the next turn returns.
     failure: Option<Error>,
 }
@@ -233,7 +233,7 @@ impl CallerQueue {
     /// long the run took, or `None` if no run had begun.
     pub(super) fn end_run(&mut self, held: &mut QueuedCommand) -> Option<Duration> {
         let began = held.runs.began.take()?;
-        if held.runs.steps.is_some() {
+        if held.runs.batches.is_some() {
             if !held.is_trusted() {
                 self.charge_exclusive(began);
             }
@@ -244,9 +244,9 @@ impl CallerQueue {
         Some(held.runs.ran_for)
     }
 
-    /// Holds a command until the hidden steps of its run have left `queue`. No time limit applies,
-    /// because reverting them would take as long.
-    pub(super) fn wait_for_steps(
+    /// Holds a command until the hidden batches of its run have left `queue`. No time limit
+    /// applies, because reverting them would take as long.
+    pub(super) fn wait_for_batches(
         &mut self,
         mut held: QueuedCommand,
         effect_bytes: usize,
@@ -254,13 +254,13 @@ impl CallerQueue {
     ) {
         let began = Instant::now();
         held.runs.began = Some(began);
-        held.runs.steps = Some(RunSteps { began, effect_bytes });
-        self.step_queue = Some(queue);
-        self.hold(held, QueuedStage::Stepping);
+        held.runs.batches = Some(RunBatches { began, effect_bytes });
+        self.batch_queue = Some(queue);
+        self.hold(held, QueuedStage::WritingBatches);
     }
 
-    fn has_run_steps(&self) -> bool {
-        self.step_queue.as_ref().is_some_and(LockTable::has_run_steps)
+    fn has_run_batches(&self) -> bool {
+        self.batch_queue.as_ref().is_some_and(LockTable::has_run_batches)
     }
 
     /// Requeues a command whose run took `last_run` and conflicted, so that it runs again with the
@@ -360,7 +360,7 @@ impl CallerQueue {
     fn is_worker_free(&self) -> bool {
         self.worker.is_idle()
             && self.held.iter().all(|(held, _)| held.runs.began.is_none())
-            && !self.has_run_steps()
+            && !self.has_run_batches()
     }
 
     /// Finds the held command whose turn is next, and returns its due time and index. A command is
@@ -378,8 +378,8 @@ impl CallerQueue {
             let (expiry, is_retry) = (held.expiry(), held.runs.count > 0);
             let due = match stage {
                 QueuedStage::Granted(_, due) => *due,
-                QueuedStage::Stepping if self.has_run_steps() => return None,
-                QueuedStage::Stepping => now,
+                QueuedStage::WritingBatches if self.has_run_batches() => return None,
+                QueuedStage::WritingBatches => now,
                 QueuedStage::Pinning(seq) if applied_seq >= *seq => now,
                 QueuedStage::Pinning(_) | QueuedStage::Running => {
                     // A run in progress is due only for cancellation: on timeout or preemption.
@@ -479,7 +479,7 @@ impl CallerQueue {
         let wait = self.worker.find_turn(&held.caller, now) - now;
         let grant = match stage {
             QueuedStage::Granted(grant, _) => grant,
-            QueuedStage::Stepping => WorkGrant::Stepped,
+            QueuedStage::WritingBatches => WorkGrant::AfterBatches,
             QueuedStage::Paced if held.expiry() <= now => {
                 WorkGrant::Denied(deny_as_busy(Duration::ZERO))
             }
@@ -490,7 +490,7 @@ impl CallerQueue {
             QueuedStage::Queued(_) if is_free && (wait.is_zero() || held.runs.count > 0) => {
                 self.count_turn(&held.caller);
                 (held.runs.count, held.runs.began) = (held.runs.count + 1, Some(now));
-                held.runs.steps = None;
+                held.runs.batches = None;
                 let turn =
                     CallerTurn::BeginJournal(held.task.command.clone(), held.runs.hold.clone());
                 self.held.insert(index, (held, QueuedStage::Pinning(decided_seq)));

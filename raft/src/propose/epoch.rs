@@ -40,7 +40,7 @@ use tokio::time::Instant;
 use super::batch_delay::BatchDelay;
 use super::bulk_queue::BulkQueue;
 use super::caller_queue::CallerQueue;
-use super::hidden_steps::HiddenStepReceiver;
+use super::hidden_batches::HiddenBatchReceiver;
 use super::lock_waiters::LockWaiters;
 use super::pipeline_depth::PipelineDepth;
 use super::{IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl};
@@ -92,8 +92,8 @@ pub(super) struct Epoch<'a> {
     /// Commands that are blocked until a detached run ends (see `worker.rs`), in order.
     blocked: Vec<PendingCommand>,
     lock_waiters: LockWaiters,
-    hidden_steps: HiddenStepReceiver,
-    /// The entries of the last two hidden steps. No more can be in flight.
+    hidden_batches: HiddenBatchReceiver,
+    /// The entries of the last two hidden batches. No more can be in flight.
     hidden_seqs: [u64; 2],
     connections: Arc<ConnectionRegistry>,
     large_writes: VecDeque<LargeWrite>,
@@ -130,7 +130,7 @@ impl<'a> Epoch<'a> {
         Self {
             applied_seq: context.engine.meta().seq,
             lock_waiters: LockWaiters::new(context.metrics.clone()),
-            hidden_steps: HiddenStepReceiver(decider.locks().clone()),
+            hidden_batches: HiddenBatchReceiver(decider.locks().clone()),
             connections,
             context,
             depth,
@@ -168,9 +168,9 @@ impl<'a> Epoch<'a> {
                 self.release_blocked();
             }
             let paused_until = tasks.bulk.paused_until();
-            if self.accepts_commands() && self.hidden_steps.is_due(paused_until) {
-                self.pace_hidden_steps(&mut tasks.bulk);
-                self.submit_hidden_step().await?;
+            if self.accepts_commands() && self.hidden_batches.is_due(paused_until) {
+                self.pace_hidden_batches(&mut tasks.bulk);
+                self.submit_hidden_batch().await?;
             }
             self.fill_entry(tasks).await?;
             self.respond_to_reads();
@@ -205,7 +205,7 @@ impl<'a> Epoch<'a> {
                 () = self.callers.wait_for_turn(self.applied_seq), if is_accepting => {
                     self.take_turn().await?;
                 }
-                () = self.hidden_steps.wait_until_due(paused_until), if is_accepting => {}
+                () = self.hidden_batches.wait_until_due(paused_until), if is_accepting => {}
                 changed = leadership.changed() => if changed.is_err() {
                     // Raft has stopped, so there will be no results for the entries in flight.
                     self.abandon_term();
@@ -231,7 +231,7 @@ impl<'a> Epoch<'a> {
     }
 
     fn accepts_commands(&self) -> bool {
-        // Hidden steps follow each other without a gap, so they must not take the only slot.
+        // Hidden batches follow each other without a gap, so they must not take the only slot.
         let hidden_count = self.hidden_seqs.iter().filter(|seq| **seq > self.applied_seq).count();
         self.end.is_none()
             && !self.paused
@@ -292,13 +292,13 @@ impl<'a> Epoch<'a> {
         Ok(())
     }
 
-    /// Chooses whether the step after the next one can overlap it.
-    fn pace_hidden_steps(&self, bulk_queue: &mut BulkQueue) {
+    /// Chooses whether the batch after the next one can overlap it.
+    fn pace_hidden_batches(&self, bulk_queue: &mut BulkQueue) {
         if !self.decider.has_open_marks() {
             self.record_reads(bulk_queue);
-            bulk_queue.begin_hidden_steps();
+            bulk_queue.begin_hidden_batches();
         }
-        self.decider.locks().pace_hidden_steps(bulk_queue.choose_step_pacing());
+        self.decider.locks().pace_hidden_batches(bulk_queue.choose_batch_pacing());
     }
 
     /// Tells the bulk queue whether reads have arrived since the last call.
@@ -308,14 +308,14 @@ impl<'a> Epoch<'a> {
         }
     }
 
-    /// Submits the next hidden step of a large transaction, as an entry of its own.
-    async fn submit_hidden_step(&mut self) -> Result<(), Error> {
+    /// Submits the next hidden batch of a large transaction, as an entry of its own.
+    async fn submit_hidden_batch(&mut self) -> Result<(), Error> {
         self.submit_entry().await;
-        self.decider.decide_hidden_step(self.context.clock.now_ms())?;
+        self.decider.decide_hidden_batch(self.context.clock.now_ms())?;
         if !self.decider.has_work() {
             return Ok(());
         }
-        self.context.metrics.transactions.hidden_steps.inc();
+        self.context.metrics.transactions.hidden_batches.inc();
         self.hidden_seqs = [self.hidden_seqs[1], self.decider.next_seq()];
         self.building_bulk += self.decider.building_bytes();
         self.submit_entry().await;

@@ -336,12 +336,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn steps_of_a_build_keep_their_order_and_other_large_writes_are_not_held() {
-        let step = |bytes| (Op::BuildIndex(Default::default()), bytes);
+    async fn batches_of_a_build_keep_their_order_and_other_large_writes_are_not_held() {
+        let batch = |bytes| (Op::BuildIndex(Default::default()), bytes);
         let others =
             [Op::Put(Default::default()), Op::Bulk(Default::default())].map(|op| (op, BATCH));
         let (_entrance, mut intake) =
-            intake_of(others.clone().into_iter().chain([BATCH, BATCH, 9].map(step)).chain(others));
+            intake_of(others.clone().into_iter().chain([BATCH, BATCH, 9].map(batch)).chain(others));
         assert_eq!(taken(&mut intake), [0, 1, 2, 5, 6]);
         assert_eq!(taken(&mut intake), [3]);
         assert_eq!(taken(&mut intake), [4]);

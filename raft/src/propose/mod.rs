@@ -16,7 +16,7 @@ mod batch_delay;
 mod bulk_queue;
 mod caller_queue;
 mod epoch;
-mod hidden_steps;
+mod hidden_batches;
 mod intake;
 mod lock_waiters;
 mod pipeline_depth;

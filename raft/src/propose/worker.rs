@@ -41,9 +41,9 @@ const UNTRUSTED_HOLD_MAX: Duration = Duration::from_secs(1);
 /// The time limit of a run without a hold.
 const RUN_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The hidden steps of a valid run.
+/// The hidden batches of a valid run.
 #[derive(Clone, Copy)]
-pub(super) struct RunSteps {
+pub(super) struct RunBatches {
     pub(super) began: Instant,
     pub(super) effect_bytes: usize,
 }
@@ -62,8 +62,8 @@ pub(super) struct RunHistory {
     pub(super) ran_for: Duration,
     /// The revision that an earlier run has reserved as its `xmin`.
     pub(super) xmin: Option<u64>,
-    /// Set if its last run has queued hidden steps.
-    pub(super) steps: Option<RunSteps>,
+    /// Set if its last run has queued hidden batches.
+    pub(super) batches: Option<RunBatches>,
 }
 
 impl RunHistory {
@@ -76,7 +76,7 @@ impl RunHistory {
             began: None,
             ran_for: Duration::ZERO,
             xmin: None,
-            steps: None,
+            batches: None,
         }
     }
 

@@ -151,7 +151,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let (entries, responders): (Vec<_>, Vec<_>) = ready.drain(..length).unzip();
             // Apply usually takes a few microseconds in memory, less than waking another thread.
             // Large batches and write stalls must not block the consensus thread. Neither must the
-            // revert of a hidden step, whose entry is small.
+            // revert of a hidden batch, whose entry is small.
             let applied = if !can_apply_inline(&entries)
                 || self.engine.is_stalled()
                 || self.engine.has_hidden_writes()

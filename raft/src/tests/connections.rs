@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::group::{GroupMember, RaftGroup, until};
 use super::{KEY, Outcome, PATIENCE, create, insert};
-use crate::connections::SLEEPING_STEPS_MAX;
+use crate::connections::SLEEPING_REQUESTS_MAX;
 use crate::{Error, LeaderConnection, Options, StatementControl, TransactionError};
 
 const INCREMENT: &str = "update notes set n = n::int + 1 returning n";
@@ -56,16 +56,19 @@ async fn run_with(
     sql: &str,
     control: &StatementControl,
 ) -> Result<String, TransactionError> {
-    let action = Some(proto::transaction_step::Action::Run(build_run(sql)));
+    let action = Some(proto::interactive_request::Action::Run(build_run(sql)));
     let is_write = sql.starts_with("update");
-    let step = proto::TransactionStep {
+    let request = proto::InteractiveRequest {
         caller: build_caller(),
         action,
         is_write,
         is_point: is_write,
         ..Default::default()
     };
-    connection.step(step, proto::IsolationLevel::ReadCommitted, control).await.map(describe)
+    connection
+        .run_request(request, proto::IsolationLevel::ReadCommitted, control)
+        .await
+        .map(describe)
 }
 
 async fn run(connection: &mut LeaderConnection, sql: &str) -> Result<String, TransactionError> {
@@ -90,7 +93,7 @@ async fn wait_for_waiters(leader: &GroupMember, count: i64) {
 
 /// Takes all but `free_count` of the permits for running steps, as long statements would.
 fn occupy_steps(leader: &GroupMember, free_count: usize) -> OwnedSemaphorePermit {
-    let steps = leader.node.consensus.proposer.host().running_steps.clone();
+    let steps = leader.node.consensus.proposer.host().running_requests.clone();
     let count = u32::try_from(steps.available_permits() - free_count).unwrap();
     steps.try_acquire_many_owned(count).unwrap()
 }
@@ -115,19 +118,22 @@ async fn a_sleeping_step_lets_another_one_run() {
     let mut other = member.handle.open_connection(2);
     let request =
         proto::RunSql { connection: Some(Box::default()), ..build_run("select pg_sleep(600)") };
-    let action = Some(proto::transaction_step::Action::Run(request));
-    let step = proto::TransactionStep { caller: build_caller(), action, ..Default::default() };
+    let action = Some(proto::interactive_request::Action::Run(request));
+    let interactive =
+        proto::InteractiveRequest { caller: build_caller(), action, ..Default::default() };
     let control = StatementControl::default();
     let reading = async {
-        let sleeping = &member.node.consensus.proposer.host().sleeping_steps;
-        until("the sleep", || (sleeping.available_permits() < SLEEPING_STEPS_MAX).then_some(()))
+        let sleeping = &member.node.consensus.proposer.host().sleeping_requests;
+        until("the sleep", || (sleeping.available_permits() < SLEEPING_REQUESTS_MAX).then_some(()))
             .await;
         let read = timeout(PATIENCE, run_with(&mut other, "select 1", &control)).await;
         control.cancel.cancel();
         read
     };
-    let (slept, read) =
-        tokio::join!(sleeper.step(step, proto::IsolationLevel::ReadCommitted, &control), reading);
+    let (slept, read) = tokio::join!(
+        sleeper.run_request(interactive, proto::IsolationLevel::ReadCommitted, &control),
+        reading
+    );
     assert_eq!(read.expect("the sleep has kept its permit").unwrap(), "[[1]]");
     assert_eq!(slept, Err(TransactionError::Cancelled));
 }
@@ -151,9 +157,10 @@ async fn commits_and_rollbacks_do_not_wait_for_running_steps() {
     let _occupied = occupy_steps(member, 0);
     let changes = [Change::Create(true), Change::RollBackTo(0)];
     let savepoints = changes.map(|it| proto::SavepointChange { change: Some(it) }).to_vec();
-    let step = proto::TransactionStep { caller: build_caller(), savepoints, ..Default::default() };
+    let request =
+        proto::InteractiveRequest { caller: build_caller(), savepoints, ..Default::default() };
     let control = StatementControl::default();
-    let undoing = writer.step(step, proto::IsolationLevel::ReadCommitted, &control);
+    let undoing = writer.run_request(request, proto::IsolationLevel::ReadCommitted, &control);
     let undone = timeout(PATIENCE, undoing).await.expect("ROLLBACK TO has waited");
     assert_eq!(describe(undone.unwrap()), "");
     timeout(PATIENCE, aborted.roll_back()).await.expect("ROLLBACK has waited");

@@ -1,5 +1,5 @@
-//! Index builds and schema validation. The leader runs them in steps between client commands. Their
-//! progress is part of the state, so a new leader resumes them.
+//! Index builds and schema validation. The leader runs them in batches between client commands.
+//! Their progress is part of the state, so a new leader resumes them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,15 +20,15 @@ use crate::base::runtime::spawn::run_blocking;
 use crate::connections::SpoolDirectory;
 use crate::node::{NodeConsensus, NodeStorage, RaftNode};
 
-/// The number of steps of one build that can be in flight while the next one is read.
-const STEPS_IN_FLIGHT_MAX: usize = 2;
-/// The maximum number and size of the documents read per schema validation step. They are validated
-/// before the step is proposed, so few of them cost time in the decide task.
-const CHECK_DOCUMENTS_PER_STEP: u64 = 2_000;
-const CHECK_BYTES_PER_STEP: usize = 2 << 20;
-/// Error codes of transient step rejections.
+/// The number of batches of one build that can be in flight while the next one is read.
+const BATCHES_IN_FLIGHT_MAX: usize = 2;
+/// The maximum number and size of the documents read per schema validation batch. They are
+/// validated before the batch is proposed, so few of them cost time in the decide task.
+const CHECK_DOCUMENTS_PER_BATCH: u64 = 2_000;
+const CHECK_BYTES_PER_BATCH: usize = 2 << 20;
+/// Error codes of transient batch rejections.
 const TRANSIENT_ERROR_CODES: [&str; 2] = ["prepared_too_early", "restoring"];
-/// The delay before retrying a failed step.
+/// The delay before retrying a failed batch.
 const BUILD_PAUSE: Duration = Duration::from_millis(200);
 /// The additional delay if the disks are nearly full.
 const DISK_SPACE_PAUSE: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ const CONVERSION_PAUSE: Duration = Duration::from_secs(3);
 /// Locked only on blocking threads. Take the view after the lock, so that views never get older.
 type SharedBuilder = Arc<Mutex<IndexBuilder>>;
 
-/// On the leader, proposes the steps of index builds and schema validations, resuming where the
+/// On the leader, proposes the batches of index builds and schema validations, resuming where the
 /// previous leader stopped.
 pub(super) async fn build_indexes(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
@@ -48,7 +48,7 @@ pub(super) async fn build_indexes(node: Arc<RaftNode>) {
     let disk = SpoolDirectory::new(node.options.data_dir.clone(), node.upkeep.process.machine());
     let builder = Arc::new(Mutex::new(IndexBuilder::new(Arc::new(disk))));
     loop {
-        if node.consensus.is_leader() && !run_pending_steps(&node, &builder).await {
+        if node.consensus.is_leader() && !run_pending_batches(&node, &builder).await {
             // A proposal may be decided but not applied yet, or the leader may be changing.
             tokio::select! {
                 () = node.upkeep.stop.cancelled() => return,
@@ -73,16 +73,16 @@ pub(super) async fn build_indexes(node: Arc<RaftNode>) {
     }
 }
 
-/// Runs all pending steps. Returns true if none is left or another node leads.
-async fn run_pending_steps(node: &Arc<RaftNode>, builder: &SharedBuilder) -> bool {
+/// Runs all pending batches. Returns true if none is left or another node leads.
+async fn run_pending_batches(node: &Arc<RaftNode>, builder: &SharedBuilder) -> bool {
     while node.consensus.is_leader() {
         let engine = node.storage.engine.clone();
-        let documents_max = node.options.build_step_documents_max;
+        let documents_max = node.options.build_batch_documents_max;
         let shared = builder.clone();
-        let next = move || next_step(&engine, &mut shared.lock(), documents_max);
-        let step: Result<_, QueryError> = run_blocking(node.storage.spawner.as_ref(), next).await;
-        let succeeded = match step {
-            Ok(Some(Op::BuildIndex(step))) => build_index(node, builder, step).await,
+        let next = move || next_batch(&engine, &mut shared.lock(), documents_max);
+        let batch: Result<_, QueryError> = run_blocking(node.storage.spawner.as_ref(), next).await;
+        let succeeded = match batch {
+            Ok(Some(Op::BuildIndex(batch))) => build_index(node, builder, batch).await,
             Ok(Some(Op::ChangeSettings(change))) if change.converts_keys => {
                 convert_keys(node, change).await;
                 // The caller pauses, because users' DDL needs a catalog without pending changes.
@@ -102,19 +102,19 @@ async fn run_pending_steps(node: &Arc<RaftNode>, builder: &SharedBuilder) -> boo
     true
 }
 
-/// Finds the next command to propose: an index build step, a schema validation step, or the start
+/// Finds the next command to propose: an index build batch, a schema validation batch, or the start
 /// of an index rebuild, in that order of priority.
-fn next_step(
+fn next_batch(
     engine: &Engine,
     builder: &mut IndexBuilder,
     documents_max: usize,
 ) -> Result<Option<Op>, QueryError> {
     let view = engine.view()?;
-    if let Some(step) = builder.prepare_next(&view, documents_max)? {
-        return Ok(Some(Op::BuildIndex(step)));
+    if let Some(batch) = builder.prepare_next(&view, documents_max)? {
+        return Ok(Some(Op::BuildIndex(batch)));
     }
-    if let Some(step) = view.schema_step(CHECK_DOCUMENTS_PER_STEP, CHECK_BYTES_PER_STEP)? {
-        return Ok(Some(Op::CheckSchema(step)));
+    if let Some(batch) = view.schema_batch(CHECK_DOCUMENTS_PER_BATCH, CHECK_BYTES_PER_BATCH)? {
+        return Ok(Some(Op::CheckSchema(batch)));
     }
     Ok(find_due_rebuild(&view)?.map(Op::ChangeSettings))
 }
@@ -165,19 +165,19 @@ async fn request_index_rebuild(node: &Arc<RaftNode>) {
     }
 }
 
-/// Runs an index build starting at `step`. Returns false if a step fails. The next step is read
-/// while earlier ones replicate. If a step is decided only in part, the leader skips the steps
+/// Runs an index build starting at `batch`. Returns false if a batch fails. The next batch is read
+/// while earlier ones replicate. If a batch is decided only in part, the leader skips the batches
 /// after it, and the caller resumes from the progress recorded in the state.
-async fn build_index(node: &Arc<RaftNode>, builder: &SharedBuilder, mut step: BuildIndex) -> bool {
+async fn build_index(node: &Arc<RaftNode>, builder: &SharedBuilder, mut batch: BuildIndex) -> bool {
     let mut in_flight = FuturesOrdered::new();
     loop {
-        let reading = read_following_step(
+        let reading = read_following_batch(
             &node.storage,
             builder.clone(),
-            node.options.build_step_documents_max,
-            &step,
+            node.options.build_batch_documents_max,
+            &batch,
         );
-        in_flight.push_back(submit(&node.consensus, Op::BuildIndex(step)));
+        in_flight.push_back(submit(&node.consensus, Op::BuildIndex(batch)));
         tokio::pin!(reading);
         let next = loop {
             tokio::select! {
@@ -197,28 +197,28 @@ async fn build_index(node: &Arc<RaftNode>, builder: &SharedBuilder, mut step: Bu
                 return false;
             }
         };
-        // Wait until the pipeline has a free slot, or after the last step until it is empty.
-        let pending_max = if next.is_some() { STEPS_IN_FLIGHT_MAX - 1 } else { 0 };
+        // Wait until the pipeline has a free slot, or after the last batch until it is empty.
+        let pending_max = if next.is_some() { BATCHES_IN_FLIGHT_MAX - 1 } else { 0 };
         while in_flight.len() > pending_max {
             if in_flight.next().await != Some(true) {
                 return false;
             }
         }
         match next {
-            Some(next) if node.consensus.is_leader() => step = next,
+            Some(next) if node.consensus.is_leader() => batch = next,
             _ => return true,
         }
     }
 }
 
-/// Reads the step after `step`, if there is one.
-fn read_following_step(
+/// Reads the batch after `batch`, if there is one.
+fn read_following_batch(
     storage: &NodeStorage,
     builder: SharedBuilder,
     documents_max: usize,
-    step: &BuildIndex,
+    batch: &BuildIndex,
 ) -> impl Future<Output = Result<Option<BuildIndex>, QueryError>> + use<> {
-    let start = BuildPosition::following(step);
+    let start = BuildPosition::following(batch);
     let (engine, spawner) = (storage.engine.clone(), storage.spawner.clone());
     async move {
         let Some(start) = start else { return Ok(None) };
@@ -230,7 +230,7 @@ fn read_following_step(
     }
 }
 
-/// Proposes a step; true once it is applied.
+/// Proposes a batch; true once it is applied.
 pub(super) async fn submit(consensus: &NodeConsensus, op: Op) -> bool {
     let command = Command { op: Some(op), ..Command::default() };
     match consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT).await {

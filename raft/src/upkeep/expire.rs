@@ -1,7 +1,7 @@
-//! Document expiry (TTL). The leader deletes expired documents in steps between client commands. A
-//! new leader restarts the scan.
+//! Document expiry (TTL). The leader deletes expired documents in batches between client commands.
+//! A new leader restarts the scan.
 //!
-//! Each step reads one page of a TTL index and proposes deleting its expired documents. A document
+//! Each batch reads one page of a TTL index and proposes deleting its expired documents. A document
 //! is *kept* if a reference or a trigger prevents its deletion. The scan moves past kept documents
 //! and retries them later.
 
@@ -24,9 +24,9 @@ use crate::node::RaftNode;
 /// How often the leader scans for expired documents.
 const EXPIRE_EVERY: Duration = Duration::from_secs(1);
 /// The maximum number of index entries scanned, and documents deleted, per command.
-const EXPIRE_ENTRIES_PER_STEP: usize = 500;
-/// The number of steps on one index before moving to the next.
-const EXPIRE_STEPS_PER_TURN: usize = 20;
+const EXPIRE_ENTRIES_PER_BATCH: usize = 500;
+/// The number of batches on one index before moving to the next.
+const EXPIRE_BATCHES_PER_TURN: usize = 20;
 /// The maximum number of kept documents that are remembered.
 const KEPT_DOCUMENTS_MAX: usize = 10_000;
 /// How long kept documents are remembered, and therefore not proposed again.
@@ -95,15 +95,15 @@ impl ExpiryCursor {
     }
 }
 
-/// Takes some steps through one index. Returns where to resume, or `None` at the index's end.
+/// Deletes some batches from one index. Returns where to resume, or `None` at the index's end.
 async fn expire_from_index(
     node: &Arc<RaftNode>,
     index: (u32, u32),
     mut cursor: ExpiryCursor,
     kept: &mut RetainedDocuments,
 ) -> Option<ExpiryCursor> {
-    let mut limit = EXPIRE_ENTRIES_PER_STEP;
-    for _ in 0..EXPIRE_STEPS_PER_TURN {
+    let mut limit = EXPIRE_ENTRIES_PER_BATCH;
+    for _ in 0..EXPIRE_BATCHES_PER_TURN {
         let (engine, from, now_ms) =
             (node.storage.engine.clone(), cursor.from.clone(), node.upkeep.time.now_ms());
         let find = move || engine.view()?.find_expired(index, from.as_deref(), now_ms, limit);
@@ -133,7 +133,7 @@ async fn expire_from_index(
                     Some(outcome::Result::Refusal(refusal)) if refusal.code == STORAGE_FULL => {
                         return None;
                     }
-                    // The step may be too large, so retry with fewer documents. If even a single
+                    // The batch may be too large, so retry with fewer documents. If even a single
                     // document is rejected, skip it.
                     Some(outcome::Result::Refusal(refusal)) if limit == 1 => {
                         tracing::warn!(

@@ -6,7 +6,7 @@
 use aerodb_engine::planted;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::compaction_steps::CompactionSteps;
+use super::compaction_batches::CompactionBatches;
 use super::log_budget::LogBudget;
 use super::log_demands::collect_demand;
 use crate::network::RaftStopped;
@@ -22,7 +22,7 @@ enum MaintenanceError {
 }
 
 /// Purges the entries that are no longer needed, and takes a snapshot when one is due.
-pub(super) async fn maintain_log(node: &RaftNode, compactions: &CompactionSteps) {
+pub(super) async fn maintain_log(node: &RaftNode, compactions: &CompactionBatches) {
     if let Err(error) = try_maintain_log(node, compactions).await {
         tracing::debug!(%error, "log maintenance skipped");
     }
@@ -30,7 +30,7 @@ pub(super) async fn maintain_log(node: &RaftNode, compactions: &CompactionSteps)
 
 async fn try_maintain_log(
     node: &RaftNode,
-    compactions: &CompactionSteps,
+    compactions: &CompactionBatches,
 ) -> Result<(), MaintenanceError> {
     let raft = &node.consensus.raft;
     let applied = node.storage.applied.borrow().index;

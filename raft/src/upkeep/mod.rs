@@ -11,7 +11,7 @@
 //! training vector indexes.
 
 mod build;
-mod compaction_steps;
+mod compaction_batches;
 mod disk_budget;
 mod expire;
 mod levels;
@@ -39,7 +39,7 @@ use proto::command::Op;
 use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
-use self::compaction_steps::CompactionSteps;
+use self::compaction_batches::CompactionBatches;
 use self::snapshots::EvictionPacer;
 use crate::base::applied_position::AppliedPosition;
 use crate::base::metrics::Metrics;
@@ -80,7 +80,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     spawn_periodic(node, STATUS_POLL_INTERVAL, move |node| {
         poll_members(node, rounds.fetch_add(1, Ordering::Relaxed))
     });
-    let compactions = Arc::new(CompactionSteps::default());
+    let compactions = Arc::new(CompactionBatches::default());
     reclaim::start(node, compactions.clone());
     vacuum::start(node, compactions.clone());
     spawn_periodic(node, MAINTENANCE_INTERVAL, move |node| {
@@ -317,7 +317,7 @@ async fn sample_lag_and_disk(node: Arc<RaftNode>) {
 }
 
 /// Storage upkeep: checks for errors, updates metrics, takes snapshots and deletes old history.
-async fn maintain_storage(node: Arc<RaftNode>, compactions: Arc<CompactionSteps>) {
+async fn maintain_storage(node: Arc<RaftNode>, compactions: Arc<CompactionBatches>) {
     update_raft_metrics(&node);
     let (engine, metrics) = (node.storage.engine.clone(), node.upkeep.metrics.clone());
     let process = &node.upkeep.process;
@@ -365,10 +365,10 @@ fn maintain_state(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engin
     let backup = engine.last_backup()?;
     metrics.backup_time.set(backup.map_or(0.0, |backup| backup.time_ms as f64 / 1e3));
     export_build_progress(engine, metrics);
-    // Delete expired history in small steps. Stop after 50, so that a backlog does not delay log
+    // Delete expired history in small batches. Stop after 50, so that a backlog does not delay log
     // maintenance; the next call continues.
     for _ in 0..50 {
-        if !engine.collect_step()? {
+        if !engine.collect_batch()? {
             break;
         }
     }

@@ -1,7 +1,7 @@
 //! Returns the disk space of overwritten and deleted data, without being asked.
 //!
 //! An idle node compacts until next to nothing is left. A busy node mostly leaves that to RocksDB:
-//! it starts later, and rests between the steps, unless its disk needs the space.
+//! it starts later, and rests between the batches, unless its disk needs the space.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,19 +9,19 @@ use std::time::Duration;
 use aerodb_engine::{CompactionResult, DeadData, Engine, Error};
 use tokio::time::{Instant, sleep};
 
-use super::compaction_steps::{CompactionSteps, DEAD_BYTES_MIN, RetentionLimit};
+use super::compaction_batches::{CompactionBatches, DEAD_BYTES_MIN, RetentionLimit};
 use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
 
 /// How often the node looks for dead bytes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause between two steps, in which the node's load is measured.
-const STEP_PAUSE: Duration = Duration::from_millis(250);
+/// The pause between two batches, in which the node's load is measured.
+const BATCH_PAUSE: Duration = Duration::from_millis(250);
 /// A node is busy while it uses more than this fraction of a core.
 const BUSY_CORE_DIVISOR: u32 = 5;
 /// The dead bytes that a busy node tolerates.
 const BUSY_DEAD_BYTES_MAX: u64 = 256 << 20;
-/// After a step, a busy node rests this many times as long. That costs it 3% of a core.
+/// After a batch, a busy node rests this many times as long. That costs it 3% of a core.
 const REST_FACTOR: u32 = 30;
 
 /// Whether compactions would compete with requests.
@@ -34,15 +34,15 @@ enum NodeLoad {
 /// The state of the task.
 struct ReclaimTask {
     node: Arc<RaftNode>,
-    compactions: Arc<CompactionSteps>,
-    /// A busy node runs no step before this time.
+    compactions: Arc<CompactionBatches>,
+    /// A busy node runs no batch before this time.
     rest_end: Instant,
-    /// What the last step began with. If it changed nothing, repeating it is pointless.
+    /// What the last batch began with. If it changed nothing, repeating it is pointless.
     last_compacted: DeadData,
 }
 
 /// Starts the task.
-pub(super) fn start(node: &Arc<RaftNode>, compactions: Arc<CompactionSteps>) {
+pub(super) fn start(node: &Arc<RaftNode>, compactions: Arc<CompactionBatches>) {
     let task = ReclaimTask {
         node: node.clone(),
         compactions,
@@ -66,7 +66,8 @@ impl ReclaimTask {
                 _ => RetentionLimit::after(result),
             };
             self.compactions.release_replaced_files(&self.node, limit).await;
-            pause = if result == CompactionResult::Compacted { STEP_PAUSE } else { CHECK_INTERVAL };
+            pause =
+                if result == CompactionResult::Compacted { BATCH_PAUSE } else { CHECK_INTERVAL };
         }
     }
 
@@ -84,12 +85,12 @@ impl ReclaimTask {
         }
         let planned = dead.clone();
         let clock = node.upkeep.clock.clone();
-        let step = move |engine: &Engine, spare_bytes| -> Result<_, Error> {
+        let batch = move |engine: &Engine, spare_bytes| -> Result<_, Error> {
             let started = clock.monotonic();
-            let result = engine.reclaim_step(&planned, spare_bytes)?;
+            let result = engine.reclaim_batch(&planned, spare_bytes)?;
             Ok((result, clock.monotonic() - started))
         };
-        let (result, duration) = self.compactions.run_step(node, step).await?;
+        let (result, duration) = self.compactions.run_batch(node, batch).await?;
         tracing::debug!(dead_bytes = dead.count_bytes(), ?result, "reclaiming disk space");
         self.rest_end = Instant::now() + duration * REST_FACTOR;
         if result == CompactionResult::Compacted {

@@ -1,6 +1,6 @@
 //! The leader's tasks for named snapshots of collections (not Raft snapshots): running a restore in
-//! steps between client commands, and deleting data that is no longer needed. A restore's progress
-//! is part of the state, so a new leader resumes it.
+//! batches between client commands, and deleting data that is no longer needed. A restore's
+//! progress is part of the state, so a new leader resumes it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -24,9 +24,9 @@ use crate::base::runtime::spawn::run_blocking;
 use crate::base::time::clock::Clock;
 use crate::node::RaftNode;
 
-/// The maximum number of documents per restore step.
-const STEP_DOCUMENTS_MAX: usize = 500;
-/// The delay before retrying a failed restore step.
+/// The maximum number of documents per restore batch.
+const BATCH_DOCUMENTS_MAX: usize = 500;
+/// The delay before retrying a failed restore batch.
 const RESTORE_PAUSE: Duration = Duration::from_millis(200);
 /// The maximum number of snapshots and collections deleted per round.
 const REMOVED_MAX: usize = 1_000;
@@ -34,13 +34,13 @@ const REMOVED_MAX: usize = 1_000;
 /// restart, and the time in which the space of the previous eviction returns.
 const EVICTION_ROUNDS: u32 = 4;
 
-/// On the leader, proposes the steps of a restore, resuming where the previous leader stopped.
+/// On the leader, proposes the batches of a restore, resuming where the previous leader stopped.
 pub(super) async fn restore_collections(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
     loop {
-        if node.consensus.is_leader() && !run_restore_steps(&node).await {
-            // A step may be decided but not applied yet, or the leader may be changing.
+        if node.consensus.is_leader() && !run_restore_batches(&node).await {
+            // A batch may be decided but not applied yet, or the leader may be changing.
             tokio::select! {
                 () = node.upkeep.stop.cancelled() => return,
                 () = sleep(RESTORE_PAUSE) => {}
@@ -58,9 +58,9 @@ pub(super) async fn restore_collections(node: Arc<RaftNode>) {
     }
 }
 
-/// Runs all pending steps. Returns true if none is left or another node leads.
-async fn run_restore_steps(node: &Arc<RaftNode>) -> bool {
-    let mut documents_max = STEP_DOCUMENTS_MAX;
+/// Runs all pending batches. Returns true if none is left or another node leads.
+async fn run_restore_batches(node: &Arc<RaftNode>) -> bool {
+    let mut documents_max = BATCH_DOCUMENTS_MAX;
     while node.consensus.is_leader() {
         let engine = node.storage.engine.clone();
         let next = move || {
@@ -70,7 +70,7 @@ async fn run_restore_steps(node: &Arc<RaftNode>) -> bool {
         };
         let work: Result<_, QueryError> = run_blocking(node.storage.spawner.as_ref(), next).await;
         let op = match work {
-            Ok(Some(RestoreWork::Step(step))) => Op::RestoreStep(step),
+            Ok(Some(RestoreWork::Batch(batch))) => Op::RestoreBatch(batch),
             Ok(Some(RestoreWork::End(end))) => Op::EndRestore(end),
             Ok(None) => return true,
             Err(error) => {
@@ -80,16 +80,16 @@ async fn run_restore_steps(node: &Arc<RaftNode>) -> bool {
         };
         let Some(outcome) = propose(node, op.clone()).await else { return false };
         let Some(outcome::Result::Refusal(refusal)) = outcome.result else {
-            documents_max = STEP_DOCUMENTS_MAX;
+            documents_max = BATCH_DOCUMENTS_MAX;
             continue;
         };
-        let Op::RestoreStep(step) = op else { return false };
+        let Op::RestoreBatch(batch) = op else { return false };
         // A rollback would need disk space too, so the restore waits for it.
         if refusal.code == STORAGE_FULL {
             return false;
         }
         if documents_max > 1 {
-            // The step may be too large; retry with fewer documents.
+            // The batch may be too large; retry with fewer documents.
             documents_max = (documents_max / 8).max(1);
             continue;
         }
@@ -97,14 +97,14 @@ async fn run_restore_steps(node: &Arc<RaftNode>) -> bool {
             refusal = refusal.detail.as_str(),
             "rolling back a restore because a document cannot be written"
         );
-        let id = step.documents.into_iter().next().map(|document| document.id).unwrap_or_default();
+        let id = batch.documents.into_iter().next().map(|document| document.id).unwrap_or_default();
         let message = truncate_restore_error(&refusal.detail);
         let problem = RestoreProblem { collection: String::new(), id, message };
-        let end = proto::EndRestore { job: step.job, problems: vec![problem], problem_count: 1 };
+        let end = proto::EndRestore { job: batch.job, problems: vec![problem], problem_count: 1 };
         if propose(node, Op::EndRestore(end)).await.is_none() {
             return false;
         }
-        documents_max = STEP_DOCUMENTS_MAX;
+        documents_max = BATCH_DOCUMENTS_MAX;
     }
     true
 }

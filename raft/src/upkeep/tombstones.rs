@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::compaction_steps::DEAD_BYTES_MIN;
+use super::compaction_batches::DEAD_BYTES_MIN;
 use crate::base::runtime::spawn::run_blocking;
 use crate::node::RaftNode;
 

@@ -15,7 +15,7 @@ use proto::command::Op;
 use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
-use super::compaction_steps::{CompactionSteps, RetentionLimit};
+use super::compaction_batches::{CompactionBatches, RetentionLimit};
 use super::{COMMAND_TIMEOUT, MAINTENANCE_INTERVAL, snapshots};
 use crate::base::error::Error;
 use crate::base::runtime::spawn::{run_blocking, run_in_background};
@@ -45,7 +45,7 @@ enum VacuumError {
 }
 
 /// Starts this node's tasks.
-pub(super) fn start(node: &Arc<RaftNode>, compactions: Arc<CompactionSteps>) {
+pub(super) fn start(node: &Arc<RaftNode>, compactions: Arc<CompactionBatches>) {
     let serving = report_progress(node.clone(), node.network.messages.inbox(PROGRESS_TOPIC));
     tokio::spawn(node.upkeep.stop.clone().run_until_cancelled_owned(serving));
     spawn_periodic(node, MAINTENANCE_INTERVAL, move |node| {
@@ -69,7 +69,7 @@ async fn report_progress(node: Arc<RaftNode>, mut requests: Inbox) {
 
 async fn run_pending(
     node: &Arc<RaftNode>,
-    compactions: &CompactionSteps,
+    compactions: &CompactionBatches,
 ) -> Result<(), VacuumError> {
     if node.storage.engine.catalog().get(VACUUM.name).is_none() {
         return Ok(());
@@ -115,9 +115,9 @@ async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<
             let find = move |engine: &Engine| {
                 engine.view()?.find_dropped_values(collection, requested, after.as_deref())
             };
-            let Some((step, last_id)) = read_state(node, find).await? else { break };
-            if !step.ids.is_empty() {
-                propose(node, Op::EraseDroppedValues(step)).await?;
+            let Some((batch, last_id)) = read_state(node, find).await? else { break };
+            if !batch.ids.is_empty() {
+                propose(node, Op::EraseDroppedValues(batch)).await?;
             }
             after = Some(last_id);
         }
@@ -136,7 +136,7 @@ async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<
 /// the files without the deleted data.
 async fn compact_files(
     node: &Arc<RaftNode>,
-    compactions: &CompactionSteps,
+    compactions: &CompactionBatches,
     record: &VacuumRecord,
     completed: u64,
 ) -> Result<(), VacuumError> {
@@ -152,10 +152,10 @@ async fn compact_files(
     let mut cursor = VacuumCursor::new(&record.find_scope_after(completed));
     let mut previous = CompactionResult::Compacted;
     loop {
-        let step = move |engine: &Engine, spare_bytes| {
-            engine.vacuum_step(&mut cursor, spare_bytes).map(|result| (result, cursor))
+        let batch = move |engine: &Engine, spare_bytes| {
+            engine.vacuum_batch(&mut cursor, spare_bytes).map(|result| (result, cursor))
         };
-        let (result, rest) = compactions.run_step(node, step).await?;
+        let (result, rest) = compactions.run_batch(node, batch).await?;
         cursor = rest;
         if result == CompactionResult::Finished {
             break;

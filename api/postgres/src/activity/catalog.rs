@@ -29,8 +29,8 @@ use crate::logins::DATABASE_NAME;
 
 /// The OID in `pg_database`.
 const DATABASE_OID: u32 = 5;
-/// The work that signaling a connection counts against the query's step limit.
-const SIGNAL_STEPS: usize = 5_000;
+/// The work that signaling a connection counts against the query's work limit.
+const SIGNAL_UNITS: usize = 5_000;
 
 /// The caller that queries these relations, and its connection unless it uses HTTP.
 #[derive(Clone)]
@@ -343,7 +343,7 @@ impl SystemCatalog for ActivityCatalog {
         if !self.has_owner_rights(context) {
             return Err(deny_access(name));
         }
-        context.meter().spend(SIGNAL_STEPS)?;
+        context.meter().spend(SIGNAL_UNITS)?;
         self.send_signal(process_id, signal).map(SqlValue::Bool)
     }
 }

@@ -10,7 +10,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::list_suspended_roles;
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_proto::SqlTransaction;
-use aerodb_proto::transaction_step::Action;
+use aerodb_proto::interactive_request::Action;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlResult, SqlState};
 use tokio_util::sync::CancellationToken;
@@ -174,7 +174,7 @@ impl DatabaseSession {
                         return Err(self.report_write_problem(&problem));
                     }
                 }
-                self.run_step(Action::LockCatalog(true)).await?;
+                self.run_request(Action::LockCatalog(true)).await?;
                 let view = self.read_current().await?;
                 self.definitions.begin(&self.state, &self.caller, view)
             }
@@ -192,7 +192,7 @@ impl DatabaseSession {
         let mut results = Vec::new();
         for (part, operation) in operations.into_iter().enumerate() {
             let action = Action::Define(self.add_settings(operation));
-            let outcome = self.attempt_step(action).await?;
+            let outcome = self.attempt_request(action).await?;
             results.push(
                 outcome.map_err(|it| self.report_problem(&staged.explain_refusal(it, part)))?,
             );

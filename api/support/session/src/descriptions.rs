@@ -3,8 +3,8 @@
 //!
 //! A follower's catalog can lack DDL that has just committed. In a transaction that has written,
 //! the follower still describes an unnamed statement from its own catalog. That description is
-//! *unconfirmed* until the statement runs, because the leader's response to each request (*step*)
-//! of the transaction includes its catalog revision. If the description turns out to be wrong, the
+//! *unconfirmed* until the statement runs, because the leader's response to each request of the
+//! transaction includes its catalog revision. If the description turns out to be wrong, the
 //! statement fails with a retryable error.
 
 use std::sync::Arc;

@@ -232,7 +232,7 @@ impl DatabaseSession {
         }
         let leader = self.transaction.leader.as_ref()?;
         Some(if self.isolation() == IsolationLevel::ReadCommitted {
-            leader.last_step
+            leader.last_request
         } else {
             start
         })

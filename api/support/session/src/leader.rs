@@ -1,9 +1,9 @@
-//! The part of a transaction that is on the leader: its steps, savepoints and commit.
+//! The part of a transaction that is on the leader: its requests, savepoints and commit.
 //!
-//! A transaction starts on the leader with its first write or lock. A *step* is one request within
-//! it, usually a statement. A step returns a nested result: the outer error means that it was
-//! interrupted or the transaction was lost, and the inner one that the leader rejected it, as for a
-//! constraint violation.
+//! A transaction starts on the leader with its first write or lock. A request within it, usually a
+//! statement, returns a nested result: the outer error means that it was interrupted or the
+//! transaction was lost, and the inner one that the leader rejected it, as for a constraint
+//! violation.
 //!
 //! `self.leader` is the session's connection to the leader, and `self.transaction.leader` records
 //! that the transaction has started there. If the record exists but the connection is no longer in
@@ -14,9 +14,9 @@ use std::time::Duration;
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
+use aerodb_proto::interactive_request::Action;
 use aerodb_proto::savepoint_change::Change;
-use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{Command, Outcome, SavepointChange, SqlResults, TransactionStep};
+use aerodb_proto::{Command, InteractiveRequest, Outcome, SavepointChange, SqlResults};
 use aerodb_raft::{StatementControl, TransactionError};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{ConnectionSettings, SqlError, SqlResult};
@@ -27,19 +27,19 @@ use crate::interrupt::FailoverRetries;
 use crate::queries::BoundQuery;
 use crate::{DatabaseSession, ScriptCommit, convert_problem};
 
-/// The interval of the empty steps that detect a lost transaction.
+/// The interval of the empty requests that detect a lost transaction.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The session's record of its transaction on the leader. `SAVEPOINT` and `RELEASE` cost no round
-/// trip when they run, because they are sent only before the next step.
+/// trip when they run, because they are sent only before the next request.
 pub(crate) struct LeaderTransaction {
     /// The number of savepoints on the leader.
     sent_savepoints: usize,
     /// How many of the leader's savepoints are still open in the session.
     kept_savepoints: usize,
-    pub(crate) last_step: Instant,
-    /// The settings that the leader is known to have. Every step resets this, because a failure or
-    /// a rollback can restore earlier ones there.
+    pub(crate) last_request: Instant,
+    /// The settings that the leader is known to have. Every request resets this, because a failure
+    /// or a rollback can restore earlier ones there.
     pub(crate) settings: Option<ConnectionSettings>,
 }
 
@@ -70,30 +70,35 @@ impl DatabaseSession {
 
     /// Runs `action` in the transaction, which starts on the leader if it has not yet. The inner
     /// error is the leader's refusal.
-    pub(crate) async fn attempt_step(
+    pub(crate) async fn attempt_request(
         &mut self,
         action: Action,
     ) -> SqlResult<Result<SqlResults, Problem>> {
-        let step = TransactionStep { action: Some(action), ..TransactionStep::default() };
-        self.send_action(step).await.map_err(|error| self.report_leader_error(&error))
+        let request = InteractiveRequest { action: Some(action), ..InteractiveRequest::default() };
+        self.send_action(request).await.map_err(|error| self.report_leader_error(&error))
     }
 
-    /// Like [`Self::attempt_step`], but returns both kinds of failure as a SQL error.
-    pub(crate) async fn run_step(&mut self, action: Action) -> SqlResult<SqlResults> {
-        self.run_hinted_step(TransactionStep { action: Some(action), ..Default::default() }).await
+    /// Like [`Self::attempt_request`], but returns both kinds of failure as a SQL error.
+    pub(crate) async fn run_request(&mut self, action: Action) -> SqlResult<SqlResults> {
+        self.run_hinted_request(InteractiveRequest { action: Some(action), ..Default::default() })
+            .await
     }
 
-    /// Like [`Self::run_step`], for a step that also says what kind of statement it has.
-    pub(crate) async fn run_hinted_step(&mut self, step: TransactionStep) -> SqlResult<SqlResults> {
+    /// Like [`Self::run_request`], for a request that also says what kind of statement it has.
+    pub(crate) async fn run_hinted_request(
+        &mut self,
+        request: InteractiveRequest,
+    ) -> SqlResult<SqlResults> {
         let sent =
-            self.send_action(step).await.map_err(|error| self.report_leader_error(&error))?;
+            self.send_action(request).await.map_err(|error| self.report_leader_error(&error))?;
         sent.map_err(|problem| self.report_problem(&problem))
     }
 
-    /// Sends the savepoints that were created or released since the last step, and then `step`.
+    /// Sends the savepoints that were created or released since the last request, and then
+    /// `request`.
     async fn send_action(
         &mut self,
-        step: TransactionStep,
+        request: InteractiveRequest,
     ) -> Result<Result<SqlResults, Problem>, TransactionError> {
         let depth = self.transaction.savepoints.len();
         let leader = self.transaction.leader.as_ref();
@@ -105,7 +110,7 @@ impl DatabaseSession {
             changes.push(Change::Release(kept as u32));
         }
         changes.extend((kept..depth).map(|_| Change::Create(true)));
-        // Savepoint changes get a separate step that cannot be cancelled. Otherwise the session
+        // Savepoint changes get a separate request that cannot be cancelled. Otherwise the session
         // could not know whether the leader had applied them.
         if !changes.is_empty()
             && let Err(problem) = self.send_savepoints(changes, depth).await?
@@ -113,7 +118,7 @@ impl DatabaseSession {
             return Ok(Err(problem));
         }
         let control = self.build_control();
-        self.send_step(step, &control).await
+        self.send_request(request, &control).await
     }
 
     /// Makes `changes`, after which the leader has `depth` savepoints.
@@ -123,9 +128,9 @@ impl DatabaseSession {
         depth: usize,
     ) -> Result<Result<SqlResults, Problem>, TransactionError> {
         let savepoints = changes.into_iter().map(|it| SavepointChange { change: Some(it) });
-        let step = TransactionStep { savepoints: savepoints.collect(), ..Default::default() };
+        let request = InteractiveRequest { savepoints: savepoints.collect(), ..Default::default() };
         let had_begun = self.transaction.leader.is_some();
-        let result = self.send_step(step, &StatementControl::default()).await;
+        let result = self.send_request(request, &StatementControl::default()).await;
         if let (Ok(Ok(_)), Some(leader)) = (&result, &mut self.transaction.leader) {
             leader.sent_savepoints = depth;
             leader.kept_savepoints = depth;
@@ -133,31 +138,35 @@ impl DatabaseSession {
             // The leader's savepoints are unknown, so none can be trusted.
             self.transaction.savepoints.clear();
         } else if !had_begun {
-            // The leader has no earlier work to lose, so the next step can start afresh.
+            // The leader has no earlier work to lose, so the next request can start afresh.
             self.roll_back_on_leader().await;
         }
         result
     }
 
-    /// Sends one step with the login's identity, and records whether it started the transaction.
-    async fn send_step(
+    /// Sends one request with the login's identity, and records whether it started the transaction.
+    async fn send_request(
         &mut self,
-        step: TransactionStep,
+        request: InteractiveRequest,
         control: &StatementControl,
     ) -> Result<Result<SqlResults, Problem>, TransactionError> {
         let mode = self.script.as_ref().map(|it| it.mode.to_wire()).unwrap_or_default().into();
-        let step = TransactionStep { caller: Some(self.caller.identity()), mode, ..step };
+        let request = InteractiveRequest { caller: Some(self.caller.identity()), mode, ..request };
         let isolation = self.isolation();
         if let Some(leader) = &mut self.transaction.leader {
             leader.settings = None;
         }
         // On the leader, this task changes the shared lock table, so a panic must stop the node.
-        let result = panics::of_cluster(self.leader.step(step, isolation, control)).await;
-        let last_step = Instant::now();
-        let begun =
-            LeaderTransaction { sent_savepoints: 0, kept_savepoints: 0, last_step, settings: None };
+        let result = panics::of_cluster(self.leader.run_request(request, isolation, control)).await;
+        let last_request = Instant::now();
+        let begun = LeaderTransaction {
+            sent_savepoints: 0,
+            kept_savepoints: 0,
+            last_request,
+            settings: None,
+        };
         if self.leader.is_in_transaction() {
-            self.transaction.leader.get_or_insert(begun).last_step = last_step;
+            self.transaction.leader.get_or_insert(begun).last_request = last_request;
         }
         result.map(|outcome| self.read_outcome(outcome))
     }
@@ -192,9 +201,9 @@ impl DatabaseSession {
         }
     }
 
-    /// Sends an empty step, which fails if the leader no longer has the transaction.
+    /// Sends an empty request, which fails if the leader no longer has the transaction.
     pub(crate) async fn confirm_transaction(&mut self) -> SqlResult<()> {
-        match self.send_step(TransactionStep::default(), &StatementControl::default()).await {
+        match self.send_request(InteractiveRequest::default(), &StatementControl::default()).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(problem)) => {
                 // The leader has rolled back to a savepoint that the session may have released.
@@ -207,11 +216,11 @@ impl DatabaseSession {
         }
     }
 
-    /// Sends an empty step if one is due. An error is dropped here, because the next step or the
-    /// commit reports it.
+    /// Sends an empty request if one is due. An error is dropped here, because the next request or
+    /// the commit reports it.
     pub(crate) async fn keep_transaction_alive(&mut self) {
         let leader = self.transaction.leader.as_ref();
-        if leader.is_some_and(|leader| leader.last_step.elapsed() >= KEEPALIVE_INTERVAL) {
+        if leader.is_some_and(|leader| leader.last_request.elapsed() >= KEEPALIVE_INTERVAL) {
             let _ = Box::pin(self.confirm_transaction()).await;
         }
     }
@@ -224,7 +233,7 @@ impl DatabaseSession {
             self.send_segments("").await?;
             // A deferred trigger fires in the mode of the statement that has queued it.
             request.settings.clear();
-            let mut results = self.run_step(Action::Run(request)).await?;
+            let mut results = self.run_request(Action::Run(request)).await?;
             self.fetch_segments(&mut results).await?;
             self.accept_results(results)?;
             self.transaction.effects.has_deferred_triggers = false;

@@ -5,7 +5,7 @@
 //! first write or lock.
 //!
 //! A *block* is a transaction that `BEGIN` starts. An *implicit* transaction covers one query
-//! string, or the messages up to `Sync`. A *step* is one request within the leader's transaction.
+//! string, or the messages up to `Sync`.
 
 // Sessions are outside the replicated state machine, so they can use the clock and randomness.
 #![allow(clippy::disallowed_methods)]

@@ -1,8 +1,8 @@
 //! Sends the leader the input that is too large for a statement's request. Parameters go ahead of
 //! it in parts, and the leader pulls the rows of `COPY FROM` while it runs.
 
-use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{RunSql, SqlConnectionCall, SqlResults, TransactionStep};
+use aerodb_proto::interactive_request::Action;
+use aerodb_proto::{InteractiveRequest, RunSql, SqlConnectionCall, SqlResults};
 use aerodb_raft::CopyRows;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
@@ -39,21 +39,22 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// Runs `step`, a `COPY FROM` of `rows`. A few rows travel with it, which saves a round trip.
-    pub(crate) async fn run_copy_step(
+    /// Runs `request`, a `COPY FROM` of `rows`. A few rows travel with it, which saves a round
+    /// trip.
+    pub(crate) async fn run_copy_request(
         &mut self,
-        mut step: TransactionStep,
+        mut request: InteractiveRequest,
         rows: &CopyRows,
     ) -> SqlResult<SqlResults> {
         if let Some(batches) = rows.read_if_small()?
-            && let Some(Action::Run(RunSql { connection: Some(call), .. })) = &mut step.action
+            && let Some(Action::Run(RunSql { connection: Some(call), .. })) = &mut request.action
         {
             call.parameters = batches;
             call.has_row_batches = true;
-            return self.run_hinted_step(step).await;
+            return self.run_hinted_request(request).await;
         }
-        step.copy_source = Some(rows.id());
-        let results = self.run_hinted_step(step).await.map_err(explain_older_leader)?;
+        request.copy_source = Some(rows.id());
+        let results = self.run_hinted_request(request).await.map_err(explain_older_leader)?;
         // With `WHERE false`, the statement need not read its rows, but the client can still fail.
         self.interrupt.guard(rows.wait_for_end()).await?;
         Ok(results)

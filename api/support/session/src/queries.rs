@@ -4,7 +4,7 @@
 //! |---|---|
 //! | A read that does not depend on uncommitted writes | On this node |
 //! | A small autocommit write | On the leader, as one replicated command |
-//! | Any other | On the leader, as a *step* (one request) of an open transaction |
+//! | Any other | On the leader, as a request of an open transaction |
 //!
 //! A *view* is a snapshot of the database, not a SQL view. A statement *commits alone* if it ends
 //! an implicit transaction that has not started on the leader.
@@ -17,10 +17,10 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{encode_connection_state, pack_columns, update_connection_state};
 use aerodb_proto::command::Op;
-use aerodb_proto::transaction_step::Action;
+use aerodb_proto::interactive_request::Action;
 use aerodb_proto::{
-    Command, IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
-    TransactionStep,
+    Command, InteractiveRequest, IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch,
+    SqlResultSet, SqlResults,
 };
 use aerodb_raft::CopyRows;
 use aerodb_sql::base::sqlstate;
@@ -364,7 +364,7 @@ impl DatabaseSession {
         self.run_on_leader(&query, QueryEffect::Write).await.map(drop)
     }
 
-    /// Runs a statement as a step of the open transaction. If it commits by itself, it is first
+    /// Runs a statement as a request of the open transaction. If it commits by itself, it is first
     /// tried as one command, and then as a transaction that is retried after a failover.
     async fn run_on_leader(
         &mut self,
@@ -499,16 +499,16 @@ impl DatabaseSession {
         if skips_triggers {
             self.require_feature_level("A transaction that skips triggers")?;
         }
-        let step = TransactionStep {
+        let interactive = InteractiveRequest {
             action: Some(Action::Run(request)),
             skips_triggers,
             is_write: WRITE_VERBS.contains(&query.verb),
             is_point,
-            ..TransactionStep::default()
+            ..InteractiveRequest::default()
         };
         let sent = match query.copy {
-            Some(rows) => Box::pin(self.run_copy_step(step, rows)).await,
-            None => self.run_hinted_step(step).await,
+            Some(rows) => Box::pin(self.run_copy_request(interactive, rows)).await,
+            None => self.run_hinted_request(interactive).await,
         };
         let mut results = sent.map_err(|error| self.blame_description(error))?;
         self.fetch_segments(&mut results).await?;

@@ -14,7 +14,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 use aerodb_api_http::route::begin_stage;
 use aerodb_engine::StateView;
-use aerodb_proto::transaction_step::Action;
+use aerodb_proto::interactive_request::Action;
 use aerodb_proto::{
     Command, FEATURE_LEVEL_12, IsolationLevel, SqlResults, SqlTransaction, TransactionMode,
 };
@@ -276,7 +276,7 @@ impl DatabaseSession {
             ScriptMode::Validated => self.state.acquire_write()?,
             ScriptMode::Locking => {
                 // Such transactions take turns, because their table locks would often deadlock.
-                self.run_step(Action::LockCatalog(true))
+                self.run_request(Action::LockCatalog(true))
                     .await
                     .map_err(|it| self.explain_error(it))?;
             }
@@ -328,7 +328,7 @@ impl DatabaseSession {
     pub async fn run_planned(&mut self, operation: SqlTransaction) -> Result<(), ScriptError> {
         self.allow_interrupts();
         let action = Action::Define(self.add_settings(operation));
-        self.run_step(action).await.map(drop).map_err(|it| self.explain_error(it))
+        self.run_request(action).await.map(drop).map_err(|it| self.explain_error(it))
     }
 
     /// Ends what lasts only until a `COMMIT`, for one within a migration file, which commits nothing.
@@ -364,7 +364,7 @@ impl DatabaseSession {
         }
         self.require_feature_level("An Idempotency-Key for this script")?;
         let action = Action::StoreResults(results);
-        self.run_step(action).await.map(drop).map_err(|it| self.explain_error(it))
+        self.run_request(action).await.map(drop).map_err(|it| self.explain_error(it))
     }
 
     /// Commits the transaction with `header`. Returns `None` if it has only read on this node.

@@ -5,7 +5,7 @@
 //! returns those that it has written.
 
 use aerodb_engine::sql::encode_segment;
-use aerodb_proto::transaction_step::Action;
+use aerodb_proto::interactive_request::Action;
 use aerodb_proto::{RunSql, SqlConnectionCall, SqlResults, SqlTableSegment};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
@@ -85,6 +85,6 @@ impl DatabaseSession {
     /// Sends a request to the leader's transaction that runs no statement and only transfers data.
     pub(crate) async fn run_transfer(&mut self, call: SqlConnectionCall) -> SqlResult<SqlResults> {
         let request = RunSql { connection: Some(Box::new(call)), ..RunSql::default() };
-        self.run_step(Action::Run(request)).await
+        self.run_request(Action::Run(request)).await
     }
 }

@@ -1,7 +1,7 @@
 //! Obtains the value of `txid_current()` from the leader, for reads that run on this node.
 
 use aerodb_api_core::sql::{TRANSACTION_ID_QUERY, allocate_transaction_id};
-use aerodb_proto::transaction_step::Action;
+use aerodb_proto::interactive_request::Action;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::unpack_rows;
 use aerodb_sql::{SqlError, SqlResult, SqlValue};
@@ -20,7 +20,7 @@ impl DatabaseSession {
         }
         let query = BoundQuery { text: TRANSACTION_ID_QUERY, ..BoundQuery::default() };
         let request = self.build_request(&query);
-        let mut results = self.run_step(Action::Run(request)).await?;
+        let mut results = self.run_request(Action::Run(request)).await?;
         let result = results.results.pop().and_then(|it| it.connection).unwrap_or_default();
         if let [SqlValue::Int(id)] = unpack_rows(&result.rows)?.concat()[..] {
             return Ok(id);

@@ -1,7 +1,7 @@
 //! A separate model of a transaction that spills rows to the log before it commits ("Hidden writes"
 //! in docs/design/replication.md).
 //!
-//! Each spill is a *hidden step* with its own revision. Before the first one, the transaction
+//! Each spill is a *hidden batch* with its own revision. Before the first one, the transaction
 //! *marks* the table, and everyone else then reads it at the revision before the mark. The commit
 //! turns the mark into a *range* of revisions, and a read inside that range is *settled*:
 //! redirected to the revision before the mark. The *owner* is the spilling transaction, and the
@@ -9,11 +9,11 @@
 //!
 //! The table has two rows, and every write increments one. Each state is compared with a reference
 //! table that changes only at commits. Replication is covered by
-//! [`DecideModel`](crate::DecideModel), so here a step is applied at once.
+//! [`DecideModel`](crate::DecideModel), so here a batch is applied at once.
 
+mod batches;
 mod properties;
 mod rules;
-mod steps;
 
 pub use rules::OmittedHiddenRule;
 use stateright::{Model, Property};
@@ -48,7 +48,7 @@ pub enum HiddenAction {
     Mark,
     /// It moves this row to the log.
     Spill(usize),
-    /// A step of its `TRUNCATE` deletes this stored row, which counts as a new version.
+    /// A batch of its `TRUNCATE` deletes this stored row, which counts as a new version.
     Clear(usize),
     /// It sets its savepoint.
     Save,
@@ -58,7 +58,7 @@ pub enum HiddenAction {
     Commit,
     /// It rolls back.
     RollBack,
-    /// The leader reverts one step of a transaction that has rolled back.
+    /// The leader reverts one batch of a transaction that has rolled back.
     Revert,
     /// A new leader starts from the stored state, as after a failover or the restore of a backup.
     Recover,
@@ -101,9 +101,9 @@ struct OverlayRow {
     value: u8,
 }
 
-/// The undo record of one hidden step.
+/// The undo record of one hidden batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct StepUndo {
+struct BatchUndo {
     revision: usize,
     row: usize,
     replaced: u8,
@@ -111,7 +111,7 @@ struct StepUndo {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct ModelSavepoint {
-    steps: usize,
+    batches: usize,
     overlay: RowOverlay,
     increments: RowValues,
 }
@@ -146,9 +146,9 @@ pub struct HiddenModelState {
     cache: RowValues,
     /// The revision before the open mark.
     mark: Option<usize>,
-    undo: Vec<StepUndo>,
-    /// The revision of a step that has written no change event.
-    step_without_event: Option<usize>,
+    undo: Vec<BatchUndo>,
+    /// The revision of a batch that has written no change event.
+    batch_without_event: Option<usize>,
     range: Option<ModelRange>,
     /// The oldest revision that is retained.
     watermark: usize,

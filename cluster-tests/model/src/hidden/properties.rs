@@ -85,7 +85,7 @@ impl HiddenModel {
             self.settle(state, cursor)
         };
         let has_event = (before + 1..=revision).any(|at| {
-            state.stored[at] != state.stored[at - 1] && state.step_without_event != Some(at)
+            state.stored[at] != state.stored[at - 1] && state.batch_without_event != Some(at)
         });
         if has_event { find_change(state.stored[before], state.stored[revision]) } else { None }
     }

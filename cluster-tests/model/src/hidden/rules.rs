@@ -21,13 +21,13 @@ pub enum OmittedHiddenRule {
     DeadlockUndetected,
     /// A child does not wait for a spilled change of its parent's key.
     SpilledParentUnlocked,
-    /// Steps take no revision.
+    /// Batches take no revision.
     RevisionShared,
     /// The version that a row replaces is not checked.
     VersionUnchecked,
     /// A row from before the savepoint leaves memory.
     OlderRowSpilled,
-    /// The oldest step is reverted first.
+    /// The oldest batch is reverted first.
     RevertedInOrder,
     /// A revert leaves index entries.
     IndexNotReverted,
@@ -43,11 +43,11 @@ pub enum OmittedHiddenRule {
     WatermarkNotPinned,
     /// A range is forgotten before the watermark passes it.
     RangeForgottenEarly,
-    /// The feed delivers hidden steps.
+    /// The feed delivers hidden batches.
     StepsDelivered,
-    /// A subscriber that resumes inside a range misses its earlier steps.
+    /// A subscriber that resumes inside a range misses its earlier batches.
     CursorNotSettled,
-    /// Others conflict with the steps instead of the commit.
+    /// Others conflict with the batches instead of the commit.
     ConflictAtStep,
     /// `TRUNCATE` writes no change events.
     TruncateWithoutEvents,

@@ -1,6 +1,6 @@
 //! Replays the tables of the `hidden` workload from the committed log, independently of the engine.
 //!
-//! A large transaction *marks* a collection, and then spills rows to the log in *steps*. These stay
+//! A large transaction *marks* a collection, and then spills rows to the log in batches. These stay
 //! hidden from readers until it commits, and are reverted otherwise. See "Hidden writes" in
 //! docs/design/replication.md.
 
@@ -10,7 +10,7 @@ use aerodb_engine::render_logged_document;
 use aerodb_proto as proto;
 use bytes::Bytes;
 use proto::effect::Kind;
-use proto::hidden_step::Action;
+use proto::hidden_batch::Action;
 
 use super::canon::CommittedHistory;
 use super::hidden_writes::{COLLECTIONS, parse_row};
@@ -22,7 +22,8 @@ pub(super) type TableRows = BTreeMap<(&'static str, String), i64>;
 #[derive(Default)]
 pub(crate) struct HiddenLog {
     tables: BTreeMap<u32, &'static str>,
-    /// For each marked collection, the effects of the steps that are not yet committed or reverted.
+    /// For each marked collection, the effects of the batches that are not yet committed or
+    /// reverted.
     marks: BTreeMap<u32, Vec<Vec<proto::Effect>>>,
     /// All visible rows after each revision that wrote any.
     pub(super) commits: BTreeMap<u64, TableRows>,
@@ -30,11 +31,11 @@ pub(crate) struct HiddenLog {
     pub(super) hidden: BTreeSet<(&'static str, u64)>,
     pub(super) spills_committed: u64,
     pub(super) spills_reverted: u64,
-    pub(super) truncation_steps: u64,
+    pub(super) truncation_batches: u64,
 }
 
 impl HiddenLog {
-    /// Replays `history`. Fails if a collection is marked twice, has a step or commit without a
+    /// Replays `history`. Fails if a collection is marked twice, has a batch or commit without a
     /// mark, or gets an ordinary write while it is marked.
     pub(crate) fn replay(history: &CommittedHistory) -> Result<Self, String> {
         let mut log = Self::default();
@@ -60,7 +61,8 @@ impl HiddenLog {
         latest.map(|(_, rows)| rows.clone()).unwrap_or_default()
     }
 
-    /// Replays one revision. A commit reveals the effects of all its hidden steps at this revision.
+    /// Replays one revision. A commit reveals the effects of all its hidden batches at this
+    /// revision.
     fn add_revision(&mut self, effects: &proto::Effects) -> Result<(), String> {
         let mut revealed = Vec::new();
         for effect in &effects.effects {
@@ -69,11 +71,11 @@ impl HiddenLog {
                     let table = COLLECTIONS.into_iter().find(|name| *name == created.name);
                     self.tables.extend(table.map(|table| (created.id, table)));
                 }
-                Some(Kind::HiddenStep(step)) => self.add_step(step)?,
+                Some(Kind::HiddenBatch(batch)) => self.add_batch(batch)?,
                 Some(Kind::CommitHidden(id)) => {
-                    let steps = self.marks.remove(id).ok_or("a commit has no mark")?;
-                    self.spills_committed += steps.len() as u64;
-                    revealed.extend(steps.into_iter().flatten());
+                    let batches = self.marks.remove(id).ok_or("a commit has no mark")?;
+                    self.spills_committed += batches.len() as u64;
+                    revealed.extend(batches.into_iter().flatten());
                 }
                 _ => {}
             }
@@ -82,44 +84,44 @@ impl HiddenLog {
             self.write_row(effects.revision, effect)?;
         }
         for (id, table) in &self.tables {
-            if self.marks.get(id).is_some_and(|steps| !steps.is_empty()) {
+            if self.marks.get(id).is_some_and(|batches| !batches.is_empty()) {
                 self.hidden.insert((*table, effects.revision));
             }
         }
         Ok(())
     }
 
-    /// Replays one hidden step. A revert undoes the latest step, or removes the mark if none is
+    /// Replays one hidden batch. A revert undoes the latest batch, or removes the mark if none is
     /// left.
-    fn add_step(&mut self, step: &proto::HiddenStep) -> Result<(), String> {
-        let id = step.collection_id;
-        let cleared = match &step.action {
+    fn add_batch(&mut self, batch: &proto::HiddenBatch) -> Result<(), String> {
+        let id = batch.collection_id;
+        let cleared = match &batch.action {
             Some(Action::Clear(clear)) => self.list_deletions(id, clear),
             _ => Vec::new(),
         };
-        match (&step.action, self.marks.get_mut(&id)) {
+        match (&batch.action, self.marks.get_mut(&id)) {
             (Some(Action::Mark(_)), None) => {
                 self.marks.insert(id, Vec::new());
             }
-            (Some(Action::Write(writes)), Some(steps)) => steps.push(writes.effects.clone()),
-            (Some(Action::Clear(_)), Some(steps)) => {
-                self.truncation_steps += 1;
-                steps.push(cleared);
+            (Some(Action::Write(writes)), Some(batches)) => batches.push(writes.effects.clone()),
+            (Some(Action::Clear(_)), Some(batches)) => {
+                self.truncation_batches += 1;
+                batches.push(cleared);
             }
-            (Some(Action::Revert(_)), Some(steps)) => {
-                if steps.pop().is_some() {
+            (Some(Action::Revert(_)), Some(batches)) => {
+                if batches.pop().is_some() {
                     self.spills_reverted += 1;
                 } else {
                     self.marks.remove(&id);
                 }
             }
-            _ => return Err(format!("{step:?} repeats a mark or has none")),
+            _ => return Err(format!("{batch:?} repeats a mark or has none")),
         }
         Ok(())
     }
 
-    /// Expands a step of `TRUNCATE` into deletions of single rows, including rows that earlier
-    /// hidden steps have written.
+    /// Expands a batch of `TRUNCATE` into deletions of single rows, including rows that earlier
+    /// hidden batches have written.
     fn list_deletions(&self, collection_id: u32, clear: &proto::HiddenClear) -> Vec<proto::Effect> {
         let visible = self.read_rows(u64::MAX).into_keys();
         let mut stored: BTreeSet<Bytes> = visible

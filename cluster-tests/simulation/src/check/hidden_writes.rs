@@ -250,7 +250,7 @@ pub(crate) fn check(
     let log = HiddenLog::replay(committed)?;
     coverage.spills_committed = log.spills_committed;
     coverage.spills_reverted = log.spills_reverted;
-    coverage.truncation_steps = log.truncation_steps;
+    coverage.truncation_batches = log.truncation_batches;
     let last_rows = log.read_rows(u64::MAX);
     coverage.rows_copied = last_rows.keys().filter(|(table, _)| *table == LOADS).count() as u64;
     check_writes(&log, &observed.table_writes)?;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use aerodb_engine::render_logged_document;
 use aerodb_proto as proto;
 use proto::effect::Kind;
-use proto::hidden_step::Action;
+use proto::hidden_batch::Action;
 use proto::outcome::Result as OutcomeResult;
 use serde_json::{Value, json};
 
@@ -73,11 +73,11 @@ pub fn find_violation(
     read_changes(canon).and_then(|log| check_requests(&log, requests)).err()
 }
 
-/// The effects of the steps since each collection's last mark, with their revisions.
+/// The effects of the batches since each collection's last mark, with their revisions.
 type HiddenEffects = BTreeMap<u32, Vec<(u64, proto::Effect)>>;
 
 /// The effects that become visible at `revision`, each with the revision that has stored it. A
-/// large write reverts either all of its steps or none.
+/// large write reverts either all of its batches or none.
 fn list_visible_effects(
     canon: &CommittedHistory,
     revision: u64,
@@ -86,9 +86,9 @@ fn list_visible_effects(
     let mut visible = Vec::new();
     for effect in canon.effects(revision).iter().flat_map(|effects| &effects.effects) {
         match &effect.kind {
-            Some(Kind::HiddenStep(step)) => {
-                let stored = hidden.entry(step.collection_id).or_default();
-                if let Some(Action::Write(writes)) = &step.action {
+            Some(Kind::HiddenBatch(batch)) => {
+                let stored = hidden.entry(batch.collection_id).or_default();
+                if let Some(Action::Write(writes)) = &batch.action {
                     stored.extend(writes.effects.iter().map(|it| (revision, it.clone())));
                 } else {
                     stored.clear();

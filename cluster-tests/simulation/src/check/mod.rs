@@ -182,11 +182,11 @@ pub struct SimCoverage {
     pub large_writes_in_run_2: u64,
     pub large_writes_in_run_3: u64,
     pub large_writes_by_filter: u64,
-    /// Hidden steps with rows, by how they ended.
+    /// Hidden batches with rows, by how they ended.
     pub spills_committed: u64,
     pub spills_reverted: u64,
-    /// Hidden steps of `TRUNCATE`.
-    pub truncation_steps: u64,
+    /// Hidden batches of `TRUNCATE`.
+    pub truncation_batches: u64,
     /// The committed rows of `COPY`.
     pub rows_copied: u64,
     /// Reads at a revision at which their table had hidden rows, and feed pages that start at one.

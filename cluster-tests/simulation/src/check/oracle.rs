@@ -213,7 +213,7 @@ impl OracleJudge<'_> {
                     }
                     catalog.push(self.model.catalog.change_to(&name, &now, effects.revision)?);
                 }
-                Some(Kind::HiddenStep(_) | Kind::CommitHidden(_)) => system = true,
+                Some(Kind::HiddenBatch(_) | Kind::CommitHidden(_)) => system = true,
                 // The first service key is a document of the system's.
                 Some(Kind::PutDoc(put)) if effects.revision == 1 => {
                     self.names.entry(put.collection_id).or_default();

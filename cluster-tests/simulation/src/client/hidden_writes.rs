@@ -167,7 +167,7 @@ impl SimClient {
             let copy = self.draw_copy(&token);
             let action = CounterAction::Add(copy.value);
             changes.push(CounterChange { table: LOADS, ids: copy.ids.clone(), action });
-            // Only the first step is sent again after a failover.
+            // Only the first request is sent again after a failover.
             statements.insert(0, SimStatement::Copy(copy));
         }
         if self.rng.random_bool(0.4) {

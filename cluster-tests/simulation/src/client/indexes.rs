@@ -16,7 +16,7 @@ use crate::check::model::{
 };
 use crate::plan::INDEXED;
 
-/// Documents of the collection, mostly there: a build takes many steps.
+/// Documents of the collection, mostly there: a build takes many batches.
 pub(crate) const DOCUMENTS: u64 = 40;
 
 /// The indexes that there may be: name, fields (`-`: descending), unique, the least `a`.

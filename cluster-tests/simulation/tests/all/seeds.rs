@@ -225,7 +225,7 @@ fn hidden_writes_are_atomic() {
     let mut missing = vec![
         "spills_committed",
         "spills_reverted",
-        "truncation_steps",
+        "truncation_batches",
         "rows_copied",
         "reads_in_hidden_ranges",
         "validated_increments",

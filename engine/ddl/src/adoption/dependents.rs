@@ -155,7 +155,7 @@ fn list_missing_names(
     lenient: &mut LenientReader,
     units: &[CodeUnit],
 ) -> SqlResult<BTreeMap<String, String>> {
-    lenient.reader.steps = 0;
+    lenient.reader.units = 0;
     let (catalog, mut missing) = (lenient.reader.compile()?.catalog(), BTreeMap::new());
     for unit in units.iter().filter(|unit| unit.subject.kind == ObjectKind::Function) {
         let overloads =

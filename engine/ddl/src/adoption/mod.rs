@@ -194,7 +194,7 @@ fn defines_generated_column(statement: &str) -> bool {
 
 impl AdoptionPlanner<'_> {
     fn plan(mut self, base: &ProjectPlan) -> Result<AdoptionPlan, DefinitionError> {
-        self.lenient.reader.steps = 0;
+        self.lenient.reader.units = 0;
         settings::apply_settings(&mut self.lenient.reader, &self.source.settings)?;
         for key in &self.absent {
             self.lenient.remove_table(key);
@@ -407,7 +407,7 @@ impl AdoptionPlanner<'_> {
                 self.closed_writes.entry(key).or_default().extend(operations);
             }
         }
-        self.lenient.reader.steps = 0;
+        self.lenient.reader.units = 0;
         for (key, operations) in &mut self.closed_writes {
             *operations = ROW_OPERATIONS.into_iter().filter(|it| operations.contains(it)).collect();
             let reader = &mut self.lenient.reader;

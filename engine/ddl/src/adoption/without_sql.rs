@@ -61,7 +61,7 @@ impl SourceDatabase {
             memberships: self.settings.memberships.clone(),
             user_roles,
             unknown_functions,
-            steps_left: Cell::new(usize::MAX),
+            units_left: Cell::new(usize::MAX),
             cache: Default::default(),
         };
         let translator = SourceTranslator {

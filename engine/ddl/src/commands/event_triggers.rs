@@ -234,7 +234,7 @@ impl DefinitionReader {
         copy.apply_plain(&format!("create table {} (id uuid primary key)", quote_key(&table)))?;
         let creation = TableCreation::new(CREATE_TABLE, table);
         let result = copy.run_event_function(function, &creation);
-        self.steps = copy.steps;
+        self.units = copy.units;
         result?;
         Ok(copy.model.tables.get(&creation.table).is_some_and(|table| table.has_row_security))
     }

@@ -164,10 +164,10 @@ impl DefinitionReader {
         }
         partitioning.added.extend(is_new.then(|| key.clone()));
         partitioning.bounds.insert(key, bound);
-        let steps = partitioning.bounds.len() / 16;
+        let units = partitioning.bounds.len() / 16;
         self.edit_table(parent, USE_COLLECTION_API)?.update_bounds_check();
         self.is_stale = true;
-        self.spend(steps)
+        self.spend(units)
     }
 
     /// Reads what follows `ALTER TABLE`, if it attaches or changes a partition.

@@ -40,7 +40,8 @@ use crate::translation::custom_settings::is_custom_setting;
 
 /// The maximum size of one statement.
 const STATEMENT_BYTES_MAX: usize = 1 << 20;
-/// The maximum work for one list of statements. A step visits one column, function or table.
+/// The maximum work for one list of statements. A work unit is a visit of one column, function or
+/// table.
 const DEFINITION_STEPS_MAX: usize = 5_000_000;
 /// The maximum number of notices in one plan.
 const NOTICES_MAX: usize = 200;
@@ -125,7 +126,7 @@ pub(crate) struct DefinitionReader {
     /// The `search_path` that an earlier statement has set.
     pub(super) search_path: Option<Vec<String>>,
     /// The work so far, which counts against [`DEFINITION_STEPS_MAX`].
-    pub(crate) steps: usize,
+    pub(crate) units: usize,
 }
 
 impl DefinitionReader {
@@ -161,7 +162,7 @@ impl DefinitionReader {
             copied_parts: Vec::new(),
             dependent_views: DependentViews::default(),
             search_path: None,
-            steps: 0,
+            units: 0,
         }
     }
 
@@ -177,9 +178,9 @@ impl DefinitionReader {
         !self.is_loading() && !self.is_reading_files
     }
 
-    pub(crate) fn spend(&mut self, steps: usize) -> SqlResult<()> {
-        self.steps += steps;
-        if self.steps > DEFINITION_STEPS_MAX {
+    pub(crate) fn spend(&mut self, units: usize) -> SqlResult<()> {
+        self.units += units;
+        if self.units > DEFINITION_STEPS_MAX {
             return Err(exceed("definition_steps_max", DEFINITION_STEPS_MAX));
         }
         Ok(())

@@ -45,15 +45,16 @@ const STORAGE_HELPERS: [&str; 6] = [
     "operation",
 ];
 
-// Planning has a budget of *steps*, which bounds its CPU time. These constants estimate the costs.
-const SOURCE_BYTES_PER_STEP: usize = 1024;
-const PARSED_BYTES_PER_STEP: usize = 64;
-const ENUM_LABELS_PER_STEP: usize = 16;
-const FUNCTIONS_PER_STEP: usize = 4;
-const STEPS_PER_VIEW: usize = 4;
+// Planning has a budget of *work units*, which bounds its CPU time. These constants estimate the
+// costs.
+const SOURCE_BYTES_PER_UNIT: usize = 1024;
+const PARSED_BYTES_PER_UNIT: usize = 64;
+const ENUM_LABELS_PER_UNIT: usize = 16;
+const FUNCTIONS_PER_UNIT: usize = 4;
+const UNITS_PER_VIEW: usize = 4;
 
 impl DefinitionReader {
-    /// Estimates the cost of one pass over all definitions, in steps of the planning budget.
+    /// Estimates the cost of one pass over all definitions, in units of the planning budget.
     pub(super) fn measure_model(&self) -> usize {
         let model = &self.model;
         let policies = model.tables.values().flat_map(|table| &table.policies);
@@ -63,17 +64,17 @@ impl DefinitionReader {
         let functions = model.functions.iter().map(|function| &function.source);
         let sources = conditions.flatten().chain(checks).chain(functions);
 
-        let source_steps: usize =
-            sources.map(|source| 1 + source.len() / SOURCE_BYTES_PER_STEP).sum();
-        let table_steps: usize = tables.map(|table| 1 + table.columns.len()).sum();
-        let enum_steps: usize =
-            model.enums.values().map(|labels| 1 + labels.len() / ENUM_LABELS_PER_STEP).sum();
-        let view_steps: usize = model
+        let source_units: usize =
+            sources.map(|source| 1 + source.len() / SOURCE_BYTES_PER_UNIT).sum();
+        let table_units: usize = tables.map(|table| 1 + table.columns.len()).sum();
+        let enum_units: usize =
+            model.enums.values().map(|labels| 1 + labels.len() / ENUM_LABELS_PER_UNIT).sum();
+        let view_units: usize = model
             .views
             .values()
-            .map(|view| STEPS_PER_VIEW + view.query.len() / PARSED_BYTES_PER_STEP)
+            .map(|view| UNITS_PER_VIEW + view.query.len() / PARSED_BYTES_PER_UNIT)
             .sum();
-        source_steps + table_steps + enum_steps + view_steps + model.native_collections.len()
+        source_units + table_units + enum_units + view_units + model.native_collections.len()
     }
 
     /// Copies new functions and triggers from the catalog to the model.
@@ -114,8 +115,8 @@ impl DefinitionReader {
     pub(crate) fn update_compilation(&mut self) -> SqlResult<Arc<ModelCompilation>> {
         self.collect_routines();
         let model = &self.model;
-        let steps = model.tables.len() + model.functions.len() + model.views.len() * STEPS_PER_VIEW;
-        self.spend(steps)?;
+        let units = model.tables.len() + model.functions.len() + model.views.len() * UNITS_PER_VIEW;
+        self.spend(units)?;
         let earlier = self.earlier.as_deref().map(|earlier| &*earlier.compilation);
         let compilation = Arc::new(ModelCompilation::new(
             self.model.clone(),
@@ -133,7 +134,7 @@ impl DefinitionReader {
         compiled.define(source)?;
         let count = compiled.catalog().functions().count();
         self.has_new_routines = true;
-        self.spend(count / FUNCTIONS_PER_STEP)
+        self.spend(count / FUNCTIONS_PER_UNIT)
     }
 
     /// Passes the whole statement to the interpreter's catalog.
@@ -248,7 +249,7 @@ impl DefinitionReader {
             let Some((kind, option)) = read_option(cursor) else {
                 return Err(cursor.refuse_next("Use CREATE OR REPLACE FUNCTION."));
             };
-            self.spend(source.len() / PARSED_BYTES_PER_STEP)?;
+            self.spend(source.len() / PARSED_BYTES_PER_UNIT)?;
             source = replace_option(&source, &kind, option)?;
         }
         self.define(&source).map_err(|error| cursor.locate(error))

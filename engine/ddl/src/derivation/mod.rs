@@ -204,7 +204,7 @@ impl CatalogDerivation {
             memberships: model.resolve_memberships(),
             user_roles: self.user_roles.clone(),
             unknown_functions: Vec::new(),
-            steps_left: Cell::new(POLICY_STEPS_MAX),
+            units_left: Cell::new(POLICY_STEPS_MAX),
             cache: Default::default(),
         };
         for &key in affected {
@@ -219,8 +219,8 @@ impl CatalogDerivation {
             self.tables
                 .insert(key.clone(), Arc::new(DerivedTable { collection, translation, inputs }));
             // Each table gets a fresh budget. An exhausted one stays at 0, and is reported below.
-            if facts.steps_left.get() > 0 {
-                facts.steps_left.set(POLICY_STEPS_MAX);
+            if facts.units_left.get() > 0 {
+                facts.units_left.set(POLICY_STEPS_MAX);
             }
         }
         // The inputs are empty unless `share_unaffected` has reused the policies of files.
@@ -228,7 +228,7 @@ impl CatalogDerivation {
             self.file_inputs = graph.list_inputs(names::FILES_TABLE, &model.service_triggers);
             self.files = Arc::new(translate_files(&facts));
         }
-        if facts.steps_left.get() == 0 {
+        if facts.units_left.get() == 0 {
             let text = format!("translating them exceeds policy_steps_max ({POLICY_STEPS_MAX})");
             let note = PlanNote::new(NoteKind::Missing, "policies", text);
             self.notes.push(note.advise("simplify the policies and the functions that they call"));

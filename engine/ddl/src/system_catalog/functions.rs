@@ -27,7 +27,7 @@ use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, can_read_literals, redact_value};
 
 /// The fixed cost of a call.
-const CALL_STEPS: usize = 32;
+const CALL_UNITS: usize = 32;
 /// The memory to reserve for each byte of the arguments. Functions such as `to_regclass` tokenize
 /// them, and in the worst case each byte becomes a token.
 const TOKEN_BYTES: usize = 96;
@@ -44,7 +44,7 @@ struct FunctionCall<'f> {
     /// The value of `quote_all_identifiers`.
     quotes_all_identifiers: bool,
     /// Receives the work of printing a definition.
-    printer_steps: &'f Cell<usize>,
+    printer_units: &'f Cell<usize>,
     /// Receives the reason why a printed definition differs from PostgreSQL's.
     deviation: &'f Cell<Option<SqlError>>,
     /// Fails unless the role has `USAGE` on a schema.
@@ -93,7 +93,7 @@ impl FunctionCall<'_> {
         let sql = DefinitionPrinter::new(&schema, style, self.zone.clone());
         let mut printer = CatalogPrinter { catalog: self.catalog, path: self.path, style, sql };
         let printed = print(&mut printer);
-        self.printer_steps.set(printer.sql.steps());
+        self.printer_units.set(printer.sql.units());
         if let Some(deviation) = printer.sql.take_deviation() {
             self.deviation.set(Some(deviation));
             return Ok(printed.into());
@@ -181,10 +181,10 @@ pub(super) fn call_function(
     }
     catalog.charge_loading(context)?;
     let argument_bytes = SqlValue::count_bytes(arguments);
-    context.meter().spend(CALL_STEPS + argument_bytes)?;
+    context.meter().spend(CALL_UNITS + argument_bytes)?;
     context.meter().check_memory(argument_bytes.saturating_mul(TOKEN_BYTES))?;
     let session: &dyn SystemContext = context;
-    let printer_steps = Cell::new(0);
+    let printer_units = Cell::new(0);
     let deviation = Cell::new(None);
     let CatalogCell { value } = (function.body)(&FunctionCall {
         catalog,
@@ -194,14 +194,14 @@ pub(super) fn call_function(
         role: session.role(),
         zone: session.zone(),
         quotes_all_identifiers: session.quotes_all_identifiers(),
-        printer_steps: &printer_steps,
+        printer_units: &printer_units,
         deviation: &deviation,
         authorize_schema: &|schema| session.authorize_schema(schema),
         measure_table: &|id| session.measure_table(id),
     })?;
     context
         .meter()
-        .spend(printer_steps.get() + SqlValue::count_bytes(std::slice::from_ref(&value)))?;
+        .spend(printer_units.get() + SqlValue::count_bytes(std::slice::from_ref(&value)))?;
     if let Some(deviation) = deviation.take() {
         context.report_inexact_definition(&deviation)?;
     }

@@ -8,8 +8,8 @@ use super::objects::RelationKind;
 use super::row_set::{CatalogRow, RowSubject};
 use super::snapshot::CatalogSnapshot;
 
-/// The cost of counting the rows of one relation, in steps of the work budget.
-const ROW_COUNT_STEPS: usize = 64;
+/// The cost of counting the rows of one relation, in work units.
+const ROW_COUNT_UNITS: usize = 64;
 
 #[derive(Clone, Copy)]
 pub(super) enum LiveColumn {
@@ -84,7 +84,7 @@ fn count_rows(
     let Some(table) = catalog.compiled.table(relation.schema(), relation.name()) else {
         return Ok(None);
     };
-    context.meter().spend(ROW_COUNT_STEPS)?;
+    context.meter().spend(ROW_COUNT_UNITS)?;
     let is_visible = context.source_access() != SourceAccess::Denied
         || (catalog.find_table(relation).is_some_and(|it| !it.has_row_security)
             && catalog

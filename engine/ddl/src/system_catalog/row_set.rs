@@ -8,8 +8,8 @@ use aerodb_sql::{SqlType, SqlValue};
 use super::declarations::{Oid, SystemRelation};
 use super::printing::TextReference;
 
-/// Copying this many bytes of SQL source costs one *step*, the unit of a query's work budget.
-const COPIED_BYTES_PER_STEP: usize = 32;
+/// Copying this many bytes of SQL source costs one work unit.
+const COPIED_BYTES_PER_UNIT: usize = 32;
 
 /// The value of a column, or the result of a function.
 #[derive(Default)]
@@ -97,7 +97,7 @@ pub(super) struct RowSet {
     /// The OID of the one relation that the rows describe, or 0 if the set has all rows.
     pub(super) described: Oid,
     /// The work of building the rows.
-    pub(super) build_steps: usize,
+    pub(super) build_units: usize,
     /// The subject that `add_defaults` gives to each new row, which decides who can see that row.
     pub(super) subject: RowSubject,
     /// For each column, the positions of the rows with each value.
@@ -110,7 +110,7 @@ impl RowSet {
         Self {
             relation,
             described: 0,
-            build_steps: 0,
+            build_units: 0,
             rows: Vec::new(),
             subject: RowSubject::Unrestricted,
             indexes,
@@ -127,9 +127,9 @@ impl RowSet {
     pub(crate) fn set(&mut self, name: &str, cell: CatalogCell) {
         let columns = &self.relation.columns;
         let position = columns.iter().position(|it| it.name == name).expect("a declared column");
-        self.build_steps += match &cell.value {
+        self.build_units += match &cell.value {
             SqlValue::Text(text) if columns[position].is_source => {
-                1 + text.len() / COPIED_BYTES_PER_STEP
+                1 + text.len() / COPIED_BYTES_PER_UNIT
             }
             _ => 1,
         };

@@ -27,15 +27,14 @@ use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, can_read_literals, redact_value};
 use crate::syntax::cursor::refuse;
 
-/// The cost of checking a client's privileges on the subject of a row. A *step* is the unit in
-/// which a query's work is limited.
-const VISIBILITY_STEPS: usize = 32;
-/// The bytes of source text that are redacted in one step.
-const REDACTED_BYTES_PER_STEP: usize = 2;
+/// The cost of checking a client's privileges on the subject of a row.
+const VISIBILITY_UNITS: usize = 32;
+/// The bytes of source text that are redacted in one work unit.
+const REDACTED_BYTES_PER_UNIT: usize = 2;
 /// The relation whose columns, except the first, depend on the time and are not cached.
 const TIME_ZONES: &str = "pg_timezone_names";
-/// The steps for computing those columns of one row.
-const TIME_ZONE_STEPS: usize = 64;
+/// The work units for computing those columns of one row.
+const TIME_ZONE_UNITS: usize = 64;
 /// The source columns of publications. They are usually null, which any caller may read.
 const ROW_FILTERS: [&str; 2] = ["prqual", "rowfilter"];
 
@@ -236,7 +235,7 @@ pub(super) fn read_page(
             select_sets(catalog, relation, &tests)
         };
         for set in &sets {
-            context.charge_build((relation.oid, set.described), set.build_steps)?;
+            context.charge_build((relation.oid, set.described), set.build_units)?;
         }
         let candidates = list_candidates(sets, &tests);
         context.meter().spend(candidates.len())?;
@@ -255,7 +254,7 @@ pub(super) fn read_page(
         if matches!(access, SourceAccess::Denied | SourceAccess::Owned)
             && relation.schema == INFORMATION_SCHEMA
         {
-            context.meter().spend(VISIBILITY_STEPS)?;
+            context.meter().spend(VISIBILITY_UNITS)?;
             if !catalog.can_see(context.role(), row.subject) {
                 continue;
             }
@@ -294,7 +293,7 @@ fn copy_row(
             SqlValue::text(format!("{value}{REDACTED_MARK}"))
         } else if is_redacted {
             let bytes = SqlValue::count_bytes(std::slice::from_ref(value));
-            context.meter().spend(bytes / REDACTED_BYTES_PER_STEP)?;
+            context.meter().spend(bytes / REDACTED_BYTES_PER_UNIT)?;
             redact_value(column.name, value)
         } else if let Some(live) = LiveColumn::find(column.name) {
             live.read(catalog, row, context)?.unwrap_or_else(|| value.clone())
@@ -306,7 +305,7 @@ fn copy_row(
     if request.table.definition.name == TIME_ZONES
         && (1..columns.len()).any(|it| is_read(request, it))
     {
-        context.meter().spend(TIME_ZONE_STEPS)?;
+        context.meter().spend(TIME_ZONE_UNITS)?;
         let zone = aerodb_sql::SessionZone::find(&row.values[0].to_string())?;
         values[1..].clone_from_slice(&zone.describe(context.now_micros()));
     }

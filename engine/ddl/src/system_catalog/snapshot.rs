@@ -21,7 +21,7 @@ use super::row_set::RowSet;
 use crate::model::{CatalogIdentities, DefinitionModel};
 
 /// The work that a query is charged for loading one table, function or type.
-const LOADED_OBJECT_STEPS: usize = 8;
+const LOADED_OBJECT_UNITS: usize = 8;
 
 /// Identifies cached rows: the OID of a system relation such as `pg_attribute`, and the OID of the
 /// one relation that the rows describe. `None` stands for all rows of the system relation.
@@ -81,7 +81,7 @@ impl CatalogSnapshot {
     /// Charges for decoding the definitions and listing their objects.
     pub(super) fn charge_loading(&self, context: &mut dyn SystemContext) -> SqlResult<()> {
         // No system relation has the OID 0, so this key differs from those of all row sets.
-        context.charge_build((0, 0), self.identities.len() * LOADED_OBJECT_STEPS)
+        context.charge_build((0, 0), self.identities.len() * LOADED_OBJECT_UNITS)
     }
 }
 

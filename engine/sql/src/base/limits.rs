@@ -1,8 +1,8 @@
 //! The interpreter's limits: constants for sizes and nesting, and the `SqlLimits` of one call,
 //! which the `SqlMeter` enforces.
 //!
-//! Work is counted in *steps* instead of being timed, so a call reaches its limit at the same point
-//! on every machine. The exceptions are [timed](SqlLimits::timed) reads and
+//! Work is counted in *work units* instead of being timed, so a call reaches its limit at the same
+//! point on every machine. The exceptions are [timed](SqlLimits::timed) reads and
 //! [streaming](SqlLimits::STREAMING) calls, which run until their host interrupts them.
 
 use super::memory_pool::is_memory_contended;
@@ -84,13 +84,13 @@ pub(crate) const SLICE_BYTES_MAX: usize = 1 << 20;
 /// Stands for no limit. No call reaches it, yet hosts can add to it or convert it to their own
 /// units without an overflow.
 const UNLIMITED: u64 = 1 << 56;
-/// Steps between two calls of [`crate::SessionHost::check_interrupt`].
-pub(crate) const INTERRUPT_INTERVAL_STEPS: u64 = 50_000;
-/// Bytes that count as one step when they are read or written.
-pub(crate) const BYTES_PER_STEP: usize = 16;
-/// The maximum number of steps that a sort costs for each byte of its rows. A sort is charged in
-/// advance, so a timed read must allow that many steps at once.
-const SORT_STEPS_PER_BYTE_MAX: u64 = 2;
+/// Work units between two calls of [`crate::SessionHost::check_interrupt`].
+pub(crate) const INTERRUPT_INTERVAL_UNITS: u64 = 50_000;
+/// Bytes that count as one work unit when they are read or written.
+pub(crate) const BYTES_PER_UNIT: usize = 16;
+/// The maximum number of work units that a sort costs for each byte of its rows. A sort is charged
+/// in advance, so a timed read must allow that many units at once.
+const SORT_UNITS_PER_BYTE_MAX: u64 = 2;
 /// Free stack below which a new segment is allocated. It covers the recursion over values and
 /// syntax trees that does not pass through [`with_stack`].
 const STACK_RESERVE_BYTES: usize = 512 << 10;
@@ -154,7 +154,7 @@ impl SpillThreshold {
 /// The limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SqlLimits {
-    /// Steps. A step is about the work of evaluating one operator.
+    /// Work units. One is about the cost of evaluating one operator.
     pub steps_max: u64,
     /// Rows read from the host.
     pub read_rows_max: u64,
@@ -197,8 +197,8 @@ impl SqlLimits {
         self.memory_bytes_max / if self.is_timed { 2 } else { 8 }
     }
 
-    /// For calls that can write, which delay all other writes. The steps are meant to take about
-    /// 10 ms in a release build.
+    /// For calls that can write, which delay all other writes. The work limit is meant to allow
+    /// about 10 ms in a release build.
     pub const WRITING: Self = Self {
         steps_max: 200_000,
         read_rows_max: 10_000,
@@ -245,9 +245,9 @@ impl SqlLimits {
 
     /// For reads that are limited only by memory and by [`crate::SessionHost::check_interrupt`].
     pub fn timed(memory_bytes_max: usize) -> Self {
-        let sort_steps = (memory_bytes_max as u64).saturating_mul(SORT_STEPS_PER_BYTE_MAX);
+        let sort_units = (memory_bytes_max as u64).saturating_mul(SORT_UNITS_PER_BYTE_MAX);
         Self {
-            steps_max: sort_steps.max(Self::READING.steps_max),
+            steps_max: sort_units.max(Self::READING.steps_max),
             read_rows_max: u64::MAX,
             memory_bytes_max,
             is_timed: true,

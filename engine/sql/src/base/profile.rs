@@ -16,8 +16,8 @@ pub struct OperatorWork {
     pub rows_read: u64,
     /// The rows that it passed on.
     pub rows_returned: u64,
-    /// The steps of a scan.
-    pub steps: u64,
+    /// The work units of a scan.
+    pub units: u64,
 }
 
 impl std::ops::AddAssign for OperatorWork {
@@ -25,7 +25,7 @@ impl std::ops::AddAssign for OperatorWork {
         self.runs += other.runs;
         self.rows_read += other.rows_read;
         self.rows_returned += other.rows_returned;
-        self.steps += other.steps;
+        self.units += other.units;
     }
 }
 
@@ -100,15 +100,15 @@ impl QueryProfile {
     }
 
     /// If `error` is an exceeded limit, adds the most expensive scan to it, provided that the scan
-    /// took at least a quarter of the call's `steps`. Row counts are omitted, because they include
+    /// took at least a quarter of the call's `units`. Row counts are omitted, because they include
     /// rows that policies hide.
-    pub(crate) fn explain_limit(&self, error: &mut SqlError, steps: u64) {
+    pub(crate) fn explain_limit(&self, error: &mut SqlError, units: u64) {
         let is_about_reads = matches!(
             error.cause,
             ErrorCause::Limit("steps_max" | "read_rows_max" | "memory_bytes_max")
         );
-        let Some(scan) = self.scans.iter().max_by_key(|it| it.work.steps) else { return };
-        let is_large = scan.work.rows_read >= BLAMED_ROWS_MIN && scan.work.steps >= steps / 4;
+        let Some(scan) = self.scans.iter().max_by_key(|it| it.work.units) else { return };
+        let is_large = scan.work.rows_read >= BLAMED_ROWS_MIN && scan.work.units >= units / 4;
         let Some(table) = scan.table.as_ref().filter(|_| is_about_reads && is_large) else {
             return;
         };

@@ -10,8 +10,8 @@ use crate::value::dimensions::{check_dimension_count, count_elements};
 use crate::value::{JsonOrder, SortDirection, SqlType};
 
 /// The work that is charged for drawing one random item, and for slicing one innermost array.
-const DRAW_STEPS: usize = 4;
-const SLICE_STEPS: usize = 4;
+const DRAW_UNITS: usize = 4;
+const SLICE_UNITS: usize = 4;
 
 /// Returns the bounds for the arguments `(array, dimension)`, if the array has that dimension.
 fn find_bounds(arguments: &[SqlValue]) -> Option<RangeInclusive<i64>> {
@@ -130,7 +130,7 @@ fn draw_items(
     array: &SqlValue,
     count: usize,
 ) -> SqlResult<Vec<SqlValue>> {
-    context.meter().spend(count * DRAW_STEPS)?;
+    context.meter().spend(count * DRAW_UNITS)?;
     let mut items = array.items().to_vec();
     for at in 0..count {
         let mut random = [0; 8];
@@ -222,7 +222,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_accessor("[:]", "T[], int8... -> T[]", |c, a| {
         if a[0].is_multidimensional() {
             let innermost_arrays: usize = a[0].list_dimensions().iter().rev().skip(1).product();
-            c.meter().spend(innermost_arrays * SLICE_STEPS)?;
+            c.meter().spend(innermost_arrays * SLICE_UNITS)?;
         }
         take_slice(&a[0], &a[1..])
     });

@@ -79,7 +79,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         }),
     ] {
         r.register(name, "any -> bool", FunctionBody::Scalar(body), |it| {
-            (it.is_strict, it.reads_arguments, it.steps) = (false, false, 1)
+            (it.is_strict, it.reads_arguments, it.units) = (false, false, 1)
         });
     }
     r.add_non_strict("greatest", "T, T... -> T", |c, a| {

@@ -15,7 +15,7 @@ pub const HIDDEN_PASSWORD_HASH: &str = "[hidden]";
 /// The maximum bcrypt cost. A hash cannot be interrupted, and takes about 250 ms at this cost.
 const BCRYPT_COST_MAX: i64 = 12;
 /// The units of the call's work budget that each of bcrypt's `2^cost` rounds consumes.
-const BCRYPT_ROUND_STEPS: usize = 1_000;
+const BCRYPT_ROUND_UNITS: usize = 1_000;
 const SALT_ENCODING: GeneralPurpose =
     GeneralPurpose::new(&BCRYPT, NO_PAD.with_decode_allow_trailing_bits(true));
 
@@ -88,7 +88,7 @@ fn hash_password(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
     }
     let session = &mut *context.session;
     session.check_interrupt()?;
-    session.meter().spend(BCRYPT_ROUND_STEPS << cost)?;
+    session.meter().spend(BCRYPT_ROUND_UNITS << cost)?;
     let hash = bcrypt::hash_with_salt(a[0].bytes(), cost, salt)
         .map_err(|error| {
             error!(sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "crypt failed: {error}")

@@ -16,8 +16,8 @@ pub(crate) trait CallEnvironment {
     /// The session's time zone.
     fn zone(&self) -> &SessionZone;
 
-    /// Charges `steps`, and checks for an interrupt if a check is due.
-    fn spend(&mut self, steps: usize) -> SqlResult<()>;
+    /// Charges `units`, and checks for an interrupt if a check is due.
+    fn spend(&mut self, units: usize) -> SqlResult<()>;
 
     /// Fails after a timeout or cancellation.
     fn check_interrupt(&self) -> SqlResult<()>;

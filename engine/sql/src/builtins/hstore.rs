@@ -8,15 +8,15 @@ use crate::value::SqlValue::{Bool, Null, Text};
 use crate::value::hstore::{HstorePair, build_hstore, build_pair};
 use crate::value::{JsonValue, SqlType, SqlValue};
 
-/// The cost in steps of sorting one pair, or of finding one key.
-const PAIR_STEPS: usize = 16;
-/// Formatting this many bytes of keys and values costs one step, the meter's unit of work.
-const FORMATTED_BYTES_PER_STEP: usize = 4;
+/// The cost in work units of sorting one pair, or of finding one key.
+const PAIR_UNITS: usize = 16;
+/// Formatting this many bytes of keys and values costs one work unit.
+const FORMATTED_BYTES_PER_UNIT: usize = 4;
 
 /// Builds an `hstore` from `pairs`, and charges for the work and the memory.
 fn build(context: &mut CallContext<'_, '_>, pairs: Vec<HstorePair>) -> SqlResult<SqlValue> {
     let bytes: usize = pairs.iter().map(|(key, value)| key.len() + value.measure().0).sum();
-    context.spend(pairs.len() * PAIR_STEPS + bytes / FORMATTED_BYTES_PER_STEP)?;
+    context.spend(pairs.len() * PAIR_UNITS + bytes / FORMATTED_BYTES_PER_UNIT)?;
     // Escaping can double the size.
     context.meter().reserve(bytes * 2)?;
     Ok(build_hstore(pairs))
@@ -44,7 +44,7 @@ fn list_strings<'v>(
     if matches!(items.first(), Some(SqlValue::Array(_))) {
         refuse!("a multidimensional array in a function of hstore", "Use one dimension.");
     }
-    context.spend(items.len() * PAIR_STEPS)?;
+    context.spend(items.len() * PAIR_UNITS)?;
     Ok(array.items())
 }
 
@@ -63,7 +63,7 @@ fn filter_pairs(
     keeps: impl Fn(&HstorePair) -> bool,
 ) -> SqlResult<SqlValue> {
     let pairs = map.hstore().members();
-    context.spend(pairs.len() * PAIR_STEPS)?;
+    context.spend(pairs.len() * PAIR_UNITS)?;
     build(context, pairs.iter().filter(|pair| keeps(pair)).cloned().collect())
 }
 
@@ -74,7 +74,7 @@ fn contains(
     inner: &SqlValue,
 ) -> SqlResult<SqlValue> {
     let pairs = inner.hstore().members();
-    context.spend(pairs.len() * PAIR_STEPS)?;
+    context.spend(pairs.len() * PAIR_UNITS)?;
     Ok(Bool(pairs.iter().all(|pair| has_pair(outer, pair))))
 }
 

@@ -74,8 +74,8 @@ impl CallContext<'_, '_> {
     }
 
     /// Charges for a part of a long computation, and lets a timeout or cancellation stop it.
-    pub(crate) fn spend(&mut self, steps: usize) -> SqlResult<()> {
-        self.session.spend(steps)
+    pub(crate) fn spend(&mut self, units: usize) -> SqlResult<()> {
+        self.session.spend(units)
     }
 
     fn zone(&self) -> &SessionZone {
@@ -213,7 +213,7 @@ pub(crate) struct BuiltInFunction {
     /// False if the work does not depend on the size of the arguments.
     pub(crate) reads_arguments: bool,
     /// The fixed cost of a call.
-    pub(crate) steps: usize,
+    pub(crate) units: usize,
     /// The form that is called under the collation `C`, if the result depends on that.
     pub(crate) ascii_form: Option<Box<Self>>,
     /// Whether this is the `ascii_form` of another function.
@@ -346,7 +346,7 @@ impl FunctionRegistry {
                     needs_typed_argument: false,
                     reads_arguments: true,
                     // A named function costs more than an operator.
-                    steps: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
+                    units: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
                     ascii_form: None,
                     has_ascii_rules: false,
                 };
@@ -395,14 +395,14 @@ impl FunctionRegistry {
     /// Registers an overload that is skipped if all arguments are untyped.
     fn add_typed(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| {
-            (it.needs_typed_argument, it.steps) = (true, 8);
+            (it.needs_typed_argument, it.units) = (true, 8);
         });
     }
 
     /// Registers a function that reads one part of a large value, and is not charged for the whole.
     fn add_accessor(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| {
-            (it.reads_arguments, it.steps) = (false, 4)
+            (it.reads_arguments, it.units) = (false, 4)
         });
     }
 

@@ -13,7 +13,7 @@ use flate2::bufread::{DeflateDecoder, DeflateEncoder, ZlibDecoder, ZlibEncoder};
 use sha1::{Digest, Sha1};
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
-use crate::base::limits::BYTES_PER_STEP;
+use crate::base::limits::BYTES_PER_UNIT;
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::value::{SqlMeter, SqlValue};
 
@@ -32,12 +32,12 @@ const ZIP_ID: u8 = 1;
 const ZLIB_ID: u8 = 2;
 /// The random block that starts the encrypted data, and a copy of its last two bytes.
 const PREFIX_BYTES: usize = 18;
-/// The fixed cost of a call in steps, the unit of the work limit.
-const CALL_STEPS: usize = 200;
-/// The bytes that are encrypted and hashed in one step.
-const CIPHER_BYTES_PER_STEP: usize = 4;
-/// The fixed cost of compressing or decompressing. Each byte costs a step besides.
-const CODEC_STEPS: usize = 2_000;
+/// The fixed cost of a call in work units.
+const CALL_UNITS: usize = 200;
+/// The bytes that are encrypted and hashed in one work unit.
+const CIPHER_BYTES_PER_UNIT: usize = 4;
+/// The fixed cost of compressing or decompressing. Each byte costs a work unit besides.
+const CODEC_UNITS: usize = 2_000;
 /// The bytes that are hashed or decompressed at a time.
 const CHUNK_BYTES: usize = 4_096;
 
@@ -177,7 +177,7 @@ fn stretch_key<D: Digest>(
     let (mut key, mut padding) = (Vec::<u8>::new(), Vec::<u8>::new());
     while key.len() < key_bytes {
         session.check_interrupt()?;
-        session.meter().spend(count / BYTES_PER_STEP)?;
+        session.meter().spend(count / BYTES_PER_UNIT)?;
         let mut hasher = D::new_with_prefix(&padding);
         for start in (0..count).step_by(chunk.len()) {
             hasher.update(&chunk[..chunk.len().min(count - start)]);
@@ -282,7 +282,7 @@ fn drain_codec(mut codec: impl Read, meter: &mut SqlMeter) -> SqlResult<Vec<u8>>
 fn begin_call(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<PgpOptions> {
     let bytes = a[0].bytes().len();
     context.meter().check_memory(4 * bytes)?;
-    context.meter().spend(CALL_STEPS + bytes / CIPHER_BYTES_PER_STEP + a[2].str().len())?;
+    context.meter().spend(CALL_UNITS + bytes / CIPHER_BYTES_PER_UNIT + a[2].str().len())?;
     PgpOptions::parse(a[2].str())
 }
 
@@ -310,7 +310,7 @@ fn encrypt_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
     let mut content = build_packet(LITERAL_TAG, &[format, 0, 0, 0, 0, 0], a[0].bytes());
     if options.compression != 0 && options.compression_level != 0 {
         let (level, meter) = (Compression::new(options.compression_level), context.meter());
-        meter.spend(CODEC_STEPS + content.len() * options.compression_level as usize)?;
+        meter.spend(CODEC_UNITS + content.len() * options.compression_level as usize)?;
         let compressed = if options.compression == ZIP_ID {
             drain_codec(DeflateEncoder::new(content.as_slice(), level), meter)?
         } else {
@@ -354,7 +354,7 @@ fn decrypt_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
     let (mut tag, mut body) = take_packet(&mut content)?;
     if tag == COMPRESSED_TAG {
         let meter = context.meter();
-        meter.spend(CODEC_STEPS + body.len())?;
+        meter.spend(CODEC_UNITS + body.len())?;
         let expanded = match body.as_slice() {
             [ZIP_ID, rest @ ..] => drain_codec(DeflateDecoder::new(rest), meter)?,
             [ZLIB_ID, rest @ ..] => drain_codec(ZlibDecoder::new(rest), meter)?,

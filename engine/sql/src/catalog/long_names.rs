@@ -239,7 +239,7 @@ impl SqlCatalog {
     }
 
     /// The work of [`Self::truncate_identifiers`] for a statement that has a long one.
-    pub(crate) fn count_truncation_steps(&self) -> usize {
+    pub(crate) fn count_truncation_units(&self) -> usize {
         self.tables.len() + self.views.len() + self.sequences.len() + self.functions.len()
     }
 

@@ -50,8 +50,7 @@ pub(crate) fn can_batch_lookups(key: &BoundExpr) -> bool {
     matches!(key.result.base(), Int2 | Int4 | Int8 | Uuid | Text | Date)
 }
 
-/// The costs of reading through an index, in the resource that limits the call: time, or the steps
-/// of its work budget.
+/// The costs of reading through an index, in the resource that limits the call: time or work units.
 #[derive(Clone, Copy)]
 pub(crate) struct AccessCosts {
     /// Starting a lookup.
@@ -63,11 +62,11 @@ pub(crate) struct AccessCosts {
 }
 
 impl AccessCosts {
-    pub(crate) const STEPS: Self = Self { lookup: 3, fetch: 1, batched_key: 3 };
+    pub(crate) const WORK_UNITS: Self = Self { lookup: 3, fetch: 1, batched_key: 3 };
     const TIME: Self = Self { lookup: 20, fetch: 4, batched_key: 1 };
 
     pub(crate) fn under(limits: &SqlLimits) -> Self {
-        if limits.is_timed { Self::TIME } else { Self::STEPS }
+        if limits.is_timed { Self::TIME } else { Self::WORK_UNITS }
     }
 
     /// The cost that is assumed for one run of a subquery or a user-defined function.

@@ -43,8 +43,8 @@ use crate::plan::{BoundExpr, BoundQuery, PlanNode, ProgramCache};
 use crate::syntax::program::{ProgramSyntax, QueryId};
 use crate::value::{SqlType, SqlValue};
 
-/// The work budget, in steps, that is charged for binding one node of a plan that is not cached.
-const BIND_STEPS_PER_NODE: usize = 64;
+/// The work units that are charged for binding one node of a plan that is not cached.
+const BIND_UNITS_PER_NODE: usize = 64;
 
 type RowList = Vec<Vec<SqlValue>>;
 
@@ -183,7 +183,7 @@ impl SqlSession<'_> {
             id,
             &tables,
         );
-        self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
+        self.meter.spend(nodes * BIND_UNITS_PER_NODE)?;
         let query = Arc::new(bound.map_err(|error| self.blame_postponed(error))?);
         if !context.cache.plans.is_empty() {
             self.temporary.plans.insert(key, query.clone());
@@ -230,7 +230,7 @@ impl SqlSession<'_> {
                 }
                 // Charge the work budget for binding, unless the plan is now cached.
                 if !matches!(bound, Ok(None)) {
-                    self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
+                    self.meter.spend(nodes * BIND_UNITS_PER_NODE)?;
                 }
                 uncached = bound.map_err(|error| self.blame_postponed(error))?;
                 let cached =

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::limits::INTERRUPT_INTERVAL_STEPS;
+use crate::base::limits::INTERRUPT_INTERVAL_UNITS;
 use crate::base::{SqlLimits, SqlResult, contain_panics, sqlstate};
 use crate::catalog::{SqlCatalog, SqlFunction};
 use crate::plan::host::{QueryResult, SqlHost};
@@ -90,7 +90,7 @@ pub struct SqlSession<'a> {
     pub(crate) definition_runner: DefinitionRunner,
     /// What the connection must run after this statement.
     pub(crate) postponed: Vec<PostponedStatement>,
-    /// The step count at which the host is next asked for an interrupt.
+    /// The count of work units at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
 }
 
@@ -137,7 +137,7 @@ impl<'a> SqlSession<'a> {
             is_copy: false,
             copy_rows: None,
             open_savepoints: 0,
-            next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
+            next_interrupt_check: INTERRUPT_INTERVAL_UNITS,
         }
     }
 
@@ -310,7 +310,7 @@ impl<'a> SqlSession<'a> {
             })
         });
         if let Err(error) = &mut result {
-            self.meter.profile.explain_limit(error, self.meter.steps());
+            self.meter.profile.explain_limit(error, self.meter.units());
         }
         // Reset the per-call state, including the savepoints that a panic left open.
         for _ in 0..std::mem::take(&mut self.open_savepoints) {
@@ -335,11 +335,11 @@ impl<'a> SqlSession<'a> {
 
     #[inline]
     pub(crate) fn poll_interrupt(&mut self) -> SqlResult<()> {
-        if self.meter.steps() < self.next_interrupt_check {
+        if self.meter.units() < self.next_interrupt_check {
             return Ok(());
         }
-        self.next_interrupt_check = self.meter.steps().saturating_add(INTERRUPT_INTERVAL_STEPS);
-        self.meter.renew_steps();
+        self.next_interrupt_check = self.meter.units().saturating_add(INTERRUPT_INTERVAL_UNITS);
+        self.meter.renew_units();
         self.host.check_interrupt()
     }
 

@@ -78,9 +78,9 @@ impl SystemContext for CatalogReader<'_, '_> {
         self.session.temporary.find_last_serial(table, column)
     }
 
-    fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()> {
+    fn charge_build(&mut self, key: (u32, u32), units: usize) -> SqlResult<()> {
         let meter = &mut self.session.meter;
-        if meter.catalog_builds.insert(key) { meter.spend(steps) } else { Ok(()) }
+        if meter.catalog_builds.insert(key) { meter.spend(units) } else { Ok(()) }
     }
 
     fn load_extended_catalog(

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::QueryContext;
-use super::program::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
+use super::program::dynamic::{PARSE_UNITS, PARSE_UNITS_PER_BYTE};
 use crate::base::quoting::quote_ident;
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::names::quote_key;
@@ -27,7 +27,7 @@ use crate::value::{ObjectClass, SqlValue};
 /// The memory that is counted for each column, index and byte of an expression in a definition.
 pub(super) const DEFINITION_PART_BYTES: usize = 128;
 /// The fixed cost of resolving the name of a temporary table.
-const TABLE_LOOKUP_STEPS: usize = 16;
+const TABLE_LOOKUP_UNITS: usize = 16;
 
 fn quote_table(table: &SqlTable) -> String {
     quote_key(&table.full_name())
@@ -182,7 +182,7 @@ impl SqlSession<'_> {
         path: SearchPath<'_>,
     ) -> SqlResult<Option<Arc<SqlTable>>> {
         let tables = self.temporary.list();
-        self.meter.spend(TABLE_LOOKUP_STEPS + tables.len())?;
+        self.meter.spend(TABLE_LOOKUP_UNITS + tables.len())?;
         Ok(self.catalog.find_temporary(&tables, name, path).cloned())
     }
 
@@ -204,7 +204,7 @@ impl SqlSession<'_> {
         Some(SqlValue::object_name(ObjectClass::Relation, oid, quote_ident(name)))
     }
 
-    /// Compiles `definition`, and charges steps and memory in proportion to its size.
+    /// Compiles `definition`, and charges work units and memory in proportion to its size.
     fn compile_temporary(&mut self, definition: TableDefinition) -> SqlResult<Arc<SqlTable>> {
         let width = definition.columns.len();
         let sources = definition.columns.iter().filter_map(|column| match &column.source {
@@ -213,10 +213,10 @@ impl SqlSession<'_> {
         });
         let mut parts = (1 + width) * (1 + definition.indexes.len());
         for source in sources.chain(definition.checks.iter().map(|(_, check)| check)) {
-            self.meter.spend(PARSE_STEPS)?;
+            self.meter.spend(PARSE_UNITS)?;
             parts += width + source.len();
         }
-        self.meter.spend(parts * PARSE_STEPS_PER_BYTE)?;
+        self.meter.spend(parts * PARSE_UNITS_PER_BYTE)?;
         self.meter.hold_for_call(parts * DEFINITION_PART_BYTES)?;
         SqlTable::new_temporary(definition).map(Arc::new)
     }
@@ -396,7 +396,7 @@ impl SqlSession<'_> {
         }
         // The host restarts no sequence, so `RESTART IDENTITY` needs a table without one.
         for column in &table.definition.columns {
-            self.meter.spend(PARSE_STEPS)?;
+            self.meter.spend(PARSE_UNITS)?;
             if self
                 .catalog
                 .find_serial_sequence((&quote_table(table), &column.name), None)?

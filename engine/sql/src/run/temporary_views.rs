@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::program::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
+use super::program::dynamic::{PARSE_UNITS, PARSE_UNITS_PER_BYTE};
 use super::table_commands::{DEFINITION_PART_BYTES, require_kind};
 use super::temporary_tables::{SerialColumns, TableProperties};
-use super::{BIND_STEPS_PER_NODE, SqlSession};
+use super::{BIND_UNITS_PER_NODE, SqlSession};
 use crate::base::{SqlResult, sqlstate};
 use crate::bind::bind_query;
 use crate::catalog::temporary_definitions::is_temporary_schema;
@@ -93,8 +93,8 @@ impl SqlSession<'_> {
         relations: &[Arc<SqlTable>],
         path: SearchPath<'_>,
     ) -> SqlResult<TableDefinition> {
-        let parse_steps = PARSE_STEPS + syntax.query.len() * PARSE_STEPS_PER_BYTE;
-        self.meter.spend(BINDINGS_PER_VIEW * parse_steps)?;
+        let parse_units = PARSE_UNITS + syntax.query.len() * PARSE_UNITS_PER_BYTE;
+        self.meter.spend(BINDINGS_PER_VIEW * parse_units)?;
         let statement = SqlStatement::parse(&syntax.query)?;
         let program = find_program(&statement)?;
         // Statements are classified as read-only, and get their temporary functions, without a look
@@ -108,7 +108,7 @@ impl SqlSession<'_> {
         }
         let query_id = 0;
         let (bound, nodes) = bind_query(self.catalog, path, program, query_id, &[], relations);
-        self.meter.spend(BINDINGS_PER_VIEW * nodes * BIND_STEPS_PER_NODE)?;
+        self.meter.spend(BINDINGS_PER_VIEW * nodes * BIND_UNITS_PER_NODE)?;
         let selected = bound?.row_type;
         if syntax.column_names.len() > selected.fields.len() {
             bail!(sqlstate::SYNTAX_ERROR, "CREATE VIEW specifies more column names than columns");

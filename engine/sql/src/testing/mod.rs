@@ -24,8 +24,8 @@ pub struct MemoryDatabase {
     pub host: MemoryHost,
     /// The limits of each statement.
     pub limits: SqlLimits,
-    /// The steps of the last statement or RPC.
-    pub last_steps: u64,
+    /// The work units of the last statement or RPC.
+    pub last_units: u64,
 }
 
 impl Default for MemoryDatabase {
@@ -33,9 +33,9 @@ impl Default for MemoryDatabase {
         Self {
             catalog: SqlCatalog::default(),
             host: MemoryHost::default(),
-            // Generated test cases need more steps than a server allows.
+            // Generated test cases need more work units than a server allows.
             limits: SqlLimits { steps_max: 400_000, ..SqlLimits::WRITING },
-            last_steps: 0,
+            last_units: 0,
         }
     }
 }
@@ -75,7 +75,7 @@ impl MemoryDatabase {
     pub fn with_session<T>(&mut self, run: impl FnOnce(&mut SqlSession<'_>) -> T) -> T {
         let mut session = SqlSession::new(&self.catalog, &mut self.host, self.limits);
         let result = run(&mut session);
-        self.last_steps = session.meter().steps();
+        self.last_units = session.meter().units();
         result
     }
 }

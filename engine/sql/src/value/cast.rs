@@ -4,7 +4,7 @@
 use super::datetime::time::{DAY, join_timestamp, out_of_range, round_timestamp};
 use super::structured::{build_network, parse_network, read_bits};
 use super::text::build_vector;
-use crate::base::limits::BYTES_PER_STEP;
+use crate::base::limits::BYTES_PER_UNIT;
 use crate::base::{SqlResult, sqlstate};
 use crate::value::{
     ExactDecimal, JsonValue, SqlMeter, SqlType, SqlValue, StructuredType, TimeInterval,
@@ -103,7 +103,7 @@ impl SqlValue {
         meter: &mut SqlMeter,
     ) -> SqlResult<Self> {
         use {SqlType as To, SqlValue::*};
-        meter.spend(1 + self.measure().0 / BYTES_PER_STEP)?;
+        meter.spend(1 + self.measure().0 / BYTES_PER_UNIT)?;
         Ok(match (&self, target) {
             (Null, _) => Null,
             (_, To::Void) => Self::void(),
@@ -251,7 +251,7 @@ impl SqlValue {
                     let growth = converted.measure().0.saturating_sub(item.measure().0);
                     grown_bytes += growth;
                     meter.check_memory(grown_bytes)?;
-                    meter.spend(growth / BYTES_PER_STEP).map(|()| converted)
+                    meter.spend(growth / BYTES_PER_UNIT).map(|()| converted)
                 });
                 self.with_items(items.collect::<SqlResult<_>>()?)
             }
@@ -277,7 +277,7 @@ impl SqlValue {
                 // whole element.
                 let bytes = text.len() * if is_nested { 32 } else { 1 };
                 meter.check_memory(bytes)?;
-                meter.convert(8 + bytes / BYTES_PER_STEP, |charge| {
+                meter.convert(8 + bytes / BYTES_PER_UNIT, |charge| {
                     Self::parse_within(text, target, charge)
                 })?
             }

@@ -1,11 +1,11 @@
 //! The meter that enforces the [`SqlLimits`] of a *call*: one request to the interpreter, which can
-//! run several statements. It counts rows, memory and *steps*, which are abstract units of CPU
-//! work.
+//! run several statements. It counts rows, memory and *work units*, an abstract measure of CPU
+//! time.
 //!
-//! A *streaming* call ([`SqlLimits::STREAMING`]) has no limit on steps or rows, and its host bounds
-//! the memory of written rows. A *timed* call is a read that is limited by a deadline.
+//! A *streaming* call ([`SqlLimits::STREAMING`]) has no limit on work units or rows, and its host
+//! bounds the memory of written rows. A *timed* call is a read that is limited by a deadline.
 
-use crate::base::limits::{BYTES_PER_STEP, check_value_depth};
+use crate::base::limits::{BYTES_PER_UNIT, check_value_depth};
 use crate::base::memory_pool::{TableAllowance, is_memory_contended};
 use crate::base::profile::ScanPath;
 use crate::base::{
@@ -14,7 +14,7 @@ use crate::base::{
 };
 use crate::value::{SessionZone, SqlValue};
 
-/// Computed values up to this size cost steps, but do not count as memory.
+/// Computed values up to this size cost work units, but do not count as memory.
 const TRANSIENT_BYTES_MAX: usize = 4_096;
 
 /// Counts the work of one call against its limits.
@@ -23,9 +23,9 @@ pub struct SqlMeter {
     pub(crate) limits: SqlLimits,
     /// The session's time zone. It is here because every conversion receives the meter.
     pub(crate) zone: SessionZone,
-    steps: u64,
-    /// The step count beyond which the call fails.
-    last_step: u64,
+    units: u64,
+    /// The count of work units beyond which the call fails.
+    last_unit: u64,
     read_rows: u64,
     written_rows: u64,
     /// Memory that is released when the running statement ends.
@@ -56,8 +56,8 @@ impl SqlMeter {
         Self {
             limits,
             zone: SessionZone::default(),
-            steps: 0,
-            last_step: limits.steps_max,
+            units: 0,
+            last_unit: limits.steps_max,
             read_rows: 0,
             written_rows: 0,
             statement_bytes: 0,
@@ -73,9 +73,9 @@ impl SqlMeter {
         }
     }
 
-    /// The steps counted so far, including those of failed statements.
-    pub fn steps(&self) -> u64 {
-        self.steps
+    /// The work units counted so far, including those of failed statements.
+    pub fn units(&self) -> u64 {
+        self.units
     }
 
     /// The most memory that was counted at one time.
@@ -93,29 +93,29 @@ impl SqlMeter {
         self.written_rows
     }
 
-    /// Whether the call is a read that is limited by time instead of steps.
+    /// Whether the call is a read that is limited by time instead of work units.
     pub fn is_timed(&self) -> bool {
         self.limits.is_timed
     }
 
-    /// The steps that are left.
-    pub fn remaining_steps(&self) -> u64 {
-        self.last_step.saturating_sub(self.steps)
+    /// The work units that are left.
+    pub fn remaining_units(&self) -> u64 {
+        self.last_unit.saturating_sub(self.units)
     }
 
-    /// Gives a timed call a full budget of steps again. This happens whenever its deadline is
-    /// checked, so the step limit only bounds the work between two checks.
-    pub(crate) fn renew_steps(&mut self) {
+    /// Gives a timed call a full budget of work units again. This happens whenever its deadline is
+    /// checked, so the work limit only bounds the work between two checks.
+    pub(crate) fn renew_units(&mut self) {
         if self.limits.is_timed {
-            self.last_step = self.steps.saturating_add(self.limits.steps_max);
+            self.last_unit = self.units.saturating_add(self.limits.steps_max);
         }
     }
 
-    /// Raises the step limit by up to `steps`, but not above `ceiling`. Returns the increase.
-    pub fn raise_step_limit(&mut self, steps: u64, ceiling: u64) -> u64 {
-        let increase = steps.min(ceiling.saturating_sub(self.limits.steps_max));
+    /// Raises the work limit by up to `units`, but not above `ceiling`. Returns the increase.
+    pub fn raise_work_limit(&mut self, units: u64, ceiling: u64) -> u64 {
+        let increase = units.min(ceiling.saturating_sub(self.limits.steps_max));
         self.limits.steps_max += increase;
-        self.last_step += increase;
+        self.last_unit += increase;
         increase
     }
 
@@ -125,18 +125,18 @@ impl SqlMeter {
         self.limits.written_rows_max += written_rows;
     }
 
-    /// Counts steps, and fails beyond the limit.
+    /// Counts work units, and fails beyond the limit.
     #[inline]
-    pub fn spend(&mut self, steps: usize) -> SqlResult<()> {
-        self.steps = self.steps.saturating_add(steps as u64);
-        if self.steps > self.last_step {
-            return Err(self.build_step_error());
+    pub fn spend(&mut self, units: usize) -> SqlResult<()> {
+        self.units = self.units.saturating_add(units as u64);
+        if self.units > self.last_unit {
+            return Err(self.build_work_limit_error());
         }
         Ok(())
     }
 
     #[cold]
-    fn build_step_error(&self) -> SqlError {
+    fn build_work_limit_error(&self) -> SqlError {
         SqlError::limit(sqlstate::PROGRAM_LIMIT_EXCEEDED, "steps_max", self.limits.steps_max)
     }
 
@@ -178,8 +178,8 @@ impl SqlMeter {
 
     /// Charges for reading a row of this size, without counting it as another row.
     pub fn charge_read(&mut self, bytes: usize) -> SqlResult<()> {
-        // Each row costs a fixed 4 steps, in addition to the steps for its size.
-        self.spend(4 + bytes / BYTES_PER_STEP)
+        // Each row costs a fixed 4 work units, in addition to the units for its size.
+        self.spend(4 + bytes / BYTES_PER_UNIT)
     }
 
     /// Counts a written row, which holds `bytes` until the call ends.
@@ -187,7 +187,7 @@ impl SqlMeter {
         self.written_rows += 1;
         self.check_written_rows(self.written_rows)?;
         self.hold_for_call(bytes)?;
-        // The fixed cost in steps of writing one row.
+        // The fixed cost in work units of writing one row.
         self.spend(64)
     }
 
@@ -211,14 +211,14 @@ impl SqlMeter {
             return self.count_write(bytes);
         }
         self.count_write(0)?;
-        self.spend(bytes / BYTES_PER_STEP)
+        self.spend(bytes / BYTES_PER_UNIT)
     }
 
     /// Counts an HTTP request, broadcast, notification or job like a written row. Under streaming
     /// limits, the host limits their memory.
     pub(crate) fn count_message(&mut self, bytes: usize) -> SqlResult<()> {
         self.count_row_write(bytes)?;
-        self.spend(bytes / BYTES_PER_STEP)
+        self.spend(bytes / BYTES_PER_UNIT)
     }
 
     /// Counts the memory of a temporary table. If the table allowance can cover it, the memory
@@ -293,19 +293,19 @@ impl SqlMeter {
         error
     }
 
-    /// Runs a conversion, and charges `max(steps_min, bytes built / BYTES_PER_STEP)` steps.
+    /// Runs a conversion, and charges `max(units_min, bytes built / BYTES_PER_UNIT)` work units.
     pub fn convert<T, E: From<SqlError>>(
         &mut self,
-        steps_min: usize,
+        units_min: usize,
         run: impl FnOnce(ConversionCharge<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
-        self.spend(steps_min)?;
-        let (mut total, mut paid_steps) = (0_usize, steps_min);
+        self.spend(units_min)?;
+        let (mut total, mut paid_units) = (0_usize, units_min);
         run(&mut |bytes| {
             total += bytes;
-            let steps = (total / BYTES_PER_STEP).saturating_sub(paid_steps);
-            paid_steps += steps;
-            self.spend(steps)?;
+            let units = (total / BYTES_PER_UNIT).saturating_sub(paid_units);
+            paid_units += units;
+            self.spend(units)?;
             self.check_memory(total)
         })
     }
@@ -313,7 +313,7 @@ impl SqlMeter {
     /// Fails unless `bytes` more can be allocated, and charges for filling them.
     pub(crate) fn reserve(&mut self, bytes: usize) -> SqlResult<()> {
         self.check_memory(bytes)?;
-        self.spend(bytes / BYTES_PER_STEP)
+        self.spend(bytes / BYTES_PER_UNIT)
     }
 
     /// Counts memory that is held until the statement ends.
@@ -342,7 +342,7 @@ impl SqlMeter {
         let (bytes, depth) = value.measure();
         check_value_depth(depth)?;
         if bytes <= TRANSIENT_BYTES_MAX {
-            self.spend(bytes / BYTES_PER_STEP)?;
+            self.spend(bytes / BYTES_PER_UNIT)?;
         } else if self.limits.recounts_values() {
             self.reserve(bytes)?;
             self.computed_bytes += bytes;

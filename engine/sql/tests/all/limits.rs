@@ -118,12 +118,12 @@ fn a_panic_fails_only_the_call() {
 }
 
 #[test]
-fn steps_do_not_depend_on_caches() {
+fn work_units_do_not_depend_on_caches() {
     let db = &mut set_up(
         "create function f(s text) returns bool language plpgsql as $$ begin return s ~ '^[a-z]+$'; end $$",
     );
-    let steps = [(); 2].map(|()| db.call("f", r#"{"s": "abc"}"#).map(|_| db.last_steps).unwrap());
-    assert_eq!(steps[0], steps[1]);
+    let units = [(); 2].map(|()| db.call("f", r#"{"s": "abc"}"#).map(|_| db.last_units).unwrap());
+    assert_eq!(units[0], units[1]);
 }
 
 /// Generated statements with swapped, dropped and extreme tokens must fail with ordinary errors.

@@ -77,16 +77,16 @@ fn plans_are_shared_by_source_types_and_path_until_a_definition_changes() {
 }
 
 #[test]
-fn a_cached_plan_costs_the_same_steps_and_checks_privileges() {
+fn a_cached_plan_costs_the_same_work_and_checks_privileges() {
     let mut database = create_database();
     database.run("revoke execute on function twice from public, anon").unwrap();
     let source = "select twice(id) from t where day = $1";
     // The first run builds the plan, and the second finds it in the cache.
-    let steps = [(); 2].map(|()| {
+    let units = [(); 2].map(|()| {
         assert_eq!(run_with(&mut database, source, "2026-01-01").unwrap(), "2");
-        database.last_steps
+        database.last_units
     });
-    assert_eq!(steps[0], steps[1]);
+    assert_eq!(units[0], units[1]);
     database.host.caller.is_owner = false;
     database.host.caller.role = "anon".to_owned();
     let error = run_with(&mut database, source, "2026-01-01").unwrap_err();

@@ -17,12 +17,12 @@ use aerodb_sql::{
 use samples::list_samples;
 
 const LIMITS: SqlLimits = SqlLimits { steps_max: 50_000, ..SqlLimits::WRITING };
-/// A step stands for 50 ns in a fully optimized build.
-const STEP_NS_MAX: u64 = if cfg!(debug_assertions) { 20_000 } else { 2_000 };
+/// A work unit stands for 50 ns in a fully optimized build.
+const UNIT_NS_MAX: u64 = if cfg!(debug_assertions) { 20_000 } else { 2_000 };
 /// Allocated bytes for each byte that is charged or passed as an argument.
 const MEMORY_RATIO_MAX: usize = 12;
 /// What any call may use without being charged.
-const FREE_STEPS: u64 = 1_000;
+const FREE_UNITS: u64 = 1_000;
 const FREE_BYTES: usize = 512 << 10;
 /// The combinations of arguments for one signature. It covers all pairs of strings.
 const COMBINATIONS_MAX: usize = 600;
@@ -82,16 +82,16 @@ fn find_excess(
     let attempts = (0..ATTEMPTS).map(|_| {
         MemoryDatabase { limits: LIMITS, ..Default::default() }.with_session(|session| {
             let (result, ns, bytes) = usage::measure(|| call(session));
-            // Steps beyond the limit must have prevented their work.
-            let steps = session.meter().steps().min(LIMITS.steps_max);
+            // A charge beyond the limit must have prevented its work.
+            let units = session.meter().units().min(LIMITS.steps_max);
             let charged = session.meter().peak_bytes() + SqlValue::count_bytes(arguments);
             if let Some(panic) = result.err().filter(|error| error.kind == ErrorKind::Panic) {
                 return Some(panic.to_string());
             }
-            let is_excessive = ns > (FREE_STEPS + steps) * STEP_NS_MAX
+            let is_excessive = ns > (FREE_UNITS + units) * UNIT_NS_MAX
                 || bytes > FREE_BYTES + charged * MEMORY_RATIO_MAX;
             is_excessive.then(|| {
-                format!("{} µs for {steps} steps, {bytes} bytes for {charged}", ns / 1_000)
+                format!("{} µs for {units} work units, {bytes} bytes for {charged}", ns / 1_000)
             })
         })
     });

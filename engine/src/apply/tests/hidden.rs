@@ -1,9 +1,9 @@
-//! Tests that hidden steps are invisible until their commit, and that a revert restores the state
-//! exactly. `apply/hidden.rs` defines steps, marks and runs.
+//! Tests that hidden batches are invisible until their commit, and that a revert restores the state
+//! exactly. `apply/hidden.rs` defines batches, marks and runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::hidden_step::Action;
+use proto::hidden_batch::Action;
 
 use super::*;
 use crate::storage::kv::{Cf, KvSnapshot};
@@ -17,7 +17,7 @@ const EXISTING: u32 = 2;
 const NOT_IN_CATALOG: u32 = 255;
 /// The index that every row write maintains.
 const MAINTAINED_INDEX: u32 = 1;
-/// The index that hidden steps build.
+/// The index that hidden batches build.
 const BUILT_INDEX: u32 = 2;
 
 type Pairs = Vec<(Cf, Vec<u8>, Vec<u8>)>;
@@ -81,9 +81,9 @@ impl HiddenLogWriter {
         Ok(revision)
     }
 
-    fn step(&mut self, action: Action) {
-        let step = proto::HiddenStep { collection_id: self.collection_id, action: Some(action) };
-        self.try_apply(vec![Kind::HiddenStep(step)]).unwrap();
+    fn apply_hidden(&mut self, action: Action) {
+        let batch = proto::HiddenBatch { collection_id: self.collection_id, action: Some(action) };
+        self.try_apply(vec![Kind::HiddenBatch(batch)]).unwrap();
     }
 
     /// Returns random inserts, updates and deletes, and records their results in `rows`.
@@ -124,17 +124,17 @@ impl HiddenLogWriter {
         kinds
     }
 
-    /// Applies a hidden step with random row writes, and with one new entry of `BUILT_INDEX`.
+    /// Applies a hidden batch with random row writes, and with one new entry of `BUILT_INDEX`.
     fn write_hidden(&mut self) {
         let mut kinds = self.draw_row_writes();
         let added = vec![EntryRole::WHOLE.entry(&self.log.len().to_be_bytes())];
-        kinds.push(Kind::IndexStep(proto::IndexStep {
+        kinds.push(Kind::IndexBatch(proto::IndexBatch {
             collection_id: self.collection_id,
             index_id: BUILT_INDEX,
             documents: vec![proto::IndexedDocument { id: Bytes::from_static(b"a"), added }],
             ..Default::default()
         }));
-        self.step(Action::Write(proto::HiddenWrites { effects: to_effects(kinds) }));
+        self.apply_hidden(Action::Write(proto::HiddenWrites { effects: to_effects(kinds) }));
     }
 
     /// Returns all stored data and the collection's counters. Also checks that forward scans,
@@ -186,7 +186,7 @@ impl HiddenLogWriter {
         let start = self.node.view();
         let earlier = self.dump_store();
         let mut savepoints = Vec::new();
-        self.step(Action::Mark(true));
+        self.apply_hidden(Action::Mark(true));
         // The first eight rounds write or revert at random. If the transaction rolls back, the
         // other eight revert the remaining writes.
         for round in 0..16 {
@@ -196,7 +196,7 @@ impl HiddenLogWriter {
             } else if (round < 8 || !commits)
                 && let Some((pairs, rows)) = savepoints.pop()
             {
-                self.step(Action::Revert(true));
+                self.apply_hidden(Action::Revert(true));
                 assert_eq!(self.dump_store(), pairs);
                 self.rows = rows;
             } else {
@@ -222,7 +222,7 @@ impl HiddenLogWriter {
             self.try_apply(vec![Kind::ForgetRange(forget); 2]).unwrap();
         } else {
             // No write is left, so this removes the mark.
-            self.step(Action::Revert(true));
+            self.apply_hidden(Action::Revert(true));
         }
         let view = self.node.view();
         self.check_view(&view, &expected);
@@ -234,7 +234,7 @@ impl HiddenLogWriter {
 }
 
 #[test]
-fn hidden_steps_are_invisible_reversible_and_replay_identically() {
+fn hidden_batches_are_invisible_reversible_and_replay_identically() {
     for seed in seeds(20) {
         let mut scenario =
             HiddenLogWriter::new(seed, [EXISTING, NOT_IN_CATALOG][seed as usize % 2]);
@@ -246,7 +246,7 @@ fn hidden_steps_are_invisible_reversible_and_replay_identically() {
         // Leave a transaction open. A replica that applies the log in other runs must reach the
         // same state, and must still hide the write after a restart.
         let earlier = scenario.dump_store();
-        scenario.step(Action::Mark(true));
+        scenario.apply_hidden(Action::Mark(true));
         scenario.write_hidden();
         let mut replica = replay(&scenario.log, &mut scenario.dice);
         assert_eq!(replica.digest(), scenario.node.digest(), "seed {seed}");
@@ -257,22 +257,22 @@ fn hidden_steps_are_invisible_reversible_and_replay_identically() {
 }
 
 #[test]
-fn misplaced_hidden_steps_are_refused() {
-    let step = |action: Action| {
-        Kind::HiddenStep(proto::HiddenStep { collection_id: EXISTING, action: Some(action) })
+fn misplaced_hidden_batches_are_refused() {
+    let batch = |action: Action| {
+        Kind::HiddenBatch(proto::HiddenBatch { collection_id: EXISTING, action: Some(action) })
     };
     let mut scenario = HiddenLogWriter::new(0, EXISTING);
     for kinds in [
-        vec![step(Action::Revert(true))],
-        vec![step(Action::Write(proto::HiddenWrites::default()))],
+        vec![batch(Action::Revert(true))],
+        vec![batch(Action::Write(proto::HiddenWrites::default()))],
         vec![Kind::CommitHidden(EXISTING)],
-        vec![Kind::Release(true), step(Action::Mark(true))],
+        vec![Kind::Release(true), batch(Action::Mark(true))],
     ] {
         assert!(matches!(scenario.try_apply(kinds), Err(Error::Inconsistent(_))));
     }
-    scenario.step(Action::Mark(true));
+    scenario.apply_hidden(Action::Mark(true));
     let effects = to_effects(vec![Kind::Release(true)]);
     for action in [Action::Mark(true), Action::Write(proto::HiddenWrites { effects })] {
-        assert!(matches!(scenario.try_apply(vec![step(action)]), Err(Error::Inconsistent(_))));
+        assert!(matches!(scenario.try_apply(vec![batch(action)]), Err(Error::Inconsistent(_))));
     }
 }

@@ -71,9 +71,9 @@ fn random_leader(seed: u64) -> TestLeader {
             27 => leader.clock_ms += JUMP_MS,
             28 if leader.decider.has_work() => {
                 leader.append();
-                leader.build_step(1 + dice.below(2) as usize);
+                leader.build_batch(1 + dice.below(2) as usize);
             }
-            29 => drop(leader.build_step(1 + dice.below(2) as usize)),
+            29 => drop(leader.build_batch(1 + dice.below(2) as usize)),
             24..26 => drop(leader.decide(&together(&random_catalog_changes(&mut dice)))),
             26 => drop(leader.decide(&system_write(&mut dice))),
             8..12 => {

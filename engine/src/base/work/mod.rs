@@ -1,8 +1,8 @@
 //! Work budgets for evaluations whose cost a caller can drive up: filters, regular expressions,
 //! schemas and policy lookups.
 //!
-//! Work is counted in steps, not in time, so a request meets the same limit on every machine. A
-//! step is roughly the cost of scanning one byte.
+//! Work is counted in *work units*, not in time, so a request meets the same limit on every
+//! machine. A unit is roughly the cost of scanning one byte.
 
 mod offload;
 
@@ -11,21 +11,21 @@ use std::cell::Cell;
 pub(crate) use offload::offload;
 pub use offload::{WorkNeed, WorkRunner, install_runner};
 
-/// The default budget of one request, in steps: about a second of CPU time.
-pub const WORK_STEPS_MAX: u64 = 500_000_000;
+/// The default budget of one request, in work units: about a second of CPU time.
+pub const WORK_UNITS_MAX: u64 = 500_000_000;
 
-/// Steps between two checks of a deadline.
-const DEADLINE_CHECK_STEPS: u64 = 1_000_000;
+/// Work units between two checks of a deadline.
+const DEADLINE_CHECK_UNITS: u64 = 1_000_000;
 
 /// The budget is used up, or the deadline has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkExceeded;
 
-/// Counts steps against a limit or a deadline.
+/// Counts work units against a limit or a deadline.
 pub struct WorkMeter<'a> {
     spent: Cell<u64>,
-    /// The step limit or, for a meter with a deadline, the step count at which the deadline is
-    /// checked next.
+    /// The work limit or, for a meter with a deadline, the count of work units at which the
+    /// deadline is checked next.
     checkpoint: Cell<u64>,
     expired: Option<&'a (dyn Fn() -> bool + Sync)>,
     /// An evaluation has failed, so the work must stop although time is left.
@@ -33,24 +33,24 @@ pub struct WorkMeter<'a> {
 }
 
 impl<'a> WorkMeter<'a> {
-    /// A meter that allows `steps_max` steps.
-    pub fn with_limit(steps_max: u64) -> Self {
-        let (spent, checkpoint) = (Cell::new(0), Cell::new(steps_max));
+    /// A meter that allows `units_max` work units.
+    pub fn with_limit(units_max: u64) -> Self {
+        let (spent, checkpoint) = (Cell::new(0), Cell::new(units_max));
         Self { spent, checkpoint, expired: None, is_halted: Cell::new(false) }
     }
 
     /// A meter that allows work until `expired` returns true.
     pub fn with_deadline(expired: &'a (dyn Fn() -> bool + Sync)) -> Self {
-        Self { expired: Some(expired), ..Self::with_limit(DEADLINE_CHECK_STEPS) }
+        Self { expired: Some(expired), ..Self::with_limit(DEADLINE_CHECK_UNITS) }
     }
 
-    /// Counts `steps`.
+    /// Counts `units`.
     ///
     /// # Errors
     /// When the work must stop. Every later call fails too.
     #[inline]
-    pub fn spend(&self, steps: usize) -> Result<(), WorkExceeded> {
-        self.spent.set(self.spent.get().saturating_add(steps as u64));
+    pub fn spend(&self, units: usize) -> Result<(), WorkExceeded> {
+        self.spent.set(self.spent.get().saturating_add(units as u64));
         if self.spent.get() <= self.checkpoint.get() { Ok(()) } else { self.pass_checkpoint() }
     }
 
@@ -59,7 +59,7 @@ impl<'a> WorkMeter<'a> {
         if self.is_halted.get() || self.expired.is_none_or(|expired| expired()) {
             return Err(WorkExceeded);
         }
-        self.checkpoint.set(self.spent.get().saturating_add(DEADLINE_CHECK_STEPS));
+        self.checkpoint.set(self.spent.get().saturating_add(DEADLINE_CHECK_UNITS));
         Ok(())
     }
 
@@ -69,20 +69,20 @@ impl<'a> WorkMeter<'a> {
         if self.spent.get() <= self.checkpoint.get() { Ok(result) } else { Err(WorkExceeded) }
     }
 
-    /// The steps counted so far.
+    /// The work units counted so far.
     pub fn spent(&self) -> u64 {
         self.spent.get()
     }
 
-    /// The steps left before the limit. Not meaningful for a meter with a deadline.
+    /// The work units left before the limit. Not meaningful for a meter with a deadline.
     pub(crate) fn remaining(&self) -> u64 {
         self.checkpoint.get().saturating_sub(self.spent.get())
     }
 
-    /// Raises a limit to `steps_max`, unless it is already exceeded.
-    pub(crate) fn raise_limit(&self, steps_max: u64) {
+    /// Raises a limit to `units_max`, unless it is already exceeded.
+    pub(crate) fn raise_limit(&self, units_max: u64) {
         if self.unless_exceeded(()).is_ok() {
-            self.checkpoint.set(self.checkpoint.get().max(steps_max));
+            self.checkpoint.set(self.checkpoint.get().max(units_max));
         }
     }
 
@@ -94,8 +94,8 @@ impl<'a> WorkMeter<'a> {
 
 /// Lets one evaluator run with a [`WorkMeter`], or without one at no cost.
 pub(crate) trait Metering: Copy {
-    /// Counts `steps`; false when the evaluation must stop, which makes its result meaningless.
-    fn allows(self, steps: usize) -> bool;
+    /// Counts `units`; false when the evaluation must stop, which makes its result meaningless.
+    fn allows(self, units: usize) -> bool;
 
     /// Stops the evaluation, because a part of it has failed.
     fn halt(self) {}
@@ -103,8 +103,8 @@ pub(crate) trait Metering: Copy {
 
 impl Metering for &WorkMeter<'_> {
     #[inline]
-    fn allows(self, steps: usize) -> bool {
-        self.spend(steps).is_ok()
+    fn allows(self, units: usize) -> bool {
+        self.spend(units).is_ok()
     }
 
     fn halt(self) {
@@ -131,7 +131,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use super::*;
-    use crate::document::body::estimate_parse_steps;
+    use crate::document::body::estimate_parse_units;
 
     #[test]
     fn a_limit_stays_exceeded() {
@@ -146,8 +146,8 @@ mod tests {
         let limits = crate::base::limits::Limits::default();
         let densest = "0,".repeat(limits.document_bytes_max / 2);
         let documents = limits.transaction_bytes_max / limits.document_bytes_max;
-        let steps = 3 * documents * estimate_parse_steps(densest.as_bytes());
-        assert!((steps as u64) < WORK_STEPS_MAX / 4 * 3, "{steps}");
+        let units = 3 * documents * estimate_parse_units(densest.as_bytes());
+        assert!((units as u64) < WORK_UNITS_MAX / 4 * 3, "{units}");
     }
 
     #[test]
@@ -156,7 +156,7 @@ mod tests {
         let expired = || checks.fetch_add(1, Ordering::Relaxed) >= 2;
         let meter = WorkMeter::with_deadline(&expired);
         while meter.spend(1_000).is_ok() {}
-        assert_eq!(meter.spent() / DEADLINE_CHECK_STEPS, 3);
+        assert_eq!(meter.spent() / DEADLINE_CHECK_UNITS, 3);
         assert_eq!(meter.unless_exceeded(()), Err(WorkExceeded));
     }
 }

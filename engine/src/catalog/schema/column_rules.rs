@@ -137,7 +137,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
+    use crate::base::work::{WORK_UNITS_MAX, WorkMeter};
     use crate::catalog::schema::Schema;
     use crate::document::sql_values::write_value;
 
@@ -187,7 +187,7 @@ mod tests {
                 if rules.0["a"].is_implied_by(column) {
                     let stored = write_value(&value, column, StoredForm::Plain).unwrap();
                     let fields = format!("{{\"a\":{stored}}}");
-                    let meter = WorkMeter::with_limit(WORK_STEPS_MAX);
+                    let meter = WorkMeter::with_limit(WORK_UNITS_MAX);
                     assert!(schema.is_satisfied_by(fields.as_bytes(), &meter), "{fields}");
                     admitted_count += 1;
                 }

@@ -14,9 +14,9 @@ use super::metered::{MeteredJson, MeteredValue};
 use super::reference_graph::{REFERENCE_KEYWORDS, ReferenceGraph};
 use super::validator::ValidatorOptions;
 
-/// The work budget steps that following a reference costs. Each reference adds at most one cached
-/// result, so this also limits the cache to about 100 MB.
-const REFERENCE_STEPS: usize = 200;
+/// The work units that following a reference costs. Each reference adds at most one cached result,
+/// so this also limits the cache to about 100 MB.
+const REFERENCE_UNITS: usize = 200;
 
 /// The maximum nesting of references, which bounds the stack.
 const NESTING_MAX: usize = 512;
@@ -75,7 +75,7 @@ impl<'i> Keyword<'i, MeteredJson> for MemoizedReference {
 
     fn is_valid(&self, instance: MeteredValue<'i>) -> bool {
         let run = instance.run;
-        run.spend(REFERENCE_STEPS);
+        run.spend(REFERENCE_UNITS);
         if run.is_finished() {
             return true;
         }

@@ -15,14 +15,14 @@ use serde_json::{Map, Number, Value};
 
 use super::memoized::{ReferenceMemo, ReferenceTargets};
 use super::pattern::SchemaPattern;
-use crate::base::work::{WORK_STEPS_MAX, WorkExceeded, WorkMeter};
+use crate::base::work::{WORK_UNITS_MAX, WorkExceeded, WorkMeter};
 
-/// Steps that one access to a value costs.
-const ACCESS_STEPS: usize = 4;
-/// Steps that it costs to build one validation error.
-const ERROR_STEPS: usize = 500;
-/// Steps that `uniqueItems` costs for each value below the array.
-const UNIQUE_STEPS: usize = 32;
+/// Work units that one access to a value costs.
+const ACCESS_UNITS: usize = 4;
+/// Work units that it costs to build one validation error.
+const ERROR_UNITS: usize = 500;
+/// Work units that `uniqueItems` costs for each value below the array.
+const UNIQUE_UNITS: usize = 32;
 
 /// One validation of one document.
 pub(super) struct ValidationRun<'a> {
@@ -67,8 +67,8 @@ impl<'a> ValidationRun<'a> {
         })
     }
 
-    pub(super) fn spend(&self, steps: usize) {
-        if self.meter.spend(steps).is_err() {
+    pub(super) fn spend(&self, units: usize) {
+        if self.meter.spend(units).is_err() {
             self.abort();
         }
     }
@@ -108,14 +108,14 @@ impl Json for MeteredJson {
     }
 
     fn with_string_node<T>((): &mut (), name: &str, f: impl FnOnce(MeteredValue<'_>) -> T) -> T {
-        let meter = WorkMeter::with_limit(WORK_STEPS_MAX);
+        let meter = WorkMeter::with_limit(WORK_UNITS_MAX);
         f(Metered { value: &Value::from(name), run: &ValidationRun::new(&meter, None) })
     }
 }
 
 impl<'a> MeteredValue<'a> {
     fn read(&self) -> &'a Value {
-        self.run.spend(ACCESS_STEPS);
+        self.run.spend(ACCESS_UNITS);
         if self.run.is_finished() { &Value::Null } else { self.value }
     }
 }
@@ -135,7 +135,8 @@ impl<'a> json::Node<'a, MeteredJson> for MeteredValue<'a> {
 
     fn as_string(&self) -> Option<Cow<'a, str>> {
         let text = self.read().as_str()?;
-        // Count one step per byte, because a pattern, format or length check will scan the string.
+        // Count one work unit per byte, because a pattern, format or length check will scan the
+        // string.
         self.run.spend(text.len());
         Some(Cow::Borrowed(text))
     }
@@ -163,13 +164,13 @@ impl<'a> json::Node<'a, MeteredJson> for MeteredValue<'a> {
     /// The crate calls this when it builds an error.
     fn to_value(&self) -> Cow<'a, Value> {
         let value = self.read();
-        self.run.spend(ERROR_STEPS);
+        self.run.spend(ERROR_UNITS);
         self.run.is_finished.set(self.run.stops_at_first_error);
         Cow::Borrowed(value)
     }
 
     fn identity(&self) -> Option<NodeIdentity> {
-        self.run.spend(ACCESS_STEPS);
+        self.run.spend(ACCESS_UNITS);
         Some(NodeIdentity::new(std::ptr::from_ref(self.value).addr()))
     }
 }
@@ -184,7 +185,7 @@ impl<'a> json::Object<'a, MeteredJson> for Metered<'a, &'a Map<String, Value>> {
     }
 
     fn get(&self, key: &String) -> Option<MeteredValue<'a>> {
-        self.run.spend(ACCESS_STEPS);
+        self.run.spend(ACCESS_UNITS);
         self.value.get(key).map(|value| Metered { value, run: self.run })
     }
 
@@ -198,7 +199,7 @@ impl<'a> json::Object<'a, MeteredJson> for Metered<'a, &'a Map<String, Value>> {
         mut f: impl FnMut(MeteredValue<'_>) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
         for name in self.value.keys() {
-            self.run.spend(ACCESS_STEPS + name.len());
+            self.run.spend(ACCESS_UNITS + name.len());
             // Validate each name in a separate run. Results are cached by memory address, and the
             // temporary values of all names have the same address.
             let run = ValidationRun::new(self.run.meter, self.run.targets);
@@ -213,7 +214,7 @@ impl<'a> Iterator for Metered<'a, serde_json::map::Iter<'a>> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let (name, value) = self.value.next()?;
-        self.run.spend(ACCESS_STEPS + name.len());
+        self.run.spend(ACCESS_UNITS + name.len());
         for pattern in self.run.name_patterns {
             if pattern.charge_name(name, self.run.meter).is_err() {
                 self.run.abort();
@@ -236,7 +237,7 @@ impl<'a> json::Array<'a, MeteredJson> for Metered<'a, &'a [Value]> {
     }
 
     fn is_unique(&self) -> bool {
-        self.run.spend(self.value.iter().map(count_values).sum::<usize>() * UNIQUE_STEPS);
+        self.run.spend(self.value.iter().map(count_values).sum::<usize>() * UNIQUE_UNITS);
         json::unique::is_unique(self.value)
     }
 }
@@ -246,7 +247,7 @@ impl<'a> Iterator for Metered<'a, std::slice::Iter<'a, Value>> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let value = self.value.next()?;
-        self.run.spend(ACCESS_STEPS);
+        self.run.spend(ACCESS_UNITS);
         Some(Metered { value, run: self.run })
     }
 }

@@ -32,7 +32,7 @@ use serde_json::Value;
 use self::column_rules::ColumnRules;
 use self::infinity::NonFiniteFields;
 use self::validator::{BoundedValidator, ValidatorOptions};
-use crate::base::work::{WORK_STEPS_MAX, WorkExceeded, WorkMeter};
+use crate::base::work::{WORK_UNITS_MAX, WorkExceeded, WorkMeter};
 use crate::catalog::sql::MappedTable;
 use crate::document::ids::parse_integer_id;
 use crate::document::input::SYSTEM_FIELDS;
@@ -289,7 +289,7 @@ impl Schema {
     /// # Errors
     /// If the schema or document cannot be parsed, or the work budget runs out.
     pub(crate) fn first_violation_of(&self, body: &[u8]) -> Result<Option<Violation>, String> {
-        self.first_violation_within(body, &WorkMeter::with_limit(WORK_STEPS_MAX))
+        self.first_violation_within(body, &WorkMeter::with_limit(WORK_UNITS_MAX))
     }
 
     /// Like [`Self::first_violation_of`], within the budget of `meter`.

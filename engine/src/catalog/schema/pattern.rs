@@ -24,11 +24,11 @@ use crate::document::filter::simulate_nfa;
 /// The keyword that [`SchemaPattern`] implements.
 pub(super) const PATTERN_KEYWORD: &str = "pattern";
 
-/// The steps that `simulate_nfa` reports are divided by this factor. Its cost model, which is
+/// The work units that `simulate_nfa` reports are divided by this factor. Its cost model, which is
 /// shared with query filters, would otherwise reject writes that validate within a second.
 const SIMULATION_DISCOUNT: usize = 8;
 
-/// For a member name up to this length, the search is assumed to cost one step per byte if the
+/// For a member name up to this length, the search is assumed to cost one work unit per byte if the
 /// pattern has a DFA. The crate may use a slower engine, but the error is small for a short name.
 /// The cost for a longer name is measured by simulating the NFA.
 const SHORT_NAME_BYTES_MAX: usize = 64;
@@ -51,8 +51,8 @@ enum PatternMatcher {
 struct DiscountedMeter<'a>(&'a WorkMeter<'a>);
 
 impl Metering for DiscountedMeter<'_> {
-    fn allows(self, steps: usize) -> bool {
-        self.0.allows(steps.div_ceil(SIMULATION_DISCOUNT))
+    fn allows(self, units: usize) -> bool {
+        self.0.allows(units.div_ceil(SIMULATION_DISCOUNT))
     }
 }
 

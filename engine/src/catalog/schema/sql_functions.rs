@@ -3,8 +3,8 @@
 //! As in `pg_jsonschema`, and unlike for collections, `$schema` selects the draft, which decides
 //! whether `format` is asserted.
 //!
-//! SQL statements have a work budget, which is counted in *steps*. Compiling a schema and
-//! validating a value are both charged to it.
+//! SQL statements have a work budget. Compiling a schema and validating a value are both charged to
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use super::{describe_error, pattern_options};
 use crate::base::work::WorkMeter;
 use crate::catalog::sql::errors::unsupported;
 
-/// The steps of a validation that make one step of the interpreter.
-const STEPS_PER_SQL_STEP: u64 = 8;
-/// The bytes of a compiled schema that are built in one step of the interpreter.
-const COMPILED_BYTES_PER_STEP: usize = 64;
+/// The work units of a validation that make one unit of the interpreter.
+const UNITS_PER_SQL_UNIT: u64 = 8;
+/// The bytes of a compiled schema that are built in one work unit of the interpreter.
+const COMPILED_BYTES_PER_UNIT: usize = 64;
 /// The estimated memory of a compiled schema for each byte of its source, besides its patterns.
 const SCHEMA_EXPANSION: usize = 8;
 /// The size of a schema. Unlike that of a collection, it is not stored in the catalog.
@@ -51,14 +51,15 @@ impl CompiledJsonSchema for FunctionSchema {
     fn accepts(&self, json: &str, meter: &mut SqlMeter) -> SqlResult<bool> {
         let instance = parse_json(json)?;
         let work =
-            WorkMeter::with_limit(meter.remaining_steps().saturating_mul(STEPS_PER_SQL_STEP));
+            WorkMeter::with_limit(meter.remaining_units().saturating_mul(UNITS_PER_SQL_UNIT));
         let outcome = self.validator.is_valid(&instance, &work);
-        let steps = match outcome {
-            Ok(_) => work.spent() / STEPS_PER_SQL_STEP,
-            // The validation ran out of steps. Overspend, so that `meter` raises its limit error.
-            Err(_) => meter.remaining_steps().saturating_add(1),
+        let units = match outcome {
+            Ok(_) => work.spent() / UNITS_PER_SQL_UNIT,
+            // The validation ran out of work units. Overspend, so that `meter` raises its limit
+            // error.
+            Err(_) => meter.remaining_units().saturating_add(1),
         };
-        meter.spend(steps as usize)?;
+        meter.spend(units as usize)?;
         Ok(outcome == Ok(true))
     }
 }
@@ -104,10 +105,10 @@ pub fn compile_json_schema(
     Ok(schema)
 }
 
-/// Charges for compiling `bytes`, and returns them rounded up to whole steps.
+/// Charges for compiling `bytes`, and returns them rounded up to whole work units.
 fn charge_compilation(bytes: usize, meter: &mut SqlMeter) -> SqlResult<usize> {
-    let steps = bytes.div_ceil(COMPILED_BYTES_PER_STEP);
-    meter.spend(steps).map(|()| steps * COMPILED_BYTES_PER_STEP)
+    let units = bytes.div_ceil(COMPILED_BYTES_PER_UNIT);
+    meter.spend(units).map(|()| units * COMPILED_BYTES_PER_UNIT)
 }
 
 fn build_validator(schema: &Value) -> SqlResult<BoundedValidator> {

@@ -6,11 +6,11 @@ use crate::testing::{SeededRandom, seeds};
 
 impl Schema {
     fn all_violations(&self, fields: &[u8]) -> Result<Vec<Violation>, ValidationFailure> {
-        self.violations(fields, &WorkMeter::with_limit(WORK_STEPS_MAX))
+        self.violations(fields, &WorkMeter::with_limit(WORK_UNITS_MAX))
     }
 
     fn fits(&self, fields: &[u8]) -> bool {
-        self.is_satisfied_by(fields, &WorkMeter::with_limit(WORK_STEPS_MAX))
+        self.is_satisfied_by(fields, &WorkMeter::with_limit(WORK_UNITS_MAX))
     }
 }
 
@@ -263,7 +263,7 @@ fn patterns_stop_at_the_budget() {
     }
 }
 
-/// At 50 steps per byte, a write of 8 MiB fits the work limit.
+/// At 50 work units per byte, a write of 8 MiB fits the work limit.
 #[test]
 fn name_patterns_fit_the_budget_of_a_large_document() {
     let patterns: serde_json::Map<_, _> =
@@ -275,7 +275,7 @@ fn name_patterns_fit_the_budget_of_a_large_document() {
     assert_eq!(found_within(&definition, &document, 50 * document.to_string().len() as u64), []);
 }
 
-/// At 50 steps per byte, a write of 8 MiB fits the work limit.
+/// At 50 work units per byte, a write of 8 MiB fits the work limit.
 #[test]
 fn ordinary_patterns_have_a_low_and_constant_cost() {
     let text = random_letters(4_000);

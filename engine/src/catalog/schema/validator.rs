@@ -25,7 +25,7 @@ pub(super) const VIOLATIONS_MAX: usize = 20;
 
 /// The work budget for listing all violations. If it runs out, only the first violation is
 /// reported.
-const LISTING_STEPS_MAX: u64 = 200_000;
+const LISTING_UNITS_MAX: u64 = 200_000;
 
 /// If a schema's `$ref`s can lead to one value more often than this, they are *memoized*: the
 /// result for each subschema and value is cached, which avoids exponential validation time.
@@ -96,7 +96,7 @@ impl BoundedValidator {
         if self.memoized.is_some() {
             return None;
         }
-        let meter = WorkMeter::with_limit(LISTING_STEPS_MAX);
+        let meter = WorkMeter::with_limit(LISTING_UNITS_MAX);
         let run = self.begin_run(&meter);
         let violations = run.validate(document, |document| {
             let errors = self.standard.iter_errors(document).take(VIOLATIONS_MAX);

@@ -10,14 +10,14 @@ use aerodb_proto::{self as proto, NewDocument, Validation, Violation};
 use bytes::Bytes;
 
 use super::{Schema, integer_references};
-use crate::base::work::{WORK_STEPS_MAX, WorkMeter, WorkNeed, offload};
+use crate::base::work::{WORK_UNITS_MAX, WorkMeter, WorkNeed, offload};
 use crate::catalog::Catalog;
 use crate::catalog::file_fields::{FileField, file_fields};
 
 /// The base work budget for prevalidating one request: about 2 ms.
-const PREVALIDATION_BASE_STEPS: u64 = 1_000_000;
+const PREVALIDATION_BASE_UNITS: u64 = 1_000_000;
 /// The additional prevalidation budget for each byte of the documents.
-const PREVALIDATION_BYTE_STEPS: u64 = 16;
+const PREVALIDATION_BYTE_UNITS: u64 = 16;
 /// Documents up to this size in total are validated on the request's own thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 
@@ -84,7 +84,7 @@ impl SchemaVersions {
 }
 
 /// The budget per document byte for checking a request against a `warn` schema.
-const WARNING_BYTE_STEPS: u64 = 50;
+const WARNING_BYTE_UNITS: u64 = 50;
 
 impl Catalog {
     /// Prevalidates `documents`. Returns the schema version that was used, and the positions of the
@@ -94,9 +94,9 @@ impl Catalog {
         let schemas = self.get(collection).and_then(|collection| self.schemas(collection.id));
         let Some(schemas) = schemas else { return (0, Vec::new()) };
         let bytes: usize = documents.iter().map(|document| document.fields.len()).sum();
-        let steps = PREVALIDATION_BASE_STEPS + bytes as u64 * PREVALIDATION_BYTE_STEPS;
+        let units = PREVALIDATION_BASE_UNITS + bytes as u64 * PREVALIDATION_BYTE_UNITS;
         let list_unvalidated = || -> Vec<u32> {
-            let meter = WorkMeter::with_limit(steps.min(WORK_STEPS_MAX));
+            let meter = WorkMeter::with_limit(units.min(WORK_UNITS_MAX));
             let is_valid = |document: &NewDocument| {
                 schemas
                     .enforced_schemas()
@@ -119,7 +119,7 @@ impl Catalog {
     pub fn violations(&self, collection: &str, document: &NewDocument) -> Vec<Violation> {
         let schemas = self.get(collection).and_then(|collection| self.schemas(collection.id));
         let enforced = schemas.into_iter().flat_map(SchemaVersions::enforced_schemas);
-        let meter = WorkMeter::with_limit(WORK_STEPS_MAX);
+        let meter = WorkMeter::with_limit(WORK_UNITS_MAX);
         enforced.flat_map(|schema| schema.violations(&document.fields, &meter)).flatten().collect()
     }
 
@@ -130,8 +130,8 @@ impl Catalog {
         let Some(schema) = warning else { return Vec::new() };
         let bytes: usize = bodies.iter().map(Bytes::len).sum();
         let list = || -> Vec<Violation> {
-            let steps = PREVALIDATION_BASE_STEPS + bytes as u64 * WARNING_BYTE_STEPS;
-            let meter = WorkMeter::with_limit(steps);
+            let units = PREVALIDATION_BASE_UNITS + bytes as u64 * WARNING_BYTE_UNITS;
+            let meter = WorkMeter::with_limit(units);
             bodies
                 .iter()
                 .filter_map(|body| schema.first_violation_within(body, &meter).unwrap_or_default())

@@ -5,7 +5,7 @@
 //! dropped collection keeps its record under a hidden name until no snapshot needs it, so it can be
 //! restored with its documents, indexes and policies.
 //!
-//! A restore writes only the differences, as ordinary changes, in steps that the leader proposes.
+//! A restore writes only the differences, as ordinary changes, in batches that the leader proposes.
 //! Until it ends, the collection's record is marked: readers see the revision before the restore,
 //! and writes are rejected. The job is a document, so a new leader can resume it.
 

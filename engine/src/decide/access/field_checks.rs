@@ -17,7 +17,7 @@ use crate::decide::base::stored::parse_stored;
 use crate::decide::sql::native::InsertOptions;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
-use crate::document::body::estimate_parse_steps;
+use crate::document::body::estimate_parse_units;
 use crate::document::filter::Filter;
 use crate::document::json::{self, Value};
 use crate::prepare::fields_of;
@@ -73,7 +73,7 @@ impl OverlayWriter<'_> {
         &self,
         document: &NewDocument,
     ) -> Result<Vec<(String, Value)>, DecideError> {
-        self.meter.spend(estimate_parse_steps(&document.fields))?;
+        self.meter.spend(estimate_parse_units(&document.fields))?;
         let fields = json::parse(&document.fields, &json::STORED);
         Ok(into_members(fields.map_err(|error| Error::malformed("a document", error))?))
     }
@@ -154,7 +154,7 @@ impl OverlayWriter<'_> {
             return Ok(None);
         }
         let mut sent = self.parse_submitted_fields(document)?;
-        self.meter.spend(estimate_parse_steps(&existing.body))?;
+        self.meter.spend(estimate_parse_units(&existing.body))?;
         let stored = into_members(fields_of(parse_stored(existing)?));
         let mut omitted: BTreeMap<&str, &Value> =
             stored.iter().map(|(name, value)| (name.as_str(), value)).collect();

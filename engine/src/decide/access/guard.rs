@@ -36,8 +36,8 @@ use crate::storage::state::body::BodyView;
 use crate::storage::state::record::{DocumentRecord, HistoryRecord};
 use crate::storage::state::{DOC, HISTORY, keys};
 
-/// Steps that it costs to resolve one policy for a caller.
-const POLICY_STEPS: usize = 10_000;
+/// Work units that it costs to resolve one policy for a caller.
+const POLICY_UNITS: usize = 10_000;
 
 /// The cache key of resolved access.
 #[derive(PartialEq, Eq, Hash)]
@@ -203,7 +203,7 @@ impl<'w> PolicyGuard<'w> {
             StatementLookup { overlay, cache: &self.lookups, meter: self.meter, is_for_write };
         let rules =
             policies.resolve(path, self.principal(), (operation, side), self.now_ms, &lookup)?;
-        self.meter.spend(rules.count() * POLICY_STEPS)?;
+        self.meter.spend(rules.count() * POLICY_UNITS)?;
         let mut access = rules.access();
         // Let a denied insert proceed and fail on its row instead, because PostgreSQL runs defaults
         // and BEFORE triggers before it rejects the row.

@@ -33,14 +33,14 @@ use crate::storage::state::{DOC, keys};
 /// The most documents that a lookup scans when no index serves it.
 pub(in crate::decide) const SCANNED_MAX: usize = 1_000;
 
-/// Steps that it costs to fetch one document by its id.
-const FETCH_STEPS: usize = 1_000;
+/// Work units that it costs to fetch one document by its id.
+const FETCH_UNITS: usize = 1_000;
 
-/// Steps that it costs to put one cached value into a policy's filter.
-const CACHED_VALUE_STEPS: usize = 50;
+/// Work units that it costs to put one cached value into a policy's filter.
+const CACHED_VALUE_UNITS: usize = 50;
 
-/// Steps that it costs to move a cached lookup past one write.
-const PASSED_WRITE_STEPS: usize = 2;
+/// Work units that it costs to move a cached lookup past one write.
+const PASSED_WRITE_UNITS: usize = 2;
 
 /// The cached results of a command's lookups. They are updated incrementally from its writes, so a
 /// transaction does not repeat them for each operation.
@@ -102,7 +102,7 @@ impl LookupCache {
             return Ok(has_changed || !lookups.is_empty());
         }
         for lookup in lookups.iter_mut().filter(|it| overlay.may_have_staged(it.collection)) {
-            meter.spend(from.abs_diff(to) * PASSED_WRITE_STEPS)?;
+            meter.spend(from.abs_diff(to) * PASSED_WRITE_UNITS)?;
             // At most one of these ranges has writes. Going backward undoes each by swapping its
             // versions.
             let forward = overlay.list_writes(from.min(to)..to);
@@ -196,7 +196,7 @@ impl MembershipLookup for StatementLookup<'_> {
         };
         meter.spend(cache.lookups.borrow().len())?;
         if let Some(known) = cache.lookups.borrow().iter().find(is_same) {
-            meter.spend(known.values.len() * CACHED_VALUE_STEPS)?;
+            meter.spend(known.values.len() * CACHED_VALUE_UNITS)?;
             check_length(query, &known.values)?;
             return Ok(Some(known.values.clone()));
         }
@@ -262,7 +262,7 @@ pub(in crate::decide) fn candidate_ids(
     ids.extend(overlay.list_staged_ids(target.id).map(str::to_owned));
     ids.sort_unstable();
     ids.dedup();
-    meter.spend(ids.len() * FETCH_STEPS)?;
+    meter.spend(ids.len() * FETCH_UNITS)?;
     Ok(Some(ids))
 }
 

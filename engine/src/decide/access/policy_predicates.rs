@@ -16,9 +16,9 @@ use crate::document::json::Value;
 use crate::document::query_error::QueryError;
 use crate::query::predicates::{CurrentState, PredicateRun};
 
-/// Converts between two units of work: one step of the SQL interpreter takes as long as this many
-/// steps of the command's `WorkMeter`.
-const WORK_STEPS_PER_SQL_STEP: u64 = 12;
+/// Converts between two scales of work: one unit of the SQL interpreter takes as long as this many
+/// units of the command's `WorkMeter`.
+const WORK_UNITS_PER_SQL_UNIT: u64 = 12;
 
 /// The `$from` lookups of the policies that a predicate meets.
 struct PredicateLookup<'a> {
@@ -27,15 +27,15 @@ struct PredicateLookup<'a> {
 
 impl StatementLookup<'_> {
     /// Calls `work` with a predicate evaluator over the state before the statement, and charges its
-    /// SQL steps to the command.
+    /// SQL work units to the command.
     pub(in crate::decide) fn with_predicate_run<T>(
         &self,
         work: impl FnOnce(&PredicateRun<'_>) -> Result<T, QueryError>,
     ) -> Result<T, DecideError> {
         let members = PredicateLookup { lookup: self };
         let applied = OnceCell::new();
-        let steps_left = self.meter.remaining() / WORK_STEPS_PER_SQL_STEP;
-        let steps_max = SqlLimits::WRITING.steps_max.min(steps_left);
+        let units_left = self.meter.remaining() / WORK_UNITS_PER_SQL_UNIT;
+        let steps_max = SqlLimits::WRITING.steps_max.min(units_left);
         let scans = OverlaySource {
             overlay: self.overlay,
             applied: &applied,
@@ -64,8 +64,8 @@ impl StatementLookup<'_> {
             Err(QueryError::Policy(refused)) => Err(*refused),
             Err(other) => Err(refusal("query_too_expensive", other.to_string())),
         };
-        let steps = run.spent().saturating_mul(WORK_STEPS_PER_SQL_STEP);
-        self.meter.spend(usize::try_from(steps).unwrap_or(usize::MAX))?;
+        let units = run.spent().saturating_mul(WORK_UNITS_PER_SQL_UNIT);
+        self.meter.spend(usize::try_from(units).unwrap_or(usize::MAX))?;
         result.map_err(DecideError::Refused)
     }
 }

@@ -31,7 +31,7 @@ pub(in crate::decide) fn check(
                 | Op::Expire(_)
                 | Op::CheckSchema(_)
                 | Op::RaiseFeatureLevel(_)
-                | Op::RestoreStep(_)
+                | Op::RestoreBatch(_)
                 | Op::EndRestore(_)
                 | Op::PurgeCollection(_)
                 | Op::EraseDroppedValues(_)

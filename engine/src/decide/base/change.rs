@@ -10,8 +10,8 @@ use crate::document::update::DocumentUpdate;
 use crate::document::{body, json, patch};
 use crate::prepare;
 
-/// Steps that applying a patch costs for each of its bytes.
-const PATCH_BYTE_STEPS: usize = 8;
+/// Work units that applying a patch costs for each of its bytes.
+const PATCH_BYTE_UNITS: usize = 8;
 
 pub(in crate::decide) struct DocumentPatch {
     kind: PatchKind,
@@ -39,13 +39,13 @@ impl DocumentPatch {
         Ok(Self { kind, json: Bytes::copy_from_slice(bytes) })
     }
 
-    /// Estimates the work budget steps for applying the patch to a document of `document_bytes`.
-    pub(in crate::decide) fn steps(&self, document_bytes: usize) -> usize {
+    /// Estimates the work units for applying the patch to a document of `document_bytes`.
+    pub(in crate::decide) fn estimate_units(&self, document_bytes: usize) -> usize {
         let passes = match &self.kind {
             PatchKind::Merge(_) => 1,
             PatchKind::Update(update) => 1 + update.pull_tests_max(),
         };
-        self.json.len() * PATCH_BYTE_STEPS + document_bytes * passes
+        self.json.len() * PATCH_BYTE_UNITS + document_bytes * passes
     }
 
     /// Its operators, unless it is a merge patch.

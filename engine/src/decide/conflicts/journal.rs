@@ -15,7 +15,7 @@ use crate::decide::base::error::DecideError;
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
 use crate::storage::state::body::RecordBody;
-use crate::storage::state::entry_run::visit_step_keys;
+use crate::storage::state::entry_run::visit_batch_keys;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, INDEX, META, keys};
 
@@ -25,7 +25,7 @@ const JOURNAL_BYTES_MAX: usize = 64 << 20;
 const RECORD_BYTES: usize = 48;
 /// The work budget for testing written documents against a run's filter. Exceeding it counts as a
 /// conflict.
-const FILTER_STEPS_MAX: u64 = 50_000_000;
+const FILTER_UNITS_MAX: u64 = 50_000_000;
 
 /// The writes that wait while a run is in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,7 +91,7 @@ impl WriteJournal {
             WriteHold::Collections(held) => effects.iter().any(|effect| match &effect.kind {
                 Some(Kind::PutDoc(put)) => held.contains(&put.collection_id),
                 Some(Kind::DeleteDoc(delete)) => held.contains(&delete.collection_id),
-                Some(Kind::IndexStep(step)) => held.contains(&step.collection_id),
+                Some(Kind::IndexBatch(batch)) => held.contains(&batch.collection_id),
                 _ => true,
             }),
         }
@@ -139,12 +139,12 @@ impl WriteJournal {
                 Kind::DeleteDoc(it) => {
                     self.record_document((it.collection_id, &it.id), &it.indexes, revision);
                 }
-                Kind::IndexStep(step) => {
-                    let recorded = visit_step_keys(step, |key, role| {
-                        self.record_key((INDEX, step.collection_id), key.to_vec(), revision);
+                Kind::IndexBatch(batch) => {
+                    let recorded = visit_batch_keys(batch, |key, role| {
+                        self.record_key((INDEX, batch.collection_id), key.to_vec(), revision);
                         if PLANNED_ROLES.contains(&role) {
-                            let key = role_key(step.index_id, role);
-                            self.record_key((META, step.collection_id), key, revision);
+                            let key = role_key(batch.index_id, role);
+                            self.record_key((META, batch.collection_id), key, revision);
                         }
                     });
                     if recorded.is_err() {
@@ -159,7 +159,7 @@ impl WriteJournal {
                     self.hidden_commits.insert(*collection, revision);
                 }
                 Kind::NewSession(_)
-                | Kind::HiddenStep(_)
+                | Kind::HiddenBatch(_)
                 | Kind::ForgetRange(_)
                 | Kind::RewriteDoc(_)
                 | Kind::Watermark(_)
@@ -238,7 +238,7 @@ impl WriteJournal {
         }
         if let Some((collection, filter)) = &reads.filter {
             let mut matcher = FilterMatcher::new(filter);
-            let meter = WorkMeter::with_limit(FILTER_STEPS_MAX);
+            let meter = WorkMeter::with_limit(FILTER_UNITS_MAX);
             for (_, body) in self.documents.iter().filter(|it| it.0 >= first_revision) {
                 match matcher.matches_view(body.view(), &meter) {
                     Ok(false) => {}

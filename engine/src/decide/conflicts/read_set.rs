@@ -205,7 +205,7 @@ impl RecordingSnapshot {
         Self { reads: None, ..self.with_inner(self.inner.clone()) }
     }
 
-    /// The snapshot of a transaction's next step, which adds to the same read set.
+    /// The snapshot of a transaction's next request, which adds to the same read set.
     pub(in crate::decide) fn followed_by(
         &self,
         inner: Arc<dyn KvSnapshot>,
@@ -216,7 +216,7 @@ impl RecordingSnapshot {
         Self { inner, revision, reads, is_cancelled, index_gaps: Mutex::default() }
     }
 
-    /// Like [`Self::followed_by`], within one step.
+    /// Like [`Self::followed_by`], within one request.
     pub(in crate::decide) fn with_newer(&self, inner: Arc<dyn KvSnapshot>, revision: u64) -> Self {
         self.followed_by(inner, revision, self.is_cancelled.clone())
     }

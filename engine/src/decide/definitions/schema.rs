@@ -1,12 +1,12 @@
 //! Validates documents against schemas, and activates new schemas.
 //!
 //! A strict schema applies to writes as soon as it is set, in addition to the previous one. The
-//! leader proposes steps that check the existing documents in ID order. If all are valid, the new
+//! leader proposes batches that check the existing documents in ID order. If all are valid, the new
 //! schema replaces the old one at one revision. Otherwise it is no longer enforced, and lists the
 //! violating documents.
 //!
-//! A schema in `warn` mode is active immediately. The same steps check the existing documents, and
-//! the schema records the result.
+//! A schema in `warn` mode is active immediately. The same batches check the existing documents,
+//! and the schema records the result.
 //!
 //! Schemas are set through `ChangeSettings`, so this module also decides the other settings.
 
@@ -27,7 +27,7 @@ use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::overlay::Overlay;
 use crate::decide::write::references;
 use crate::decide::write::target::TargetCollection;
-use crate::document::body::estimate_parse_steps;
+use crate::document::body::estimate_parse_units;
 use crate::storage::state::keys::SCHEMA_WALK;
 
 /// The maximum number of violating documents that are listed.
@@ -49,7 +49,7 @@ pub(in crate::decide) fn check(
     let exceed_limit = |exceeded| DecideError::from(exceeded).with_document_id(id);
     // During a schema change, both the current and the pending schema can be enforced.
     for schema in schemas.enforced_schemas() {
-        meter.spend(estimate_parse_steps(fields)).map_err(exceed_limit)?;
+        meter.spend(estimate_parse_units(fields)).map_err(exceed_limit)?;
         let new = schemas.next.as_ref().is_some_and(|next| Arc::ptr_eq(next, schema));
         let refusal = match schema.violations(fields, meter) {
             Ok(violations) if violations.is_empty() => continue,
@@ -246,17 +246,17 @@ pub(in crate::decide) fn initial_schema(
     proto::Schema { created_revision: stamp.revision, checked_documents, ..schema.clone() }
 }
 
-/// Decides a step of a schema check.
-pub(in crate::decide) fn decide_check_step(
+/// Decides a batch of a schema check.
+pub(in crate::decide) fn decide_check_batch(
     overlay: &mut Overlay,
-    step: &proto::CheckSchema,
+    batch: &proto::CheckSchema,
     stamp: CommitStamp,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop {
         revision: stamp.revision - 1,
         result: outcome::Result::Done(proto::Done::default()),
     };
-    let Some(collection) = overlay.catalog().by_id(step.collection_id).cloned() else {
+    let Some(collection) = overlay.catalog().by_id(batch.collection_id).cloned() else {
         return Ok(noop);
     };
     let unchecked = overlay
@@ -264,14 +264,14 @@ pub(in crate::decide) fn decide_check_step(
         .schemas(collection.id)
         .and_then(|schemas| schemas.schema_awaiting_validation());
     let checked =
-        unchecked.filter(|schema| schema.definition.created_revision == step.schema_version);
+        unchecked.filter(|schema| schema.definition.created_revision == batch.schema_version);
     let Some(schema) = checked.cloned() else { return Ok(noop) };
     let mut progress = overlay.walk_progress(collection.id, SCHEMA_WALK)?;
-    if progress.after != step.after {
-        // The step is out of date: its leader did not know how far the check had progressed.
+    if progress.after != batch.after {
+        // The batch is out of date: its leader did not know how far the check had progressed.
         return Ok(noop);
     }
-    for seen in &step.offenders {
+    for seen in &batch.offenders {
         if let Some(offender) = recheck_offender(overlay, collection.id, &schema, seen)? {
             progress.offending += 1;
             if progress.offenders.len() < OFFENDERS_MAX {
@@ -279,9 +279,9 @@ pub(in crate::decide) fn decide_check_step(
             }
         }
     }
-    progress.after.clone_from(&step.up_to);
-    progress.documents += step.documents;
-    if !step.last {
+    progress.after.clone_from(&batch.up_to);
+    progress.documents += batch.documents;
+    if !batch.last {
         let effects = vec![record_progress(overlay, collection.id, Some(progress))];
         return Ok(OperationDecision::Internal {
             effects,
@@ -305,7 +305,7 @@ pub(in crate::decide) fn decide_check_step(
     indexes::replace_collection(overlay, after, stamp, Vec::new(), effects)
 }
 
-/// Validates a document that a check step reported, and returns its violation, if any. With a
+/// Validates a document that a check batch reported, and returns its violation, if any. With a
 /// strict schema, a document that has changed since is skipped, because that write was validated.
 /// In `warn` mode, the current version is checked.
 fn recheck_offender(
@@ -334,7 +334,7 @@ pub(in crate::decide) fn record_progress(
     progress: Option<WalkProgress>,
 ) -> Effect {
     overlay.stage_progress(collection_id, SCHEMA_WALK, progress.clone().unwrap_or_default());
-    let step =
-        proto::IndexStep { collection_id, index_id: SCHEMA_WALK, progress, ..Default::default() };
-    Effect { kind: Some(Kind::IndexStep(step)) }
+    let batch =
+        proto::IndexBatch { collection_id, index_id: SCHEMA_WALK, progress, ..Default::default() };
+    Effect { kind: Some(Kind::IndexBatch(batch)) }
 }

@@ -2,7 +2,7 @@
 //!
 //! The table's rows are [loaded](Overlay::load_rows) and validated by the step that adds the index.
 //! Its entries are computed only after the last step: rows that the transaction has written carry
-//! their own, and one build step adds those of all other rows.
+//! their own, and one build batch adds those of all other rows.
 //!
 //! A connection's transaction does not load a large table, but uses [`hidden_builds`]. Those also
 //! store the entries of loaded rows if their table is marked.
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Collection, Effect, IndexState, IndexStep, IndexedDocument};
+use aerodb_proto::{Collection, Effect, IndexBatch, IndexState, IndexedDocument};
 use aerodb_sql::SqlError;
 use aerodb_sql::base::sqlstate;
 use bytes::Bytes;
@@ -300,7 +300,7 @@ fn compute_entries(
 
 /// Returns the effects that add a table's unchanged rows to the transaction's new indexes. Also
 /// records those rows' unique values and references in the overlay, so that later commands see them
-/// before the commit is applied. A marked table gets hidden steps instead.
+/// before the commit is applied. A marked table gets hidden batches instead.
 pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, DecideError> {
     let tables = overlay.detached.as_ref().map(|state| state.loaded_tables.clone());
     let bytes_max = overlay.limits().large_bytes_max;
@@ -328,14 +328,14 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
                 }
             }
             if !documents.is_empty() {
-                let step = IndexStep {
+                let batch = IndexBatch {
                     collection_id: table,
                     index_id: index.definition.id,
                     id_form: index.id_form().into(),
                     run: encode_run(&documents)?.into(),
-                    ..IndexStep::default()
+                    ..IndexBatch::default()
                 };
-                effects.push(Effect { kind: Some(Kind::IndexStep(step)) });
+                effects.push(Effect { kind: Some(Kind::IndexBatch(batch)) });
             }
         }
     }

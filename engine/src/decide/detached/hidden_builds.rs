@@ -1,16 +1,16 @@
 //! Builds a transaction's new index on a table that does not fit into memory, as
-//! [hidden steps](crate::decide::hidden) in key order.
+//! [hidden batches](crate::decide::hidden) in key order.
 //!
 //! The build indexes the *stored* version of each row. If the transaction has a newer version in
 //! memory, writing that version later replaces these entries, as in any other index.
 //!
-//! Each step carries one *run*: a sorted, prefix-compressed block of entries. The table is
-//! *marked*, so other transactions do not see the steps until the commit.
+//! Each batch carries one *run*: a sorted, prefix-compressed block of entries. The table is
+//! *marked*, so other transactions do not see the batches until the commit.
 
 use std::collections::BTreeMap;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Collection, Effect, IndexStep};
+use aerodb_proto::{Collection, Effect, IndexBatch};
 use aerodb_sql::SortSpace;
 
 use super::build_errors::{check_cancelled, refuse_dangling, refuse_duplicate, refuse_unindexable};
@@ -18,7 +18,7 @@ use crate::catalog::column_changes::upgrade_record;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
 use crate::decide::definitions::indexes::SortedReferenceCheck;
-use crate::decide::overlay::{Overlay, StepSummary};
+use crate::decide::overlay::{BatchSummary, Overlay};
 use crate::document::body::BodyReader;
 use crate::document::index::CompiledIndex;
 use crate::query::entry_sorter::{EntrySorter, SORT_MEMORY_BYTES, SortError, SortedEntries};
@@ -28,10 +28,10 @@ use crate::storage::state::entry_run::RunEntries;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, keys};
 
-/// The maximum number of entries in a step.
-const STEP_ENTRIES_MAX: usize = 4_000;
-/// The maximum number of steps that wait in memory.
-const QUEUED_STEPS_MAX: usize = 8;
+/// The maximum number of entries in a batch.
+const BATCH_ENTRIES_MAX: usize = 4_000;
+/// The maximum number of batches that wait in memory.
+const QUEUED_BATCHES_MAX: usize = 8;
 
 fn parse_id(id: &[u8]) -> Result<&str, Error> {
     std::str::from_utf8(id).map_err(|error| Error::malformed("a document ID", error))
@@ -128,8 +128,8 @@ pub(super) fn store_loaded_entries(
     queue_runs(overlay, &table, index, entries, |_, _| Ok(()))
 }
 
-/// Splits `entries` into runs, checks each with `validate`, and queues it as a hidden step. Returns
-/// once all steps are applied.
+/// Splits `entries` into runs, checks each with `validate`, and queues it as a hidden batch.
+/// Returns once all batches are applied.
 fn queue_runs(
     overlay: &mut Overlay,
     table: &Collection,
@@ -137,15 +137,16 @@ fn queue_runs(
     mut entries: SortedEntries,
     mut validate: impl FnMut(&Overlay, &[u8]) -> Result<(), DecideError>,
 ) -> Result<(), DecideError> {
-    overlay.read_own_steps()?;
+    overlay.read_own_batches()?;
     let mut queued_count = 0;
     while !entries.is_exhausted() {
-        // These steps change nothing that validation reads, so it continues while they are applied.
-        let run = entries.take_run(STEP_ENTRIES_MAX);
+        // These batches change nothing that validation reads, so it continues while they are
+        // applied.
+        let run = entries.take_run(BATCH_ENTRIES_MAX);
         let run = run.map_err(|error| to_refusal(&error))?.finish();
         check_cancelled(overlay)?;
         validate(overlay, &run)?;
-        let step = IndexStep {
+        let batch = IndexBatch {
             collection_id: table.id,
             index_id: index.definition.id,
             documents: Vec::new(),
@@ -153,15 +154,15 @@ fn queue_runs(
             id_form: index.id_form().into(),
             progress: None,
         };
-        let summary = StepSummary { collection: table.id, ..StepSummary::default() };
-        if queued_count == QUEUED_STEPS_MAX {
-            overlay.read_own_steps()?;
+        let summary = BatchSummary { collection: table.id, ..BatchSummary::default() };
+        if queued_count == QUEUED_BATCHES_MAX {
+            overlay.read_own_batches()?;
             queued_count = 0;
         }
         queued_count += 1;
-        overlay.queue_writes(vec![Effect { kind: Some(Kind::IndexStep(step)) }], summary);
+        overlay.queue_writes(vec![Effect { kind: Some(Kind::IndexBatch(batch)) }], summary);
     }
-    overlay.read_own_steps()
+    overlay.read_own_batches()
 }
 
 /// Checks the foreign key and the uniqueness of an index on its successive runs.

@@ -17,9 +17,9 @@ use aerodb_proto::{
 };
 use aerodb_sql::{SessionState, SqlLimits};
 
+use super::batched::BatchPlan;
 use super::definitions::{self, DefinitionSteps};
 use super::staged_catalog::StagedCatalog;
-use super::stepped::StepPlan;
 use super::{
     LockingFailure, RunResult, StagedRun, builds, check_entry_size, is_large_result,
     measure_effects,
@@ -192,7 +192,7 @@ impl OpenRun {
         let context = &mut self.context;
         context.principal = caller::check(&context.decider.overlay, command, context.now_ms)??;
         context.caller.clone_from(&command.caller);
-        // Each step of a connection is authorized again, but the limits are raised only once.
+        // Each request of a connection is authorized again, but the limits are raised only once.
         if context.may_be_large() && !context.has_raised_limits {
             context.raise_limits();
         }
@@ -231,7 +231,7 @@ impl OpenRun {
         }
         overlay.sql.begin_command(command);
         let _settings = SettingScope::begin();
-        transaction.steps.iter().try_for_each(|step| self.step(step))?;
+        transaction.steps.iter().try_for_each(|step| self.run_planned_step(step))?;
         self.fire_deferred_triggers()?;
         self.end_steps(command.audit.as_ref())
     }
@@ -246,7 +246,10 @@ impl OpenRun {
     }
 
     /// Runs the next step of a SQL transaction.
-    pub(in crate::decide) fn step(&mut self, step: &SqlTransactionStep) -> Result<(), DecideError> {
+    pub(in crate::decide) fn run_planned_step(
+        &mut self,
+        step: &SqlTransactionStep,
+    ) -> Result<(), DecideError> {
         match &step.action {
             Some(Action::Run(run)) => self.context.write(|writer| self.statements.run(writer, run)),
             Some(Action::Truncate(truncation)) => {
@@ -342,16 +345,16 @@ impl OpenRun {
         let has_many_rows = staged_count > ordinary_limits.bulk_documents_max;
         let exceeds_entry =
             staged_count > ordinary_limits.entry_documents_max || effect_bytes > ENTRY_BYTES_MAX;
-        // An interactive transaction has written its steps already.
-        let needs_steps = exceeds_entry && may_write_many_rows && !overlay.locks.is_transaction();
-        let mut stepped =
-            if needs_steps { overlay.choose_stepped_collections() } else { Vec::new() };
+        // An interactive transaction has written its batches already.
+        let needs_batches = exceeds_entry && may_write_many_rows && !overlay.locks.is_transaction();
+        let mut batched =
+            if needs_batches { overlay.choose_batched_collections() } else { Vec::new() };
         if overlay.spill.can_plan_clears {
-            stepped.retain(|id| !overlay.hidden.has_marked(*id));
-            stepped.extend(overlay.hidden.list_marked());
+            batched.retain(|id| !overlay.hidden.has_marked(*id));
+            batched.extend(overlay.hidden.list_marked());
         }
-        if !stepped.is_empty() {
-            overlay.request_locks_for_steps();
+        if !batched.is_empty() {
+            overlay.request_locks_for_batches();
         }
 
         let catalog = StagedCatalog::take(overlay, self.first_collection_id, self.definitions);
@@ -364,8 +367,8 @@ impl OpenRun {
         }
 
         let reads = collect_reads(&state.snapshot, overlay, catalog.as_ref());
-        let plan = (!stepped.is_empty())
-            .then(|| StepPlan::split_off(overlay, &stepped, &mut result, effect_bytes))
+        let plan = (!batched.is_empty())
+            .then(|| BatchPlan::split_off(overlay, &batched, &mut result, effect_bytes))
             .transpose()?;
         Ok(RunResult::Staged(Box::new(StagedRun {
             reads,

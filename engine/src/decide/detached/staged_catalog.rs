@@ -20,7 +20,7 @@ use crate::decide::base::error::DecideError;
 use crate::decide::definitions::catalog_change::CatalogEffects;
 use crate::decide::definitions::schema;
 use crate::decide::maintenance::snapshots;
-use crate::decide::overlay::{Overlay, OwnSteps};
+use crate::decide::overlay::{Overlay, OwnBatches};
 use crate::decide::write::writer::OverlayWriter;
 use crate::storage::state::keys;
 
@@ -103,7 +103,7 @@ impl StagedCatalog {
         // Replace the records of the changed collections.
         let stamp = writer.stamp;
         let overlay = &mut *writer.overlay;
-        let find_new_record = |id: u32, hidden: &OwnSteps| {
+        let find_new_record = |id: u32, hidden: &OwnBatches| {
             self.catalog.by_id(id).map(|it| restamp(it, hidden, provisional, stamp))
         };
         // All names are released first, so that two tables can exchange them.
@@ -145,7 +145,7 @@ impl StagedCatalog {
 }
 
 /// The indexes after `last_id` that the run has dropped again, if they can have hidden entries.
-fn list_transient_indexes(hidden: &OwnSteps, last_id: u32, table: &Collection) -> Vec<u32> {
+fn list_transient_indexes(hidden: &OwnBatches, last_id: u32, table: &Collection) -> Vec<u32> {
     if !hidden.has_marked(table.id) {
         return Vec::new();
     }
@@ -200,7 +200,7 @@ pub(in crate::decide) fn restamp_staged(
 /// are lower, so they cannot be mistaken for it.
 fn restamp(
     record: &Collection,
-    hidden: &OwnSteps,
+    hidden: &OwnBatches,
     from: CommitStamp,
     to: CommitStamp,
 ) -> Collection {

@@ -18,7 +18,7 @@ use aerodb_proto::{Command, EarlierLocks, Effect, Refusal, outcome};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{LockMode, LockScope, SqlState};
 
-use super::hidden_steps::RUN_OWNER;
+use super::hidden_batches::RUN_OWNER;
 use super::queues::LockState;
 use super::requests::CHEAP_RERUN_LOCKS_MAX;
 use super::{
@@ -213,7 +213,7 @@ impl Decider {
                 Some(&effects[..])
             }
             OperationDecision::Noop { .. } => None,
-            // Only the steps of builds can meet a mark, and those can be discarded.
+            // Only the batches of builds can meet a mark, and those can be discarded.
             OperationDecision::Internal { effects, .. } => {
                 if self.request_mark_locks(effects) == 0 {
                     return None;
@@ -234,15 +234,15 @@ impl Decider {
         })
     }
 
-    /// Like [`Self::admit`], but grants the locks of `run` for the time of its hidden steps. After
-    /// `None`, the caller must call [`LockTable::queue_run_steps`].
-    pub(in crate::decide) fn admit_steps(
+    /// Like [`Self::admit`], but grants the locks of `run` for the time of its hidden batches.
+    /// After `None`, the caller must call [`LockTable::queue_run_batches`].
+    pub(in crate::decide) fn admit_batches(
         &mut self,
         command: &Command,
         run: &CommandLocks,
     ) -> Option<Result<CommandVerdict, CommandDeferral>> {
         let locks = &mut self.overlay.locks;
-        // Even if no transaction is open now, one can begin during the steps.
+        // Even if no transaction is open now, one can begin during the batches.
         locks.role = LockRole::Inline;
         locks.requests.swap(&run.requests);
         locks.request_contended_sequences();
@@ -358,7 +358,7 @@ impl Decider {
         let locks = std::mem::take(&mut state.owner_mut(held.owner).held);
         state.record_commit(self.revision + 1, effects, locks.iter().chain(requests.keys()));
         state.owner_mut(held.owner).held = locks;
-        state.commit_hidden_steps(held.owner);
+        state.commit_hidden_batches(held.owner);
     }
 
     /// Makes the command wait for the marks that `effects` meet, and returns their number.

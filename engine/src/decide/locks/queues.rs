@@ -14,7 +14,7 @@ use aerodb_proto::EarlierLocks;
 use aerodb_sql::{LockMode, LockScope};
 use smallvec::SmallVec;
 
-use super::hidden_steps::HiddenQueue;
+use super::hidden_batches::HiddenQueue;
 use super::sequences::{SequenceState, SetvalState};
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, is_command};
 use crate::base::hash_maps::{DocKey, HashMap};

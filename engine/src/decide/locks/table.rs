@@ -10,7 +10,7 @@ use aerodb_proto::{EarlierLocks, IsolationLevel, LockDescription, Refusal};
 use aerodb_sql::base::sqlstate;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::hidden_steps::RUN_OWNER;
+use super::hidden_batches::RUN_OWNER;
 use super::queues::{LockState, TransactionUsage};
 use super::{LockRequest, LockTarget, LockWait, is_command};
 use crate::decide::base::error::refuse_with_sqlstate;
@@ -51,7 +51,7 @@ impl LockTable {
     pub(in crate::decide) fn record_applied(&self, revision: u64) {
         let mut state = self.state();
         state.applied_revision = revision;
-        state.complete_hidden_steps();
+        state.complete_hidden_batches();
         let oldest =
             state.list_transactions().filter_map(|it| it.snapshot).fold(revision, u64::min);
         state.forget_releases(oldest);
@@ -95,7 +95,7 @@ impl LockTable {
         (count > 0).then_some(count)
     }
 
-    /// Releases the advisory locks of a connection that has ended. No step of it may be running.
+    /// Releases the advisory locks of a connection that has ended. No request of it may be running.
     pub fn release_session(&self, owner: u64) {
         let mut state = self.state();
         for request in state.owner_mut(owner).session.clone().keys() {
@@ -176,7 +176,7 @@ fn describe_lock(owner: u64, request: &LockRequest) -> LockDescription {
     LockDescription { lock_type: lock_type.to_owned(), collection_id, ..lock }
 }
 
-/// The locks of an open transaction. Dropping this releases them, and reverts its hidden steps.
+/// The locks of an open transaction. Dropping this releases them, and reverts its hidden batches.
 pub(in crate::decide) struct TransactionLocks {
     pub(super) table: LockTable,
     pub(super) owner: u64,

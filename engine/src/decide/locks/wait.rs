@@ -6,8 +6,8 @@ use std::task::{Context, Poll};
 
 use super::{LockTable, is_command};
 
-/// Completes when a blocked step or command should run again. A command keeps its position in the
-/// queue, and then the lock, until it has a verdict or the last clone is dropped.
+/// Completes when a blocked request or command should run again. A command keeps its position in
+/// the queue, and then the lock, until it has a verdict or the last clone is dropped.
 #[derive(Clone)]
 pub struct LockWait(Arc<WaitingOwner>);
 

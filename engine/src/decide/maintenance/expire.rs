@@ -16,9 +16,9 @@ use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
 use crate::storage::state::record::DocumentRecord;
 
-/// Once triggers have used this many SQL steps, the remaining documents are left to the next
+/// Once triggers have used this many SQL work units, the remaining documents are left to the next
 /// command. The triggers of each document therefore have at least half of the command's budget.
-const TRIGGER_STEPS_MAX: u64 = aerodb_sql::SqlLimits::WRITING.steps_max / 2;
+const TRIGGER_UNITS_MAX: u64 = aerodb_sql::SqlLimits::WRITING.steps_max / 2;
 
 /// Deletes the documents that are unchanged since they were found and have expired by the leader's
 /// clock. The command's own time is not used, because it can be ahead of the clock.
@@ -47,7 +47,7 @@ pub(in crate::decide) fn expire(
         // Limit the command's size, because the leader and every subscriber hold a whole revision
         // in memory. The remaining documents expire with the next command.
         if writer.overlay.staged_bytes() > 2 * writer.limits.transaction_bytes_max
-            || writer.overlay.sql.native.steps > TRIGGER_STEPS_MAX
+            || writer.overlay.sql.native.units > TRIGGER_UNITS_MAX
         {
             break;
         }

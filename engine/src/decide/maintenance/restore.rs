@@ -5,12 +5,12 @@
 //! - [`begin`] stores a *mark* (`CollectionRestore`) in the catalog record of each collection.
 //!   While a collection is marked, readers see the revision before the restore, and writes are
 //!   rejected. The leader then checks that the restored data will satisfy the constraints.
-//! - Each [`step`] writes a batch of documents that differ from the snapshot. It saves its progress
-//!   in the job's document, so that a new leader can resume.
+//! - Each [batch](decide_batch) writes documents that differ from the snapshot. It saves its
+//!   progress in the job's document, so that a new leader can resume.
 //! - [`end`] removes all marks atomically.
 //!
-//! A step checks neither unique values nor references. They hold again at the end, which the leader
-//! has verified before the first step.
+//! A batch checks neither unique values nor references. They hold again at the end, which the
+//! leader has verified before the first batch.
 
 use std::sync::Arc;
 
@@ -361,18 +361,18 @@ fn find_running_job(
     Ok(Some((jobs, job)).filter(|(_, job)| !job.has_ended()))
 }
 
-/// Decides one step, which writes the differences from the snapshot for a range of IDs.
-pub(in crate::decide) fn step(
+/// Decides one batch, which writes the differences from the snapshot for a range of IDs.
+pub(in crate::decide) fn decide_batch(
     writer: &mut OverlayWriter<'_>,
-    step: &proto::RestoreStep,
+    batch: &proto::RestoreBatch,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop { revision: writer.stamp.revision - 1, result: DONE };
-    let Some((jobs, mut job)) = find_running_job(writer.overlay, &step.job)? else {
+    let Some((jobs, mut job)) = find_running_job(writer.overlay, &batch.job)? else {
         return Ok(noop);
     };
-    // Ignore a stale step. It must start where the job stands: in the collection at position
+    // Ignore a stale batch. It must start where the job stands: in the collection at position
     // `job.at`, after the document ID `job.after`.
-    if (job.at, &job.after) != (step.collection as usize, &step.after) {
+    if (job.at, &job.after) != (batch.collection as usize, &batch.after) {
         return Ok(noop);
     }
     let current = job.collections.get(job.at);
@@ -381,9 +381,9 @@ pub(in crate::decide) fn step(
     // The documents of a dropped collection are counted at the end.
     let (target, is_counted) = (TargetCollection::from(&*found), found.dropped().is_none());
     if current.is_some_and(|target| target.derives_sequences) {
-        restore_sql::derive_sequences(writer.overlay, &found, step, &mut job.sequences);
+        restore_sql::derive_sequences(writer.overlay, &found, batch, &mut job.sequences);
     }
-    for document in &step.documents {
+    for document in &batch.documents {
         let existing = writer.overlay.document(target.id, &document.id)?;
         // Empty fields mean that the document is to be deleted.
         if document.fields.is_empty() {
@@ -404,15 +404,15 @@ pub(in crate::decide) fn step(
         let now = writer.overlay.encode_restored(target.id, &new, stamp);
         writer.overlay.stage_document(target.id, &document.id, existing, Some(now));
     }
-    if step.last {
+    if batch.last {
         (job.at, job.after) = (job.at + 1, String::new())
     } else {
-        job.after.clone_from(&step.up_to)
+        job.after.clone_from(&batch.up_to)
     }
     if job.state == RestoreState::Checking {
         job.state = RestoreState::Writing;
     }
-    write_job(writer, &jobs, &step.job, &job)?;
+    write_job(writer, &jobs, &batch.job, &job)?;
     let effects = writer.overlay.restored_effects()?;
     Ok(OperationDecision::Change { effects, result: DONE })
 }
@@ -430,7 +430,7 @@ pub(in crate::decide) fn end(
     let is_pending =
         |target: &RestoreTarget| writer.overlay.pending_since(target.id, 0).next().is_some();
     if job.collections.iter().any(is_pending) {
-        // The last step must be applied, because owners of unique values are looked up in the
+        // The last batch must be applied, because owners of unique values are looked up in the
         // applied state.
         return Err(refusal(
             "prepared_too_early",

@@ -182,12 +182,12 @@ pub(in crate::decide) fn select_sequences(
     values
 }
 
-/// Derives sequence values from restored rows: advances `values` to the furthest number that `step`
-/// writes to a column whose default is `nextval`.
+/// Derives sequence values from restored rows: advances `values` to the furthest number that
+/// `batch` writes to a column whose default is `nextval`.
 pub(in crate::decide) fn derive_sequences(
     overlay: &Overlay,
     table: &Collection,
-    step: &proto::RestoreStep,
+    batch: &proto::RestoreBatch,
     values: &mut BTreeMap<String, i64>,
 ) {
     for sequence in overlay.catalog().sql_definitions().into_iter().flat_map(|it| &it.sequences) {
@@ -197,7 +197,7 @@ pub(in crate::decide) fn derive_sequences(
         let columns = list_sql_columns(table).iter();
         for column in columns.filter(|it| it.expression.replace('"', "") == call) {
             let field = name_field(column);
-            let numbers = step.documents.iter().filter_map(|document| {
+            let numbers = batch.documents.iter().filter_map(|document| {
                 let fields = json::parse(&document.fields, &json::STORED).ok()?;
                 match fields.get(field) {
                     _ if field == "id" => parse_integer_id(&document.id),

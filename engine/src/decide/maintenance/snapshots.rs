@@ -358,8 +358,8 @@ pub(in crate::decide) fn list_large_changes(overlay: &Overlay) -> Vec<u32> {
     for collection in overlay.staged_replacements() {
         *changed.entry(collection).or_default() += 1;
     }
-    for step in &overlay.hidden.steps {
-        *changed.entry(step.collection).or_default() += step.replaced_count;
+    for batch in &overlay.hidden.batches {
+        *changed.entry(batch.collection).or_default() += batch.replaced_count;
     }
     changed.retain(|_, count| *count >= overlay.limits().snapshot_documents_min);
     changed.into_keys().collect()

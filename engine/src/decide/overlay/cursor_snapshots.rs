@@ -68,7 +68,7 @@ impl Overlay {
                 "Change the definitions before the cursor opens, or after its last fetch.",
             ));
         }
-        // Hidden steps change the view, but not its revision.
+        // Hidden batches change the view, but not its revision.
         let has_spilled = self.spill.last_revision.is_some();
         if let (Some(view), Some(state)) = (&snapshot.view, &self.detached)
             && (view.revision() != state.view.revision() || has_spilled)

@@ -91,7 +91,7 @@ impl Overlay {
             state.view = view;
         }
         self.spill.change_count += 1;
-        self.add_own_steps_to_view()?;
+        self.add_own_batches_to_view()?;
         Ok(revision)
     }
 }

@@ -18,7 +18,7 @@ use prost::Message;
 
 use super::quota::measure_growth;
 use super::spill::measure_body;
-use super::{Overlay, StepSummary};
+use super::{BatchSummary, Overlay};
 use crate::base::disk_budget::{DiskBudget, DiskDemand, STORAGE_FULL, describe_storage_full};
 use crate::catalog::credential::{SESSIONS, USERS};
 use crate::catalog::is_system;
@@ -40,8 +40,8 @@ const SYSTEM_DATA_COLLECTIONS: [&str; 9] = [
 ];
 /// No single command needs this much, so with more headroom commands are not examined.
 const AMPLE_BYTES: u64 = 1 << 30;
-/// The most that a large deletion keeps free for its remaining steps and its rollback. Beyond that,
-/// compaction frees space while they run.
+/// The most that a large deletion keeps free for its remaining batches and its rollback. Beyond
+/// that, compaction frees space while they run.
 const SPARE_BYTES_MAX: u64 = 512 << 20;
 
 pub(in crate::decide) fn refuse_for_disk_space() -> Refusal {
@@ -91,7 +91,7 @@ impl Overlay {
             return Ok(());
         }
         match op {
-            Op::BuildIndex(step) if !self.is_system_id(step.collection_id) => {
+            Op::BuildIndex(batch) if !self.is_system_id(batch.collection_id) => {
                 Err(refuse_for_disk_space())
             }
             Op::BeginRestore(_) => Err(refuse_for_disk_space()),
@@ -142,8 +142,8 @@ impl Overlay {
         let staged = || self.staged_versions().filter(|(id, ..)| !self.is_system_id(*id));
         let balance_bytes: i64 =
             staged().map(|(_, before, after)| weigh_change(before, after)).sum();
-        // Hidden steps have been admitted already, but they show what the transaction is for.
-        if balance_bytes + self.sum_step_balances() < 0 {
+        // Hidden batches have been admitted already, but they show what the transaction is for.
+        if balance_bytes + self.sum_batch_balances() < 0 {
             return Some(deletion);
         }
         let has_writes = staged().any(|(_, _, after)| after.is_some());
@@ -160,8 +160,8 @@ impl Overlay {
         self.staged_versions().any(|(id, ..)| id == collection.id)
     }
 
-    fn sum_step_balances(&self) -> i64 {
-        self.hidden.steps.iter().map(|step| step.balance_bytes).sum()
+    fn sum_batch_balances(&self) -> i64 {
+        self.hidden.batches.iter().map(|batch| batch.balance_bytes).sum()
     }
 
     /// Whether the command adds more documents to one of the selected [`SYSTEM_DATA_COLLECTIONS`]
@@ -179,9 +179,9 @@ impl Overlay {
     /// Whether `effect` adds the entries of a new index, or starts a build that will.
     fn builds_index(&self, effect: &Effect) -> bool {
         match &effect.kind {
-            Some(Kind::IndexStep(step)) => {
-                let has_entries = !step.documents.is_empty() || !step.run.is_empty();
-                has_entries && !self.is_system_id(step.collection_id)
+            Some(Kind::IndexBatch(batch)) => {
+                let has_entries = !batch.documents.is_empty() || !batch.run.is_empty();
+                has_entries && !self.is_system_id(batch.collection_id)
             }
             Some(Kind::ChangeCollection(change)) => {
                 change.collection.as_ref().is_some_and(|it| self.starts_build(it))
@@ -198,18 +198,18 @@ impl Overlay {
             && added.any(|it| it.state() == IndexState::Building && it.replaces == 0)
     }
 
-    /// The demand of a hidden step that needs `bytes`, and whose statement is known to need
+    /// The demand of a hidden batch that needs `bytes`, and whose statement is known to need
     /// `following_bytes` after it. A rollback copies the deleted rows back, so it needs as much
     /// space as the deletion.
-    pub(super) fn count_step_demand(
+    pub(super) fn count_batch_demand(
         &mut self,
-        step: &StepSummary,
+        batch: &BatchSummary,
         bytes: u64,
         following_bytes: u64,
     ) -> DiskDemand {
         // The updates that follow from a deletion can reach the log before it.
-        let only_shrinks = step.replaced_count > 0 && step.balance_bytes <= 0;
-        if !only_shrinks && step.balance_bytes + self.sum_step_balances() >= 0 {
+        let only_shrinks = batch.replaced_count > 0 && batch.balance_bytes <= 0;
+        if !only_shrinks && batch.balance_bytes + self.sum_batch_balances() >= 0 {
             return DiskDemand::Growth { bytes };
         }
         self.spill.deletion_bytes += bytes;

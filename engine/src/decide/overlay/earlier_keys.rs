@@ -18,8 +18,8 @@ use crate::storage::error::Error;
 use crate::storage::state::entry_id::EntryId;
 use crate::storage::state::keys;
 
-/// Steps that it costs to find the earlier version of a document.
-const VERSION_STEPS: usize = 50;
+/// Work units that it costs to find the earlier version of a document.
+const VERSION_UNITS: usize = 50;
 
 /// The factor by which a listing grows when it has too few keys of unwritten documents.
 const LISTING_GROWTH: usize = 4;
@@ -113,7 +113,7 @@ impl Overlay {
             let mut latest = list_latest(batch_size)?;
             let count = latest.len();
             latest.retain(|key| listing.find_id(key).is_some_and(|id| !earlier.ids.contains(&*id)));
-            let is_exceeded = meter.spend((count - latest.len()) * VERSION_STEPS).is_err();
+            let is_exceeded = meter.spend((count - latest.len()) * VERSION_UNITS).is_err();
             if count - latest.len() >= SKIPPED_KEYS_MAX && !is_exceeded {
                 let everything = (&b""[..], &END_OF_KEYS[..]);
                 let mut all =
@@ -150,21 +150,21 @@ impl Overlay {
         meter: &WorkMeter<'_>,
     ) -> Result<(), Error> {
         // Each iteration is charged at the start of the next, so a write is never left half added.
-        let mut steps = 0;
-        while meter.spend(steps).is_ok()
+        let mut units = 0;
+        while meter.spend(units).is_ok()
             && let Some((collection, id)) = self.find_statement_write(earlier.write_count)
         {
             earlier.write_count += 1;
-            steps = 1;
+            units = 1;
             if collection != listing.collection || !earlier.ids.insert(id.as_bytes().to_vec()) {
                 continue;
             }
-            steps += VERSION_STEPS;
+            units += VERSION_UNITS;
             if !self.is_changed_before_statement(collection, id) {
                 continue;
             }
             let Some(document) = self.before_statement(collection, id)? else { continue };
-            steps += listing.index.map_or(0, |_| document.body.len());
+            units += listing.index.map_or(0, |_| document.body.len());
             let former = compute_keys((collection, listing.index.map(Arc::as_ref)), id, &document)?;
             earlier.keys.extend(former.into_iter().map(|(key, _)| key));
         }

@@ -28,7 +28,7 @@ impl Overlay {
         Ok(effects)
     }
 
-    /// The effects of a restore step. Uniqueness is not checked, because it need only hold at the
+    /// The effects of a restore batch. Uniqueness is not checked, because it need only hold at the
     /// end of the restore, and nothing else writes to the collection until then.
     ///
     /// # Errors

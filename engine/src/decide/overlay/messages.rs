@@ -1,10 +1,10 @@
 //! Holds the *messages* of a transaction until its commit: its HTTP requests, broadcasts and
 //! notifications.
 //!
-//! Until then, they overflow to temporary files. Writing them as hidden steps (see
+//! Until then, they overflow to temporary files. Writing them as hidden batches (see
 //! `decide/hidden.rs`) would mark, and so lock, the collection of their queue, which would block
 //! the triggers of unrelated tables. If there are few, the commit writes them as ordinary
-//! documents. If there are many, it marks the queue and streams them into steps.
+//! documents. If there are many, it marks the queue and streams them into batches.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ use aerodb_sql::{ItemDecoder, ItemEncoder, SpooledItem, SpooledList, SqlResult};
 
 use super::checkpoint::RECORD_BYTES;
 use super::index_entries::IndexFieldReader;
-use super::spill::StepBuilder;
+use super::spill::BatchBuilder;
 use super::{Overlay, StagedDocument};
 use crate::catalog::sql::{OUTBOX_COLLECTION, SQL_NOTIFICATIONS, to_refusal};
 use crate::decide::base::error::DecideError;
@@ -22,9 +22,9 @@ use crate::decide::hidden::MEASURED_BYTES_MIN;
 use crate::document::body;
 use crate::storage::state::record::DocumentRecord;
 
-/// The commit marks a queue and uses hidden steps only if its messages exceed `large_bytes_max`
+/// The commit marks a queue and uses hidden batches only if its messages exceed `large_bytes_max`
 /// divided by this. The threshold is high, because the mark delays all other senders until the
-/// steps of every table are applied.
+/// batches of every table are applied.
 const MARKED_QUEUE_DIVISOR: usize = 4;
 
 /// A system collection whose documents are delivered after their commit.
@@ -139,8 +139,8 @@ impl Overlay {
         self.messages.measure(queue).bytes > self.limits().large_bytes_max / MARKED_QUEUE_DIVISOR
     }
 
-    /// Whether adding the messages could make the commit large enough to need hidden steps.
-    pub(in crate::decide) fn may_need_steps_for_messages(&self) -> bool {
+    /// Whether adding the messages could make the commit large enough to need hidden batches.
+    pub(in crate::decide) fn may_need_batches_for_messages(&self) -> bool {
         if self.messages.is_empty() {
             return false;
         }
@@ -152,8 +152,8 @@ impl Overlay {
             || MessageQueue::ALL.into_iter().any(|queue| self.has_bulk_messages(queue))
     }
 
-    /// The collection of `queue`, if the commit marks it and writes its messages in steps.
-    pub(in crate::decide) fn find_stepped_queue(&self, queue: MessageQueue) -> Option<u32> {
+    /// The collection of `queue`, if the commit marks it and writes its messages in batches.
+    pub(in crate::decide) fn find_batched_queue(&self, queue: MessageQueue) -> Option<u32> {
         if !self.has_bulk_messages(queue) {
             return None;
         }
@@ -161,13 +161,13 @@ impl Overlay {
         self.can_mark_for_commit(collection).then_some(collection)
     }
 
-    /// Writes the messages of `queue` in steps, if the commit has marked it.
+    /// Writes the messages of `queue` in batches, if the commit has marked it.
     pub(super) fn spill_messages(&mut self, queue: MessageQueue) -> Result<(), DecideError> {
-        let Some(collection) = self.find_stepped_queue(queue) else { return Ok(()) };
-        // The revision and time are provisional. Each step replaces them when it is decided.
+        let Some(collection) = self.find_batched_queue(queue) else { return Ok(()) };
+        // The revision and time are provisional. Each batch replaces them when it is decided.
         let revision = self.spill.first_revision + 1;
         let created_ms = self.spill.provisional_ms;
-        let mut step = StepBuilder::default();
+        let mut batch = BatchBuilder::default();
         let mut reader = IndexFieldReader::default();
         let mut applied_bytes = self.spill.effect_bytes;
         for position in 0..self.messages.measure(queue).count {
@@ -183,14 +183,14 @@ impl Overlay {
             };
             let key = (collection, document.id);
             let effect = self.describe_row(&key, &staged, &mut reader)?;
-            self.add_to_step(&mut step, &key, &staged, effect);
-            // Waiting bounds the memory of the queued steps.
+            self.add_to_batch(&mut batch, &key, &staged, effect);
+            // Waiting bounds the memory of the queued batches.
             if self.spill.effect_bytes - applied_bytes >= self.choose_spill_bytes() {
-                self.read_own_steps()?;
+                self.read_own_batches()?;
                 applied_bytes = self.spill.effect_bytes;
             }
         }
-        self.queue_last_steps(BTreeMap::from([(collection, step)]));
+        self.queue_last_batches(BTreeMap::from([(collection, batch)]));
         Ok(())
     }
 }

@@ -5,7 +5,7 @@
 //! The writes of the current command are *staged*. Its later operations see them immediately.
 //! [`Overlay::commit`] makes them *pending*, and [`Overlay::discard`] drops them.
 
-mod awaited_steps;
+mod awaited_batches;
 mod changed_keys;
 mod checkpoint;
 mod cursor_snapshots;
@@ -24,7 +24,7 @@ mod pending_columns;
 pub(super) mod prefetch;
 pub(super) mod quota;
 pub(super) mod recent_changes;
-mod run_steps;
+mod run_batches;
 mod spill;
 mod transfer;
 mod truncation;
@@ -64,7 +64,7 @@ pub(super) use detached_state::DetachedState;
 pub use detached_state::{StatementSleeper, StatementThread};
 use messages::HeldMessages;
 pub(super) use messages::{HeldMessage, MessageQueue, MessageTotals};
-pub(super) use own_marks::{OwnSteps, StepSummary};
+pub(super) use own_marks::{BatchSummary, OwnBatches};
 use quota::{CollectionSizes, StagedVersions};
 pub(super) use spill::{LOCKED_MEMORY_DIVISOR, SpillState};
 pub(super) use transfer::{StagedWrites, has_stamps};
@@ -100,8 +100,8 @@ pub(super) struct Overlay {
     changed_keys: RefCell<ChangedKeys>,
     pub(super) sql: OverlaySql,
     pub(super) locks: CommandLocks,
-    /// The hidden steps of the transaction that is running or committing.
-    pub(super) hidden: OwnSteps,
+    /// The hidden batches of the transaction that is running or committing.
+    pub(super) hidden: OwnBatches,
     pub(super) spill: SpillState,
     pub(super) messages: HeldMessages,
     catalog: Arc<Catalog>,
@@ -191,7 +191,7 @@ impl Overlay {
             log: WriteLog::default(),
             changed_keys: RefCell::default(),
             sql: OverlaySql::default(),
-            hidden: OwnSteps::default(),
+            hidden: OwnBatches::default(),
             spill: SpillState::default(),
             messages: HeldMessages::default(),
             locks: CommandLocks::new(LockTable::new(meta.revision)),
@@ -286,7 +286,7 @@ impl Overlay {
         self.is_bootstrapped = true;
     }
 
-    /// Stages the reference entries that an index build step adds for a document.
+    /// Stages the reference entries that an index build batch adds for a document.
     pub(super) fn stage_built_references(
         &mut self,
         collection: u32,

@@ -1,5 +1,5 @@
 //! The tables that a transaction has marked for [hidden writes](crate::decide::hidden): which ones
-//! it chooses, how it locks them, and how it reads its own steps.
+//! it chooses, how it locks them, and how it reads its own batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::catalog::marks::RevisionMarks;
 use crate::catalog::sql::stores_messages;
 use crate::decide::base::error::{DecideError, refuse_concurrent, refuse_lost_transaction};
 use crate::decide::base::refusal;
-use crate::decide::hidden::{PlannedStep, StepAction, StepIndexes};
+use crate::decide::hidden::{BatchAction, BatchIndexes, PlannedBatch};
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::write::audit::DocumentWrites;
 use crate::decide::xmin::RunXmin;
@@ -29,9 +29,9 @@ use crate::storage::state::{META, collection_counts};
 /// A table is marked if it has at least this fraction of the changes in memory.
 const MARKED_SHARE_DIVISOR: usize = 100;
 
-/// What a step has done.
+/// What a batch has done.
 #[derive(Clone, Copy, Default)]
-pub(in crate::decide) struct StepSummary {
+pub(in crate::decide) struct BatchSummary {
     pub(in crate::decide) collection: u32,
     /// The number of existing rows that it has updated or deleted.
     pub(in crate::decide) replaced_count: usize,
@@ -45,26 +45,26 @@ pub(in crate::decide) struct StepSummary {
 }
 
 struct OwnMark {
-    /// Its position among the transaction's steps.
-    step: usize,
+    /// Its position among the transaction's batches.
+    batch: usize,
     revision: u64,
 }
 
-/// The hidden steps of a transaction that are in force.
+/// The hidden batches of a transaction that are in force.
 #[derive(Default)]
-pub(in crate::decide) struct OwnSteps {
+pub(in crate::decide) struct OwnBatches {
     marks: BTreeMap<u32, OwnMark>,
-    pub(in crate::decide) steps: Vec<StepSummary>,
+    pub(in crate::decide) batches: Vec<BatchSummary>,
     /// What they have changed in audited tables. It is empty until the commit.
     pub(in crate::decide) audited: BTreeMap<u32, DocumentWrites>,
-    /// In the order of their steps.
+    /// In the order of their batches.
     pub(super) cleared_bases: Vec<ClearedBase>,
 }
 
-impl OwnSteps {
+impl OwnBatches {
     #[inline]
     pub(in crate::decide) fn is_empty(&self) -> bool {
-        self.steps.is_empty()
+        self.batches.is_empty()
     }
 
     #[inline]
@@ -77,11 +77,11 @@ impl OwnSteps {
     }
 
     pub(in crate::decide) fn measure_growth(&self, collection: u32) -> i64 {
-        let steps = self.steps.iter().filter(|step| step.collection == collection);
-        steps.map(|step| step.growth_bytes).sum()
+        let batches = self.batches.iter().filter(|batch| batch.collection == collection);
+        batches.map(|batch| batch.growth_bytes).sum()
     }
 
-    /// The revision of the `stored` row, if one of these steps has written it.
+    /// The revision of the `stored` row, if one of these batches has written it.
     pub(in crate::decide) fn find_spill_revision(
         &self,
         collection: u32,
@@ -108,14 +108,14 @@ impl Overlay {
         Arc::make_mut(&mut self.catalog).marks_mut()
     }
 
-    /// The size of the documents of a marked collection, including its applied steps.
+    /// The size of the documents of a marked collection, including its applied batches.
     pub(in crate::decide) fn read_marked_bytes(&self, collection: u32) -> Result<u64, Error> {
         let stored = self.engine.current().store.snapshot();
         Ok(collection_counts(&|key| stored.get(META, key), collection)?.bytes)
     }
 
     /// Whether the rows of `collection` can leave memory while statements run. Messages cannot:
-    /// their mark would block the triggers of other tables, and early steps could reorder them.
+    /// their mark would block the triggers of other tables, and early batches could reorder them.
     pub(in crate::decide) fn can_mark(&self, collection: u32) -> bool {
         self.can_mark_for_commit(collection) && !self.is_message_queue(collection)
     }
@@ -125,29 +125,29 @@ impl Overlay {
     }
 
     /// Whether `collection` is marked only when a large write could not hold its rows. Statements
-    /// then read the revisions and times of the steps, and cannot add an index on those.
-    /// A mark on accounts also delays sign-ins.
+    /// then read the revisions and times of the batches, and cannot add an index on those. A mark
+    /// on accounts also delays sign-ins.
     pub(in crate::decide) fn prefers_memory(&self, collection: u32) -> bool {
         self.catalog().by_id(collection).is_none_or(|table| table.sql_table.is_none())
             || indexes_stamps(self.catalog(), collection)
     }
 
-    /// Whether steps can store the rows of `collection` with correct index entries.
+    /// Whether batches can store the rows of `collection` with correct index entries.
     pub(super) fn can_mark_for_commit(&self, collection: u32) -> bool {
         self.spill.is_allowed && self.supports_marks(collection)
     }
 
     /// Whether the definitions of `collection` allow a mark, whoever the caller is.
     pub(in crate::decide) fn supports_marks(&self, collection: u32) -> bool {
-        self.can_hide_rows(collection) && self.can_index_steps(collection)
+        self.can_hide_rows(collection) && self.can_index_batches(collection)
     }
 
-    /// Refuses definitions after which the steps of a marked table would index provisional
+    /// Refuses definitions after which the batches of a marked table would index provisional
     /// revisions or times.
     pub(in crate::decide) fn check_marked_definitions(&self) -> Result<(), DecideError> {
         let catalog = self.catalog();
         for table in self.hidden.list_marked().filter_map(|id| catalog.by_id(id)) {
-            if indexes_stamps(catalog, table.id) && !self.can_index_steps(table.id) {
+            if indexes_stamps(catalog, table.id) && !self.can_index_batches(table.id) {
                 let detail = format!(
                     "the transaction has changed too many rows of {:?} to index a system field: \
                      commit the rows first",
@@ -159,8 +159,8 @@ impl Overlay {
         Ok(())
     }
 
-    /// Whether hidden steps can store the rows of `collection`. They cannot if the decide task must
-    /// examine them for a unique index or foreign key that is being built online. Other builds
+    /// Whether hidden batches can store the rows of `collection`. They cannot if the decide task
+    /// must examine them for a unique index or foreign key that is being built online. Other builds
     /// pause while the table is marked.
     fn can_hide_rows(&self, collection: u32) -> bool {
         let catalog = self.catalog();
@@ -168,7 +168,7 @@ impl Overlay {
         let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {
             index.is_enforced_since(self.spill.first_revision) || self.is_new_index(*child, index)
         };
-        // Steps do not check unique values, and statements may have missed some during a build.
+        // Batches do not check unique values, and statements may have missed some during a build.
         let needs_check = |index: &Arc<CompiledIndex>| {
             let is_unique = index.definition.unique && index.is_kept();
             // The original of a conversion does the checking.
@@ -231,7 +231,7 @@ impl Overlay {
     /// away. If the rows are too large for one log entry, marks their tables.
     pub(in crate::decide) fn lock_for_commit(&mut self) -> Result<(), DecideError> {
         let mut large = self.choose_tables_for_commit();
-        large.extend(MessageQueue::ALL.into_iter().filter_map(|it| self.find_stepped_queue(it)));
+        large.extend(MessageQueue::ALL.into_iter().filter_map(|it| self.find_batched_queue(it)));
         let mut changed: BTreeSet<u32> = large.iter().copied().collect();
         changed.extend(self.staged.keys().map(|(collection, _)| *collection));
         if let Some(staged) = &self.staged_catalog {
@@ -247,7 +247,7 @@ impl Overlay {
         large.into_iter().try_for_each(|table| self.mark(table))
     }
 
-    /// Whether the transaction has ever queued a step, even one that it has rolled back.
+    /// Whether the transaction has ever queued a batch, even one that it has rolled back.
     pub(in crate::decide) fn has_spilled(&self) -> bool {
         !self.hidden.is_empty() || self.spill.is_view_outdated || self.spill.last_revision.is_some()
     }
@@ -266,21 +266,21 @@ impl Overlay {
         if self.locks.conflict.is_some() {
             return Err(self.locks.stop().into());
         }
-        let step = self.hidden.steps.len();
-        self.queue_step(StepAction::Mark, StepSummary { collection, ..StepSummary::default() });
-        self.create_step_waiter()?.wait()?;
+        let batch = self.hidden.batches.len();
+        self.queue_batch(BatchAction::Mark, BatchSummary { collection, ..BatchSummary::default() });
+        self.create_batch_waiter()?.wait()?;
         let before = self.engine.catalog().marks().find_open(collection);
         let revision = before.ok_or_else(refuse_lost_transaction)? + 1;
-        self.hidden.marks.insert(collection, OwnMark { step, revision });
+        self.hidden.marks.insert(collection, OwnMark { batch, revision });
         if !matches!(self.locks.xmin, RunXmin::Reserved(_)) {
             self.locks.xmin = RunXmin::Reserved(revision);
         }
-        self.read_own_steps()?;
+        self.read_own_batches()?;
         self.check_indexes_unchanged(collection)
     }
 
-    /// Ends the attempt if its steps would maintain the wrong indexes. The end of a build or schema
-    /// check can add or remove one, and waits for marks but not for table locks.
+    /// Ends the attempt if its batches would maintain the wrong indexes. The end of a build or
+    /// schema check can add or remove one, and waits for marks but not for table locks.
     fn check_indexes_unchanged(&mut self, table: u32) -> Result<(), DecideError> {
         let latest = list_kept_indexes(&self.engine.catalog(), table);
         if list_kept_indexes(&self.catalog, table) == latest {
@@ -294,59 +294,59 @@ impl Overlay {
 
     /// Queues the mark of a detached run, which knows only a lower bound of its revision.
     pub(super) fn plan_mark(&mut self, collection: u32) {
-        let step = self.hidden.steps.len();
+        let batch = self.hidden.batches.len();
         let revision = self.spill.first_revision + 1;
-        self.hidden.marks.insert(collection, OwnMark { step, revision });
-        self.queue_step(StepAction::Mark, StepSummary { collection, ..StepSummary::default() });
+        self.hidden.marks.insert(collection, OwnMark { batch, revision });
+        self.queue_batch(BatchAction::Mark, BatchSummary { collection, ..BatchSummary::default() });
     }
 
-    /// Queues a step that writes `effects`. No row may be read until [`Self::read_own_steps`].
-    pub(in crate::decide) fn queue_writes(&mut self, effects: Vec<Effect>, summary: StepSummary) {
+    /// Queues a batch that writes `effects`. No row may be read until [`Self::read_own_batches`].
+    pub(in crate::decide) fn queue_writes(&mut self, effects: Vec<Effect>, summary: BatchSummary) {
         let provisional_ms = self.spill.provisional_ms;
         let effect_bytes = effects.iter().map(Message::encoded_len).sum();
         self.spill.effect_bytes += effect_bytes;
         let bytes = estimate_disk_bytes(effect_bytes, summary.version_bytes);
-        let demand = self.count_step_demand(&summary, bytes, 0);
-        let indexes = if self.can_reindex_steps(summary.collection) {
-            StepIndexes::Provisional
+        let demand = self.count_batch_demand(&summary, bytes, 0);
+        let indexes = if self.can_reindex_batches(summary.collection) {
+            BatchIndexes::Provisional
         } else if indexes_stamps(self.catalog(), summary.collection) {
-            StepIndexes::Redefined(Arc::new(self.catalog().clone()))
+            BatchIndexes::Redefined(Arc::new(self.catalog().clone()))
         } else {
-            StepIndexes::Final
+            BatchIndexes::Final
         };
-        self.queue_step(StepAction::Write { effects, provisional_ms, demand, indexes }, summary);
+        self.queue_batch(BatchAction::Write { effects, provisional_ms, demand, indexes }, summary);
     }
 
-    pub(super) fn queue_step(&mut self, action: StepAction, summary: StepSummary) {
-        self.locks.queue_hidden_step(PlannedStep { collection: summary.collection, action });
-        self.hidden.steps.push(summary);
+    pub(super) fn queue_batch(&mut self, action: BatchAction, summary: BatchSummary) {
+        self.locks.queue_hidden_batch(PlannedBatch { collection: summary.collection, action });
+        self.hidden.batches.push(summary);
         self.spill.change_count += 1;
         self.spill.is_view_outdated = true;
     }
 
-    /// Undoes all steps except the first `kept_count`. No row may be read until
-    /// [`Self::read_own_steps`].
-    pub(super) fn roll_back_steps(&mut self, kept_count: usize) {
-        if kept_count < self.hidden.steps.len() {
-            self.hidden.steps.truncate(kept_count);
-            self.hidden.marks.retain(|_, mark| mark.step < kept_count);
+    /// Undoes all batches except the first `kept_count`. No row may be read until
+    /// [`Self::read_own_batches`].
+    pub(super) fn roll_back_batches(&mut self, kept_count: usize) {
+        if kept_count < self.hidden.batches.len() {
+            self.hidden.batches.truncate(kept_count);
+            self.hidden.marks.retain(|_, mark| mark.batch < kept_count);
             self.restore_cleared_bases(kept_count);
-            self.locks.roll_back_hidden_steps(kept_count);
+            self.locks.roll_back_hidden_batches(kept_count);
             self.spill.change_count += 1;
             self.spill.is_view_outdated = true;
         }
     }
 
-    /// Like [`Self::read_own_steps`], after the transaction has moved to another snapshot.
-    pub(in crate::decide) fn add_own_steps_to_view(&mut self) -> Result<(), DecideError> {
+    /// Like [`Self::read_own_batches`], after the transaction has moved to another snapshot.
+    pub(in crate::decide) fn add_own_batches_to_view(&mut self) -> Result<(), DecideError> {
         self.spill.committed_view = None;
         self.spill.is_view_outdated |= !self.hidden.is_empty();
-        self.read_own_steps()
+        self.read_own_batches()
     }
 
-    /// Waits until all steps and reverts are applied. The marked tables are then read as they are
+    /// Waits until all batches and reverts are applied. The marked tables are then read as they are
     /// now, and all others in the same snapshot as before.
-    pub(in crate::decide) fn read_own_steps(&mut self) -> Result<(), DecideError> {
+    pub(in crate::decide) fn read_own_batches(&mut self) -> Result<(), DecideError> {
         if !self.spill.is_view_outdated {
             return Ok(());
         }
@@ -355,7 +355,7 @@ impl Overlay {
             self.read_planned_clears();
             return Ok(());
         }
-        let latest = self.create_step_waiter()?.wait()?;
+        let latest = self.create_batch_waiter()?.wait()?;
         let Some(state) = &mut self.detached else { return Ok(()) };
         let committed = self.spill.committed_view.get_or_insert_with(|| state.view.clone());
         let marked = self.hidden.list_marked().collect();

@@ -129,7 +129,7 @@ fn written_by_transaction(transaction: &proto::Transaction) -> Vec<&str> {
     names
 }
 
-/// The size of a collection after all decided commands, and the hidden steps that are committing.
+/// The size of a collection after all decided commands, and the hidden batches that are committing.
 fn decided_bytes(overlay: &mut Overlay, collection: u32) -> Result<u64, Error> {
     if overlay.hidden.has_marked(collection) {
         return overlay.read_marked_bytes(collection);

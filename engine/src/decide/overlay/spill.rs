@@ -1,5 +1,5 @@
 //! Moves the rows of marked tables from a transaction's overlay to
-//! [hidden steps](crate::decide::hidden).
+//! [hidden batches](crate::decide::hidden).
 //!
 //! Savepoints, statements and cursors refer to positions in the undo log. The highest of these is
 //! the *protected* position. A spill changes nothing before it, so all of them stay valid. After
@@ -14,15 +14,15 @@ use aerodb_proto::{Effect, StateMeta};
 use aerodb_sql::{SpoolDisk, SpoolTarget};
 use prost::Message;
 
-use super::awaited_steps::{AwaitedValues, SpilledKeys};
+use super::awaited_batches::{AwaitedValues, SpilledKeys};
 use super::checkpoint::RECORD_BYTES;
 use super::effects::describe_write;
-use super::own_marks::StepSummary;
+use super::own_marks::BatchSummary;
 use super::write_log::{LogPosition, LoggedWrite};
 use super::{MessageQueue, Overlay, StagedDocument};
 use crate::base::hash_maps::DocKey;
 use crate::decide::base::error::DecideError;
-use crate::decide::hidden::{ENTRY_BYTES_MAX, MEASURED_BYTES_MIN, STEP_BYTES, STEP_ROWS_MAX};
+use crate::decide::hidden::{BATCH_BYTES, BATCH_ROWS_MAX, ENTRY_BYTES_MAX, MEASURED_BYTES_MIN};
 use crate::decide::overlay::disk_demand::weigh_change;
 use crate::decide::overlay::index_entries::{self, IndexFieldReader};
 use crate::decide::overlay::quota::measure_growth;
@@ -43,7 +43,8 @@ pub(in crate::decide) const LOCKED_MEMORY_DIVISOR: usize = 10;
 pub(in crate::decide) struct SpillState {
     /// Whether the caller's rights and the feature level allow hidden writes.
     pub(in crate::decide) is_allowed: bool,
-    /// Whether this is a detached run that may clear tables. Its steps wait until it is validated.
+    /// Whether this is a detached run that may clear tables. Its batches wait until it is
+    /// validated.
     pub(in crate::decide) can_plan_clears: bool,
     /// Provides the files for queued triggers and checks.
     pub(in crate::decide) disk: Option<Arc<dyn SpoolDisk>>,
@@ -51,22 +52,22 @@ pub(in crate::decide) struct SpillState {
     pub(super) term: u64,
     pub(in crate::decide) first_revision: u64,
     pub(super) provisional_ms: u64,
-    /// The statement's snapshot without the transaction's steps, if they have been added to it.
+    /// The statement's snapshot without the transaction's batches, if they have been added to it.
     pub(super) committed_view: Option<Arc<StateView>>,
-    /// Whether steps have been queued or rolled back since the snapshot was taken.
+    /// Whether batches have been queued or rolled back since the snapshot was taken.
     pub(in crate::decide) is_view_outdated: bool,
-    /// Present while a statement runs ahead of its steps.
+    /// Present while a statement runs ahead of its batches.
     pub(super) awaited_values: Option<AwaitedValues>,
-    /// No step has a higher revision. `None` if there has never been one.
+    /// No batch has a higher revision. `None` if there has never been one.
     pub(in crate::decide) last_revision: Option<u64>,
     /// The number of rows that have left memory.
     pub(in crate::decide) row_count: usize,
-    /// Counts the spills, steps, reverts, and new snapshots within an attempt. Caches that follow
+    /// Counts the spills, batches, reverts, and new snapshots within an attempt. Caches that follow
     /// the undo log cannot cross one.
     pub(in crate::decide) change_count: u64,
-    /// The size of the effects of all steps so far.
+    /// The size of the effects of all batches so far.
     pub(super) effect_bytes: usize,
-    /// The disk space of those steps that count as deletions.
+    /// The disk space of those batches that count as deletions.
     pub(super) deletion_bytes: u64,
     /// The position of the connection's innermost savepoint.
     pub(in crate::decide) savepoint: LogPosition,
@@ -91,11 +92,11 @@ enum SpilledRows {
     All,
 }
 
-/// A step under construction.
+/// A batch under construction.
 #[derive(Default)]
-pub(super) struct StepBuilder {
+pub(super) struct BatchBuilder {
     effects: Vec<Effect>,
-    summary: StepSummary,
+    summary: BatchSummary,
     bytes: usize,
 }
 
@@ -156,9 +157,9 @@ impl Overlay {
         Some(bytes)
     }
 
-    /// The memory of the rows that a commit with steps may carry itself. It implies a row limit.
+    /// The memory of the rows that a commit with batches may carry itself. It implies a row limit.
     pub(super) fn choose_remainder_bytes(&self) -> usize {
-        self.choose_spill_bytes().min(STEP_ROWS_MAX * RECORD_BYTES)
+        self.choose_spill_bytes().min(BATCH_ROWS_MAX * RECORD_BYTES)
     }
 
     /// Whether the transaction has outgrown memory, and may spill.
@@ -209,7 +210,7 @@ impl Overlay {
     }
 
     /// Queues the rows of marked tables that were first written after the position `protected`. No
-    /// row may be read until [`Self::read_own_steps`]. Returns the keys that have left memory.
+    /// row may be read until [`Self::read_own_batches`]. Returns the keys that have left memory.
     pub(in crate::decide) fn spill_after(&mut self, protected: usize) -> SpilledKeys {
         self.spill_rows(protected, SpilledRows::ExceptLoaded)
     }
@@ -222,7 +223,7 @@ impl Overlay {
         self.start_log();
         self.spill_rows(0, SpilledRows::All);
         MessageQueue::ALL.into_iter().try_for_each(|queue| self.spill_messages(queue))?;
-        self.read_own_steps()?;
+        self.read_own_batches()?;
         self.hidden.audited = audit::count_hidden_writes(self)?;
         Ok(())
     }
@@ -236,7 +237,7 @@ impl Overlay {
         let first = writes.iter().find(|write| write.previous.is_none());
         let kept_count = first.map_or(self.staged.len(), |write| write.document);
         let mut later = self.staged.split_off(kept_count).into_iter();
-        let mut steps = BTreeMap::<u32, StepBuilder>::new();
+        let mut batches = BTreeMap::<u32, BatchBuilder>::new();
         let mut reader = IndexFieldReader::default();
         let mut spilled = SpilledKeys::default();
         for write in writes {
@@ -252,7 +253,7 @@ impl Overlay {
                     if is_selected && let Ok(effect) = self.describe_row(&key, &staged, &mut reader)
                     {
                         spilled.add_values(self.catalog(), key.0, effect.as_ref());
-                        self.add_to_step(steps.entry(key.0).or_default(), &key, &staged, effect);
+                        self.add_to_batch(batches.entry(key.0).or_default(), &key, &staged, effect);
                         spilled.add_row(key);
                         continue;
                     }
@@ -265,13 +266,13 @@ impl Overlay {
             self.staged_bytes += measure_body(after.as_ref());
             self.log.writes.push(LoggedWrite { document, after, total_bytes, ..write });
         }
-        self.queue_last_steps(steps);
+        self.queue_last_batches(batches);
         spilled
     }
 
-    pub(super) fn queue_last_steps(&mut self, steps: BTreeMap<u32, StepBuilder>) {
-        for step in steps.into_values().filter(|step| !step.effects.is_empty()) {
-            self.queue_writes(step.effects, step.summary);
+    pub(super) fn queue_last_batches(&mut self, batches: BTreeMap<u32, BatchBuilder>) {
+        for batch in batches.into_values().filter(|batch| !batch.effects.is_empty()) {
+            self.queue_writes(batch.effects, batch.summary);
         }
     }
 
@@ -305,10 +306,10 @@ impl Overlay {
         Ok(effect)
     }
 
-    /// Moves a row from memory to `step`, and queues that if it is full.
-    pub(super) fn add_to_step(
+    /// Moves a row from memory to `batch`, and queues that if it is full.
+    pub(super) fn add_to_batch(
         &mut self,
-        step: &mut StepBuilder,
+        batch: &mut BatchBuilder,
         (collection, id): &DocKey,
         staged: &StagedDocument,
         effect: Option<Effect>,
@@ -318,19 +319,19 @@ impl Overlay {
         self.spill.row_count += 1;
         let Some(effect) = effect else { return };
         // Apply also copies the old version to history.
-        step.bytes += effect.encoded_len().max(measure_body(staged.base.as_ref()));
-        step.effects.push(effect);
-        step.summary.collection = *collection;
-        step.summary.replaced_count += usize::from(staged.base.is_some());
-        step.summary.version_bytes +=
+        batch.bytes += effect.encoded_len().max(measure_body(staged.base.as_ref()));
+        batch.effects.push(effect);
+        batch.summary.collection = *collection;
+        batch.summary.replaced_count += usize::from(staged.base.is_some());
+        batch.summary.version_bytes +=
             measure_body(staged.base.as_ref()) + measure_body(staged.now.as_ref());
-        step.summary.has_key_changes |= staged.is_moved;
-        step.summary.growth_bytes += measure_growth(staged.base.as_ref(), staged.now.as_ref());
+        batch.summary.has_key_changes |= staged.is_moved;
+        batch.summary.growth_bytes += measure_growth(staged.base.as_ref(), staged.now.as_ref());
         if !self.is_system_id(*collection) {
-            step.summary.balance_bytes += weigh_change(staged.base.as_ref(), staged.now.as_ref());
+            batch.summary.balance_bytes += weigh_change(staged.base.as_ref(), staged.now.as_ref());
         }
-        if step.bytes >= STEP_BYTES || step.effects.len() == STEP_ROWS_MAX {
-            let full = std::mem::take(step);
+        if batch.bytes >= BATCH_BYTES || batch.effects.len() == BATCH_ROWS_MAX {
+            let full = std::mem::take(batch);
             self.queue_writes(full.effects, full.summary);
         }
     }

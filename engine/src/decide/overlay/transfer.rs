@@ -60,9 +60,9 @@ pub(in crate::decide) fn has_stamps(index: &CompiledIndex) -> bool {
     index.members.names().any(is_stamp)
 }
 
-/// Whether steps can write the collection `name`. Of the system collections, only accounts,
+/// Whether batches can write the collection `name`. Of the system collections, only accounts,
 /// messages and delayed jobs qualify: SQL checks their keys, and no commit writes them itself.
-fn accepts_steps(name: &str) -> bool {
+fn accepts_batches(name: &str) -> bool {
     !is_system(name) || stores_accounts(name) || stores_messages(name) || name == PENDING_JOBS.name
 }
 
@@ -79,27 +79,27 @@ pub(super) fn indexes_stamps(catalog: &Catalog, collection: u32) -> bool {
 }
 
 impl Overlay {
-    /// Whether the steps of a transaction can give the rows of `collection` correct index entries.
-    /// The decide task recomputes those with stamps, but checks no unique values, and assumes that
-    /// all stored rows have theirs.
-    pub(super) fn can_index_steps(&self, collection: u32) -> bool {
+    /// Whether the batches of a transaction can give the rows of `collection` correct index
+    /// entries. The decide task recomputes those with stamps, but checks no unique values, and
+    /// assumes that all stored rows have theirs.
+    pub(super) fn can_index_batches(&self, collection: u32) -> bool {
         let Some(record) = self.catalog().by_id(collection) else { return false };
         // A system collection is created together with its indexes.
         let is_new_service = is_system(&record.name) && self.catalog.by_id(collection).is_none();
         let mut stamped = self.catalog().indexes(collection).iter().filter(|it| has_stamps(it));
-        accepts_steps(&record.name)
+        accepts_batches(&record.name)
             && stamped.all(|index| {
                 !index.definition.unique
                     && (is_new_service || !self.is_new_index(collection, index))
             })
     }
 
-    /// Whether `collection` needs reindexing, and the decide task can do that for a hidden step
+    /// Whether `collection` needs reindexing, and the decide task can do that for a hidden batch
     /// with the committed definitions.
-    pub(super) fn can_reindex_steps(&self, collection: u32) -> bool {
+    pub(super) fn can_reindex_batches(&self, collection: u32) -> bool {
         needs_reindexing_at_commit(&self.catalog, collection)
             && self.catalog.by_id(collection) == self.catalog().by_id(collection)
-            && self.can_index_steps(collection)
+            && self.can_index_batches(collection)
     }
 
     /// Saves the index changes from `effects`, so that the commit does not recompute them.

@@ -1,10 +1,10 @@
 //! *Clears* a table for `TRUNCATE`: deletes its stored rows by
-//! [hidden steps](crate::decide::hidden) that name only a first key and a count.
+//! [hidden batches](crate::decide::hidden) that name only a first key and a count.
 //!
 //! The table is *marked* first, so that other readers still see its rows until the commit. An
-//! interactive transaction waits until the steps are applied. A detached run, which executes one
-//! command on a snapshot, only plans them and then reads the table as empty. Its steps are written
-//! once the run is validated (`detached/stepped.rs`).
+//! interactive transaction waits until the batches are applied. A detached run, which executes one
+//! command on a snapshot, only plans them and then reads the table as empty. Its batches are
+//! written once the run is validated (`detached/batched.rs`).
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use aerodb_sql::LockMode;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Overlay, StepSummary};
+use super::{BatchSummary, Overlay};
 use crate::base::hash_maps::DocKey;
 use crate::catalog::is_system;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
-use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX, StepAction};
+use crate::decide::hidden::{BATCH_BYTES, BATCH_ROWS_MAX, BatchAction};
 use crate::decide::locks::LockTarget;
 use crate::decide::overlay::quota::measure_growth;
 use crate::storage::error::Error;
@@ -27,15 +27,15 @@ use crate::storage::state::marks::read_counters;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{self, DOC, INDEX, META, keys};
 
-/// A table is normally worth clearing by steps if its row count exceeds
+/// A table is normally worth clearing by batches if its row count exceeds
 /// `transaction_memory_rows_max` divided by this number.
 const CLEARED_ROWS_DIVISOR: usize = 200;
 
 /// The *base* of a staged row, which is the stored version that it replaces. Clearing the table
 /// removes the base from the row, so it is saved here for a rollback.
 pub(super) struct ClearedBase {
-    /// The position of the first step that cleared the table.
-    step: usize,
+    /// The position of the first batch that cleared the table.
+    batch: usize,
     key: DocKey,
     base: DocumentRecord,
 }
@@ -52,10 +52,10 @@ fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
     Ok(count)
 }
 
-/// Divides the rows and index entries of `table` into steps, and passes each step to `queue` with
-/// the change in size that quotas count. Every step must contain a row, so the index entries are
-/// spread evenly over the rows.
-fn plan_steps(
+/// Divides the rows and index entries of `table` into batches, and passes each batch to `queue`
+/// with the change in size that quotas count. Every batch must contain a row, so the index entries
+/// are spread evenly over the rows.
+fn plan_batches(
     stored: &dyn KvSnapshot,
     table: u32,
     entry_count: u64,
@@ -73,61 +73,61 @@ fn plan_steps(
     // This becomes `None` once the scan has ended.
     let mut entries = Some(stored.scan(INDEX, &prefix, &end, false));
     // Returns the size of the entries that it has added.
-    let mut add_entries = |step: &mut HiddenClear, count_max: u64| -> Result<usize, Error> {
+    let mut add_entries = |batch: &mut HiddenClear, count_max: u64| -> Result<usize, Error> {
         let Some(mut scan) = entries.take() else { return Ok(0) };
         let mut bytes = 0;
         for _ in 0..count_max {
             let Some((key, value)) = scan.next()? else { return Ok(bytes) };
-            if step.entry_count == 0 {
-                step.first_entry = Bytes::copy_from_slice(&key[prefix.len()..]);
+            if batch.entry_count == 0 {
+                batch.first_entry = Bytes::copy_from_slice(&key[prefix.len()..]);
             }
-            step.entry_count += 1;
+            batch.entry_count += 1;
             bytes += key.len() + value.len();
         }
         entries = Some(scan);
         Ok(bytes)
     };
 
-    let mut step = HiddenClear::default();
+    let mut batch = HiddenClear::default();
     let mut bytes = 0;
     let mut growth_bytes = 0;
     while let Some((key, value)) = rows.next()? {
-        if bytes >= STEP_BYTES || step.row_count as usize == STEP_ROWS_MAX {
-            queue(std::mem::take(&mut step), std::mem::take(&mut growth_bytes));
+        if bytes >= BATCH_BYTES || batch.row_count as usize == BATCH_ROWS_MAX {
+            queue(std::mem::take(&mut batch), std::mem::take(&mut growth_bytes));
             bytes = 0;
         }
-        if step.row_count == 0 {
-            step.first_id = Bytes::copy_from_slice(keys::doc_id(key));
+        if batch.row_count == 0 {
+            batch.first_id = Bytes::copy_from_slice(keys::doc_id(key));
         }
-        step.row_count += 1;
+        batch.row_count += 1;
         growth_bytes +=
             measure_growth(Some(&DocumentRecord::decode(keys::doc_id(key), value.to_vec())?), None);
-        bytes += key.len() + value.len() + add_entries(&mut step, entries_per_row)?;
+        bytes += key.len() + value.len() + add_entries(&mut batch, entries_per_row)?;
     }
-    if step.row_count > 0 {
-        // The last step takes all remaining entries, because the counter of an inconsistent index
+    if batch.row_count > 0 {
+        // The last batch takes all remaining entries, because the counter of an inconsistent index
         // can be too low.
-        add_entries(&mut step, u64::MAX)?;
-        queue(step, growth_bytes);
+        add_entries(&mut batch, u64::MAX)?;
+        queue(batch, growth_bytes);
     }
     Ok(())
 }
 
 impl Overlay {
-    /// Whether `table` supports clearing by steps. `can_plan_clears` is set for a detached run,
+    /// Whether `table` supports clearing by batches. `can_plan_clears` is set for a detached run,
     /// which only plans them. `should_clear` also considers the table's size.
     fn can_clear(&self, table: u32) -> bool {
         let Some(record) = self.catalog().by_id(table) else { return false };
-        let can_use_steps = if self.spill.can_plan_clears {
-            record.restore().is_none() && self.can_move_to_steps(table)
+        let can_use_batches = if self.spill.can_plan_clears {
+            record.restore().is_none() && self.can_move_to_batches(table)
         } else {
             self.can_mark_for_commit(table)
         };
-        !is_system(&record.name) && can_use_steps
+        !is_system(&record.name) && can_use_batches
     }
 
     /// Whether a mark on `table` could affect later statements of the transaction: they would read
-    /// the revisions and times of its steps, or could not add an index on those fields. Such a
+    /// the revisions and times of its batches, or could not add an index on those fields. Such a
     /// table is cleared only if it does not fit into memory.
     fn is_mark_observable(&self, table: u32) -> bool {
         if self.spill.can_plan_clears {
@@ -138,7 +138,7 @@ impl Overlay {
         }
     }
 
-    /// Whether `table` should be cleared by steps: it supports them, and it is marked already or
+    /// Whether `table` should be cleared by batches: it supports them, and it is marked already or
     /// large enough to be worth a mark. A table whose rows DDL has loaded into the overlay is
     /// excluded, because those rows would stay visible.
     pub(in crate::decide) fn should_clear(&self, table: u32) -> Result<bool, Error> {
@@ -152,7 +152,7 @@ impl Overlay {
         let (rows_max, bytes_max) = if self.is_mark_observable(table) {
             (limits.transaction_memory_rows_max, limits.large_bytes_max)
         } else {
-            (limits.transaction_memory_rows_max / CLEARED_ROWS_DIVISOR, STEP_BYTES)
+            (limits.transaction_memory_rows_max / CLEARED_ROWS_DIVISOR, BATCH_BYTES)
         };
         Ok(self.hidden.has_marked(table)
             || counts.documents > rows_max as u64
@@ -176,9 +176,9 @@ impl Overlay {
         if self.locks.conflict.is_some() {
             return Err(self.locks.stop().into());
         }
-        // Wait for the transaction's earlier steps, so that the new ones are planned from the
-        // current rows. A step that names rows that are not stored would make apply fail.
-        self.read_own_steps()
+        // Wait for the transaction's earlier batches, so that the new ones are planned from the
+        // current rows. A batch that names rows that are not stored would make apply fail.
+        self.read_own_batches()
     }
 
     /// Replaces the snapshot of a detached run with one in which the tables that it has cleared are
@@ -195,7 +195,7 @@ impl Overlay {
         self.spill.is_view_outdated = false;
     }
 
-    /// Marks `table`, and queues the steps that delete its stored rows. The transaction's staged
+    /// Marks `table`, and queues the batches that delete its stored rows. The transaction's staged
     /// rows in that table remain, and from now on count as inserts.
     pub(in crate::decide) fn clear_stored_rows(&mut self, table: u32) -> Result<(), DecideError> {
         if !self.spill.can_plan_clears {
@@ -208,42 +208,42 @@ impl Overlay {
         };
 
         // Read the counters from the store's latest snapshot, because a scan of them in `stored`
-        // would miss the transaction's own steps.
+        // would miss the transaction's own batches.
         let entry_count = count_entries(&*self.engine.current().store.snapshot(), table)?;
 
         self.log.earlier_keys.get_mut().clear();
-        let step = self.hidden.steps.len();
+        let batch = self.hidden.batches.len();
         let mut planned = Vec::new();
         let plan = |clear: HiddenClear, growth_bytes: i64| planned.push((clear, growth_bytes));
         // The scan need not be recorded as a read, because the whole table is locked or validated.
-        stored.read_unrecorded(|| plan_steps(&*stored, table, entry_count, plan))?;
+        stored.read_unrecorded(|| plan_batches(&*stored, table, entry_count, plan))?;
 
-        // Each step copies up to the step size to history, although its log entry is small.
-        let mut following_bytes = (planned.len() * STEP_BYTES) as u64;
+        // Each batch copies up to the batch size to history, although its log entry is small.
+        let mut following_bytes = (planned.len() * BATCH_BYTES) as u64;
         for (clear, growth_bytes) in planned {
-            let summary = StepSummary {
+            let summary = BatchSummary {
                 collection: table,
                 replaced_count: clear.row_count as usize,
                 growth_bytes,
                 balance_bytes: growth_bytes,
-                ..StepSummary::default()
+                ..BatchSummary::default()
             };
-            following_bytes -= STEP_BYTES as u64;
-            let demand = self.count_step_demand(&summary, STEP_BYTES as u64, following_bytes);
-            self.queue_step(StepAction::Clear(clear, demand), summary);
+            following_bytes -= BATCH_BYTES as u64;
+            let demand = self.count_batch_demand(&summary, BATCH_BYTES as u64, following_bytes);
+            self.queue_batch(BatchAction::Clear(clear, demand), summary);
         }
         for (key, staged) in self.staged.iter_mut().filter(|(key, _)| key.0 == table) {
             if let Some(base) = staged.base.take() {
-                self.hidden.cleared_bases.push(ClearedBase { step, key: key.clone(), base });
+                self.hidden.cleared_bases.push(ClearedBase { batch, key: key.clone(), base });
             }
         }
-        self.read_own_steps()
+        self.read_own_batches()
     }
 
-    /// Restores the bases of staged rows when a rollback reverts the steps that cleared their
-    /// table. The first `kept_count` steps are not reverted.
+    /// Restores the bases of staged rows when a rollback reverts the batches that cleared their
+    /// table. The first `kept_count` batches are not reverted.
     pub(super) fn restore_cleared_bases(&mut self, kept_count: usize) {
-        let kept = self.hidden.cleared_bases.partition_point(|it| it.step < kept_count);
+        let kept = self.hidden.cleared_bases.partition_point(|it| it.batch < kept_count);
         for cleared in self.hidden.cleared_bases.drain(kept..) {
             // Keep a base that the row has already. Rolling back to a checkpoint may have restored
             // its version from before a column change.

@@ -78,11 +78,11 @@ pub(in crate::decide) struct LogPosition {
     pub(in crate::decide) writes: usize,
 }
 
-/// A savepoint: the extent of the undo log, hidden steps, messages and staged documents.
+/// A savepoint: the extent of the undo log, hidden batches, messages and staged documents.
 #[derive(Clone, Copy)]
 pub(in crate::decide) struct OverlaySavepoint {
     pub(in crate::decide) position: LogPosition,
-    hidden_steps: usize,
+    hidden_batches: usize,
     messages: [MessageTotals; 2],
     documents: usize,
     bytes: usize,
@@ -211,7 +211,7 @@ impl Overlay {
                 generation: self.log.generation,
                 writes: self.log.writes.len(),
             },
-            hidden_steps: self.hidden.steps.len(),
+            hidden_batches: self.hidden.batches.len(),
             messages: self.messages.totals,
             documents: self.staged.len(),
             bytes: self.staged_bytes,
@@ -220,7 +220,7 @@ impl Overlay {
 
     /// Undoes what the command has staged since `savepoint`. Later savepoints become invalid.
     pub(in crate::decide) fn roll_back_to(&mut self, savepoint: OverlaySavepoint) {
-        self.roll_back_steps(savepoint.hidden_steps);
+        self.roll_back_batches(savepoint.hidden_batches);
         self.messages.roll_back_to(savepoint.messages);
         if savepoint.position.writes < self.log.writes.len() {
             self.log.earlier_keys.get_mut().clear();

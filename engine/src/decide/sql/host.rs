@@ -180,7 +180,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         Ok(TargetCollection::find_any(overlay, collection.name, "retry")?)
     }
 
-    /// Like [`Self::attempt`], but also raises the interpreter's work limit by the steps that
+    /// Like [`Self::attempt`], but also raises the interpreter's work limit by the units that
     /// `read` used, as writing a row does. Otherwise a loop that inserts missing rows could succeed
     /// the first time, and exceed the limit on a second run, in which it only reads.
     fn attempt_read<T>(
@@ -188,20 +188,20 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         meter: &mut SqlMeter,
         read: impl FnOnce(&mut Self, &mut SqlMeter) -> Result<T, HostError>,
     ) -> SqlResult<T> {
-        let earlier_steps = meter.steps();
+        let earlier_units = meter.units();
         let result = self.attempt(|host| read(host, meter))?;
-        let available = self.writer.overlay.sql.budget.count_scan_steps_left();
-        let added = self.extend_budget((meter.steps() - earlier_steps).min(available), meter);
-        self.writer.overlay.sql.budget.scan_steps += added;
+        let available = self.writer.overlay.sql.budget.count_scan_units_left();
+        let added = self.extend_budget((meter.units() - earlier_units).min(available), meter);
+        self.writer.overlay.sql.budget.scan_units += added;
         Ok(result)
     }
 
-    /// Raises the step limit by up to `steps`, as the budget allows. Returns the increase.
-    fn extend_budget(&mut self, steps: u64, meter: &mut SqlMeter) -> u64 {
-        let ceiling = self.writer.meter.remaining() / super::WORK_STEPS_PER_SQL_STEP;
+    /// Raises the work limit by up to `units`, as the budget allows. Returns the increase.
+    fn extend_budget(&mut self, units: u64, meter: &mut SqlMeter) -> u64 {
+        let ceiling = self.writer.meter.remaining() / super::WORK_UNITS_PER_SQL_UNIT;
         let budget = &mut self.writer.overlay.sql.budget;
-        let added = meter.raise_step_limit(budget.extra_steps_allowed(steps), ceiling);
-        budget.added_steps += added;
+        let added = meter.raise_work_limit(budget.extra_units_allowed(units), ceiling);
+        budget.added_units += added;
         added
     }
 }

@@ -5,11 +5,11 @@
 //! writes, which come from the document API, to the same interpreter. It accesses data through an
 //! [`OverlayHost`].
 //!
-//! The interpreter counts work in *steps*, which three mechanisms limit:
+//! The interpreter counts work units, which three mechanisms limit:
 //!
 //! - `CommandBudget` limits all SQL of one command.
 //! - The command's `WorkMeter` limits all of its work, including SQL.
-//! - The caller's *share*, a token bucket, limits its SQL steps across commands.
+//! - The caller's *share*, a token bucket, limits its SQL work units across commands.
 
 mod assumed_callers;
 mod auth_role;
@@ -58,12 +58,12 @@ pub(super) use keys::deferred::{DeferredChecks, DeferredSavepoint};
 pub use services::outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::rate_limit_key;
 use shares::{CommandBudget, SqlShares};
-pub(super) use steps::{StatementSteps, run_last_step, run_step};
+pub(super) use steps::{StatementSteps, run_interactive, run_last_step};
 
-/// One SQL step takes as long as this many steps of the command's `WorkMeter`.
-const WORK_STEPS_PER_SQL_STEP: u64 = 12;
-/// What a request may spend on the triggers of one row, in steps of the `WorkMeter`.
-pub(super) const TRIGGER_ROW_WORK_STEPS: u64 = shares::ROW_STEPS * WORK_STEPS_PER_SQL_STEP;
+/// One SQL work unit takes as long as this many units of the command's `WorkMeter`.
+const WORK_UNITS_PER_SQL_UNIT: u64 = 12;
+/// What a request may spend on the triggers of one row, in work units of the `WorkMeter`.
+pub(super) const TRIGGER_ROW_WORK_UNITS: u64 = shares::ROW_UNITS * WORK_UNITS_PER_SQL_UNIT;
 
 type LazyRandom = LazyCell<RefCell<SqlRandom>, Box<dyn FnOnce() -> RefCell<SqlRandom> + Send>>;
 
@@ -143,8 +143,8 @@ impl OverlaySql {
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
     }
 
-    /// Gives the next step of an interactive transaction a full budget and the current time.
-    pub(super) fn begin_step(&mut self, now_ms: u64) {
+    /// Gives the next request of an interactive transaction a full budget and the current time.
+    pub(super) fn begin_request(&mut self, now_ms: u64) {
         self.shares = SqlShares::default();
         self.budget = CommandBudget::default();
         // This marks the state as used, so that the command after the commit resets it.
@@ -206,13 +206,13 @@ fn with_session<T>(
         let mut session = SqlSession::new(schema.catalog(), host, limits);
         let result = run(&mut session);
         trace_session(session.meter());
-        (result, session.meter().steps())
+        (result, session.meter().units())
     })
 }
 
-/// Calls `run` with a host and the remaining SQL budget, and turns panics into errors. The steps
-/// that `run` returns are charged to the command's work meter and to the caller's token bucket.
-/// `request` is `None` for the SQL of native writes.
+/// Calls `run` with a host and the remaining SQL budget, and turns panics into errors. The work
+/// units that `run` returns are charged to the command's work meter and to the caller's token
+/// bucket. `request` is `None` for the SQL of native writes.
 fn with_host<'w, T>(
     writer: &mut OverlayWriter<'w>,
     request: Option<&RunSql>,
@@ -225,7 +225,7 @@ fn with_host<'w, T>(
     budget.detached_limits = detached_limits;
     let steps_max = budget.begin_run(shares, caller, now_ms);
     let earlier_budget = budget.steps_max();
-    let steps_max = steps_max.min(writer.meter.remaining() / WORK_STEPS_PER_SQL_STEP);
+    let steps_max = steps_max.min(writer.meter.remaining() / WORK_UNITS_PER_SQL_UNIT);
     let limits = SqlLimits { steps_max, ..budget.limits() };
     let schema = writer.overlay.catalog().sql().clone();
     let (statement_start, guard) = (writer.overlay.statement_start(), writer.guard);
@@ -235,7 +235,7 @@ fn with_host<'w, T>(
     // The policies of a function's owner can read settings even if none apply to the caller.
     let _settings = crate::catalog::policy::SettingScope::ensure();
     let mut host = OverlayHost::new(writer, &schema, request);
-    let (result, steps) =
+    let (result, units) =
         run_traced(&mut trace, || contain_panics(|| Ok(run(&schema, &mut host, limits))))
             .unwrap_or_else(|panic| (Err(panic), steps_max));
     let failure = result.as_ref().err().map(|error| error.kind);
@@ -257,20 +257,20 @@ fn with_host<'w, T>(
     }
     // Scans and written rows may have raised the limit while the SQL ran.
     let steps_max = steps_max + writer.overlay.sql.budget.steps_max() - earlier_budget;
-    // Charge at most the limit, plus one step to record that it was exceeded. The interpreter can
-    // report more, for parsing or for work that the limit prevented.
-    let steps = steps.min(steps_max + u64::from(failure == Some(ErrorKind::Limit)));
+    // Charge at most the limit, plus one work unit to record that it was exceeded. The interpreter
+    // can report more, for parsing or for work that the limit prevented.
+    let units = units.min(steps_max + u64::from(failure == Some(ErrorKind::Limit)));
     // If this exceeds the command's work meter, return before the caller's share is charged. The
     // command is decided again with a larger budget, and is charged then.
     let spent =
-        writer.meter.spend(usize::try_from(steps * WORK_STEPS_PER_SQL_STEP).unwrap_or(usize::MAX));
+        writer.meter.spend(usize::try_from(units * WORK_UNITS_PER_SQL_UNIT).unwrap_or(usize::MAX));
     // A detached run is not retried with a larger budget, so keep its SQL error, which says what
     // exceeded the limit.
     if detached_limits.is_none() || result.is_ok() {
         spent?;
     }
     let OverlaySql { shares, budget, .. } = &mut writer.overlay.sql;
-    match budget.charge(shares, caller, steps, now_ms) {
+    match budget.charge(shares, caller, units, now_ms) {
         Some(throttled) => Err(throttled.into()),
         None => result,
     }
@@ -326,13 +326,13 @@ fn run_request(
     let mut results = with_host(&mut inner, Some(request), |schema, host, limits| {
         host.assumed = is_script.then_some(assumed);
         host.notices = std::mem::take(notices);
-        let SqlOutput { result, steps, failed_statement, lasting_changes } =
+        let SqlOutput { result, units, failed_statement, lasting_changes } =
             execute_with_state(schema, host, request, principal, limits, result_bytes_max, state);
         let result = if is_script { host.switch_caller(None).and(result) } else { result };
         *notices = std::mem::take(&mut host.notices);
         index = failed_statement;
         changes = lasting_changes;
-        (result, steps)
+        (result, units)
     });
     if let Err(DecideError::Refused(refusal)) = &mut results {
         notices.attach_to(refusal, request);
@@ -417,7 +417,7 @@ mod tests {
 
     use super::*;
     use crate::base::limits::Limits;
-    use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
+    use crate::base::work::{WORK_UNITS_MAX, WorkMeter};
     use crate::decide::base::CommitStamp;
     use crate::testing::{TestLeader, insert};
 
@@ -428,7 +428,7 @@ mod tests {
             overlay: &mut leader.decider.overlay,
             stamp: CommitStamp { revision: 3, time_ms: leader.clock_ms },
             limits: &Limits::default(),
-            meter: &WorkMeter::with_limit(WORK_STEPS_MAX),
+            meter: &WorkMeter::with_limit(WORK_UNITS_MAX),
             caller: None,
             principal: None,
             guard: None,

@@ -49,8 +49,8 @@ pub(in crate::decide) struct NativeState {
     pub(super) first_write: Option<(u32, RowOperation)>,
     /// Whether any SQL has run for the command's rows.
     pub(in crate::decide) has_run: bool,
-    /// The SQL steps spent so far.
-    pub(in crate::decide) steps: u64,
+    /// The SQL work units spent so far.
+    pub(in crate::decide) units: u64,
 }
 
 impl NativeState {

@@ -20,8 +20,8 @@ use crate::decide::write::target::TargetCollection;
 use crate::query::sql::{self, ScanSource};
 use crate::storage::state::body::BodyView;
 
-/// SQL steps for assigning an ID.
-const ID_STEPS: usize = 16;
+/// SQL work units for assigning an ID.
+const ID_UNITS: usize = 16;
 
 thread_local! {
     /// Shared, because each written row asks for its access several times.
@@ -212,7 +212,7 @@ impl OverlayHost<'_, '_> {
         // An ID column is nullable only if the host assigns it.
         let columns = &table.table.definition.columns;
         if table.id_column().is_some_and(|at| values[at].is_null() && !columns[at].is_not_null) {
-            meter.spend(ID_STEPS)?;
+            meter.spend(ID_UNITS)?;
             let id = self.generate_id(&self.open_table(table)?)?;
             table.set_id(values, &id)?;
         }

@@ -1,20 +1,20 @@
-//! Limits how much SQL runs on the leader's decide task, where it delays all other writes. Work is
-//! measured in interpreter *steps*. There are two limits.
+//! Limits how much SQL runs on the leader's decide task, where it delays all other writes. There
+//! are two limits.
 //!
-//! **Each command has a budget:** `base + request rows * ROW_STEPS + added steps`. Request rows are
-//! the rows of a document API write, including those of its foreign key actions. Steps are added
+//! **Each command has a budget:** `base + request rows * ROW_UNITS + added units`. Request rows are
+//! the rows of a document API write, including those of its foreign key actions. Units are added
 //! while SQL runs, for each scan and for each row that SQL itself writes. A command that exceeds
 //! its budget is retried as a *detached run* on a worker thread, with a larger budget and no rate
 //! limit. A run with [`SqlLimits::STREAMING`] has no budget either.
 //!
 //! **Each caller has a token bucket,** including API keys and administrators. A command is charged
-//! `spent - FREE_STEPS - request rows * ROW_STEPS`, even if it fails, so ordinary functions and
+//! `spent - FREE_UNITS - request rows * ROW_UNITS`, even if it fails, so ordinary functions and
 //! triggers cost nothing. A command that exceeds its budget loses the discount for rows.
 //!
 //! A bucket is stored as the time at which it will be full again, and a charge moves that time
 //! forward. The bucket is empty when that time is `REFILL_MS` away, and *overdrawn* beyond that.
 //!
-//! While a bucket is overdrawn, its caller's commands get only `FREE_STEPS`. Otherwise they get the
+//! While a bucket is overdrawn, its caller's commands get only `FREE_UNITS`. Otherwise they get the
 //! whole budget. With a partial budget, early retries would fail and use up each refill, so none
 //! would ever succeed.
 
@@ -26,18 +26,18 @@ use aerodb_sql::SqlLimits;
 use crate::catalog::credential::Principal;
 
 /// The base budget of a command: about 10 ms.
-const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
+const COMMAND_UNITS_MAX: u64 = SqlLimits::WRITING.steps_max;
 /// The extra budget for each request row.
-pub(super) const ROW_STEPS: u64 = 2_000;
+pub(super) const ROW_UNITS: u64 = 2_000;
 /// The extra budget for each row that SQL writes, and the cap on the extra budget for one scan.
-/// Unlike `ROW_STEPS`, these steps are charged to the bucket when spent.
-pub(super) const ACCESS_STEPS_MAX: u64 = 1_000;
+/// Unlike `ROW_UNITS`, these work units are charged to the bucket when spent.
+pub(super) const ACCESS_UNITS_MAX: u64 = 1_000;
 /// Caps the extra budget from all scans of a command, so that a loop that only reads ends early.
-const SCAN_STEPS_MAX: u64 = 500_000;
-/// The steps of each command that are not charged.
-const FREE_STEPS: u64 = 8_000;
+const SCAN_UNITS_MAX: u64 = 500_000;
+/// The work units of each command that are not charged.
+const FREE_UNITS: u64 = 8_000;
 /// The rate at which a bucket fills: about a tenth of the decide task's time.
-const STEPS_PER_MS: u64 = COMMAND_STEPS_MAX / 100;
+const UNITS_PER_MS: u64 = COMMAND_UNITS_MAX / 100;
 /// The time in which an empty bucket fills.
 const REFILL_MS: u64 = 2_500;
 /// Caps a caller's debt. An overdrawn bucket takes longer than `REFILL_MS` to fill, but no longer
@@ -101,11 +101,11 @@ pub(super) struct CommandBudget {
     /// The number of request rows so far.
     pub(super) rows: u64,
     /// The extra budget that SQL has been granted for its scans and written rows.
-    pub(super) added_steps: u64,
-    /// The part of `added_steps` that scans have added.
-    pub(super) scan_steps: u64,
+    pub(super) added_units: u64,
+    /// The part of `added_units` that scans have added.
+    pub(super) scan_units: u64,
     spent: u64,
-    /// The refill time that this command has already been charged for its `spent` steps.
+    /// The refill time that this command has already been charged for its `spent` work units.
     charged_ms: u64,
     /// Set for a detached run.
     pub(super) detached_limits: Option<SqlLimits>,
@@ -122,8 +122,8 @@ impl CommandBudget {
     }
 
     /// Returns how much extra budget scans can still get. A detached run has no such cap.
-    pub(super) fn count_scan_steps_left(&self) -> u64 {
-        self.detached_limits.map_or_else(|| SCAN_STEPS_MAX - self.scan_steps, |_| u64::MAX)
+    pub(super) fn count_scan_units_left(&self) -> u64 {
+        self.detached_limits.map_or_else(|| SCAN_UNITS_MAX - self.scan_units, |_| u64::MAX)
     }
 
     /// Whether the bucket was below empty when the command began.
@@ -131,7 +131,7 @@ impl CommandBudget {
         self.wait_ms.is_some_and(|wait_ms| wait_ms > REFILL_MS) && !self.is_streaming()
     }
 
-    /// Whether the command neither uses its caller's bucket nor earns extra steps.
+    /// Whether the command neither uses its caller's bucket nor earns extra work units.
     fn is_unthrottled(&self) -> bool {
         self.is_exempt || self.is_streaming()
     }
@@ -140,35 +140,35 @@ impl CommandBudget {
         self.detached_limits.as_ref().is_some_and(SqlLimits::is_streaming)
     }
 
-    /// The steps that the command may spend in all.
+    /// The work units that the command may spend in all.
     pub(super) fn steps_max(&self) -> u64 {
-        // An overdrawn caller gets no steps per row, because it could otherwise keep the leader
-        // busy with large failing requests.
+        // An overdrawn caller gets no work units per row, because it could otherwise keep the
+        // leader busy with large failing requests.
         if self.is_overdrawn() {
-            return FREE_STEPS;
+            return FREE_UNITS;
         }
-        self.limits().steps_max + self.rows * ROW_STEPS + self.added_steps
+        self.limits().steps_max + self.rows * ROW_UNITS + self.added_units
     }
 
-    /// The steps spent and the steps that `limits` allow, both excluding `added_steps`.
-    pub(super) fn measure_steps(&self, limits: &SqlLimits) -> (u64, u64) {
-        (self.spent.saturating_sub(self.added_steps), limits.steps_max + self.rows * ROW_STEPS)
+    /// The work units spent and the units that `limits` allow, both excluding `added_units`.
+    pub(super) fn measure_units(&self, limits: &SqlLimits) -> (u64, u64) {
+        (self.spent.saturating_sub(self.added_units), limits.steps_max + self.rows * ROW_UNITS)
     }
 
     /// Returns how much of the `requested` extra budget can be granted for a scan or a written row.
-    pub(super) fn extra_steps_allowed(&self, requested: u64) -> u64 {
+    pub(super) fn extra_units_allowed(&self, requested: u64) -> u64 {
         if self.is_unthrottled() || self.is_overdrawn() {
             return 0;
         }
         let requested = if self.detached_limits.is_some() {
             requested
         } else {
-            requested.min(ACCESS_STEPS_MAX)
+            requested.min(ACCESS_UNITS_MAX)
         };
-        requested.min(ACCESS_STEPS_MAX * self.limits().written_rows_max - self.added_steps)
+        requested.min(ACCESS_UNITS_MAX * self.limits().written_rows_max - self.added_units)
     }
 
-    /// Returns the steps that are left for the next call of the interpreter.
+    /// Returns the work units that are left for the next call of the interpreter.
     pub(super) fn begin_run(&mut self, shares: &SqlShares, caller: &str, now_ms: u64) -> u64 {
         if !self.is_used() {
             self.wait_ms = Some(if self.is_exempt { 0 } else { shares.wait_ms(caller, now_ms) });
@@ -179,24 +179,24 @@ impl CommandBudget {
         self.steps_max().saturating_sub(self.spent)
     }
 
-    /// Charges the steps of one interpreter call to the caller's bucket. Returns `rate_limited` if
-    /// the command ran out of steps while the bucket was overdrawn, because a later retry can
-    /// succeed.
+    /// Charges the work units of one interpreter call to the caller's bucket. Returns
+    /// `rate_limited` if the command ran out of units while the bucket was overdrawn, because a
+    /// later retry can succeed.
     pub(super) fn charge(
         &mut self,
         shares: &mut SqlShares,
         caller: &str,
-        steps: u64,
+        units: u64,
         now_ms: u64,
     ) -> Option<Refusal> {
-        self.spent = self.spent.saturating_add(steps);
+        self.spent = self.spent.saturating_add(units);
         if self.is_unthrottled() {
             return None;
         }
         let is_exceeded = self.spent > self.steps_max();
         let is_reduced = self.is_overdrawn();
-        let free = FREE_STEPS + if is_exceeded { 0 } else { self.rows * ROW_STEPS };
-        let cost_ms = self.spent.saturating_sub(free) / STEPS_PER_MS;
+        let free = FREE_UNITS + if is_exceeded { 0 } else { self.rows * ROW_UNITS };
+        let cost_ms = self.spent.saturating_sub(free) / UNITS_PER_MS;
         if cost_ms > self.charged_ms {
             shares.charge(caller, cost_ms - self.charged_ms, now_ms);
             self.charged_ms = cost_ms;
@@ -216,11 +216,11 @@ impl CommandBudget {
 mod tests {
     use super::*;
 
-    /// Runs a command for `rows` rows that needs `steps`. False if it is throttled.
-    fn run_command(shares: &mut SqlShares, rows: u64, steps: u64, now_ms: u64) -> bool {
+    /// Runs a command for `rows` rows that needs `units`. False if it is throttled.
+    fn run_command(shares: &mut SqlShares, rows: u64, units: u64, now_ms: u64) -> bool {
         let mut budget = CommandBudget { rows, ..CommandBudget::default() };
         let steps_max = budget.begin_run(shares, "ann", now_ms);
-        budget.charge(shares, "ann", steps.min(steps_max + 1), now_ms).is_none()
+        budget.charge(shares, "ann", units.min(steps_max + 1), now_ms).is_none()
     }
 
     fn overdraw(now_ms: u64) -> SqlShares {
@@ -231,32 +231,32 @@ mod tests {
 
     #[test]
     fn early_retries_do_not_prolong_throttling() {
-        for (rows, steps) in [(0, 3 * FREE_STEPS), (1_000, 1_000 * ROW_STEPS + 10 * FREE_STEPS)] {
+        for (rows, units) in [(0, 3 * FREE_UNITS), (1_000, 1_000 * ROW_UNITS + 10 * FREE_UNITS)] {
             let mut shares = overdraw(0);
             let due_ms = shares.wait_ms("ann", 0) - REFILL_MS;
             let first =
-                (0..WAIT_MS_MAX).find(|now_ms| run_command(&mut shares, rows, steps, *now_ms));
+                (0..WAIT_MS_MAX).find(|now_ms| run_command(&mut shares, rows, units, *now_ms));
             assert_eq!(first, Some(due_ms), "{rows} rows");
         }
     }
 
     #[test]
     fn a_caller_that_never_waits_gets_its_share() {
-        let (mut shares, steps) = (overdraw(0), FREE_STEPS + 50 * STEPS_PER_MS);
-        let passed = (1_000..11_000).filter(|now_ms| run_command(&mut shares, 0, steps, *now_ms));
+        let (mut shares, units) = (overdraw(0), FREE_UNITS + 50 * UNITS_PER_MS);
+        let passed = (1_000..11_000).filter(|now_ms| run_command(&mut shares, 0, units, *now_ms));
         let count = passed.count();
         assert!((200..=225).contains(&count), "{count}");
     }
 
     #[test]
-    fn added_steps_are_bounded_for_each_access_and_for_the_command() {
+    fn added_units_are_bounded_for_each_access_and_for_the_command() {
         let mut budget = CommandBudget::default();
         assert_eq!(
-            [300, u64::MAX].map(|it| budget.extra_steps_allowed(it)),
-            [300, ACCESS_STEPS_MAX]
+            [300, u64::MAX].map(|it| budget.extra_units_allowed(it)),
+            [300, ACCESS_UNITS_MAX]
         );
-        budget.added_steps = ACCESS_STEPS_MAX * SqlLimits::WRITING.written_rows_max - 7;
-        assert_eq!(budget.extra_steps_allowed(300), 7);
+        budget.added_units = ACCESS_UNITS_MAX * SqlLimits::WRITING.written_rows_max - 7;
+        assert_eq!(budget.extra_units_allowed(300), 7);
     }
 
     #[test]
@@ -268,7 +268,7 @@ mod tests {
             CommandBudget { detached_limits: Some(limits), ..CommandBudget::default() };
         for _ in 0..2 {
             assert_eq!(budget.begin_run(&shares, "ann", 0), limits.steps_max);
-            assert_eq!(budget.extra_steps_allowed(1), 0);
+            assert_eq!(budget.extra_units_allowed(1), 0);
             assert!(budget.charge(&mut shares, "ann", limits.steps_max, 0).is_none());
         }
         assert_eq!(shares.wait_ms("ann", 0), wait_ms);
@@ -277,6 +277,6 @@ mod tests {
     #[test]
     fn a_clock_that_is_set_back_does_not_throttle() {
         let mut shares = overdraw(3_600_000);
-        assert!(run_command(&mut shares, 0, 3 * FREE_STEPS, 0));
+        assert!(run_command(&mut shares, 0, 3 * FREE_UNITS, 0));
     }
 }

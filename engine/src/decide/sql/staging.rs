@@ -29,11 +29,11 @@ use crate::document::json::Value;
 use crate::storage::state::body::{RecordBody, RowStamp};
 use crate::storage::state::record::DocumentRecord;
 
-/// SQL steps for converting and staging a row, and for each index that it has entries in.
-pub(super) const WRITE_STEPS: usize = 48;
-pub(super) const INDEX_STEPS: usize = 16;
-/// Bytes of a written document that count as one SQL step.
-const WRITTEN_BYTES_PER_STEP: usize = 16;
+/// SQL work units for converting and staging a row, and for each index that it has entries in.
+pub(super) const WRITE_UNITS: usize = 48;
+pub(super) const INDEX_UNITS: usize = 16;
+/// Bytes of a written document that count as one SQL work unit.
+const WRITTEN_BYTES_PER_UNIT: usize = 16;
 
 /// A new row that the policies allow, with the document that stores it.
 pub(super) struct ProposedRow {
@@ -291,7 +291,7 @@ impl OverlayHost<'_, '_> {
         }
         let indexes = self.writer.overlay.catalog().indexes(table.id()).len();
         let bytes = new.map_or(0, |new| new.body.len());
-        meter.spend(WRITE_STEPS + indexes * INDEX_STEPS + bytes / WRITTEN_BYTES_PER_STEP)?;
+        meter.spend(WRITE_UNITS + indexes * INDEX_UNITS + bytes / WRITTEN_BYTES_PER_UNIT)?;
         let operation = RowOperation::classify(old, new);
         old.map_or(Ok(()), |old| self.authorize_again(table, operation, old.record.body.view()))
     }

@@ -48,8 +48,8 @@ impl Decider {
         };
         trace.returned = overlay.staged_documents().filter(|(id, ..)| is_row(*id)).count() as u64;
         trace.compare_session_limits(&limits);
-        let (steps, steps_max) = overlay.sql.budget.measure_steps(&limits);
-        trace.compare_limit("steps_max", steps, steps_max);
+        let (units, steps_max) = overlay.sql.budget.measure_units(&limits);
+        trace.compare_limit("steps_max", units, steps_max);
         if may_be_large {
             let documents_max = self.limits.large_documents_max as u64;
             trace.compare_limit("large_documents_max", written, documents_max);

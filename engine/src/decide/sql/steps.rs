@@ -98,7 +98,7 @@ impl StatementSteps {
         let truncated = with_host(writer, Some(&RunSql::default()), |_, host, limits| {
             let mut meter = SqlMeter::new(limits);
             let result = host.truncate_together(truncation, limits, &mut meter);
-            (result, meter.steps())
+            (result, meter.units())
         });
         writer.overlay.sql.skips_triggers = false;
         writer.overlay.sql.is_internal_step = false;
@@ -129,7 +129,7 @@ impl StatementSteps {
 
 /// Runs a statement of an interactive transaction. Its results are not stored in the log, so they
 /// need no encryption.
-pub(in crate::decide) fn run_step(
+pub(in crate::decide) fn run_interactive(
     writer: &mut OverlayWriter<'_>,
     request: &RunSql,
     session: &mut SessionState,
@@ -188,10 +188,10 @@ fn report_statistics(overlay: &mut Overlay, request: &RunSql, results: &[SqlResu
     }
 }
 
-/// Stages the messages that the transaction holds for `queue`, unless they need hidden steps.
+/// Stages the messages that the transaction holds for `queue`, unless they need hidden batches.
 fn stage_messages(writer: &mut OverlayWriter<'_>, queue: MessageQueue) -> Result<(), DecideError> {
     let count = writer.overlay.messages.measure(queue).count;
-    if count == 0 || writer.overlay.find_stepped_queue(queue).is_some() {
+    if count == 0 || writer.overlay.find_batched_queue(queue).is_some() {
         return Ok(());
     }
     let target = TargetCollection::find_any(writer.overlay, queue.name(), "retry")?;
@@ -203,7 +203,7 @@ fn stage_messages(writer: &mut OverlayWriter<'_>, queue: MessageQueue) -> Result
 }
 
 /// Checks the deferred constraints, and stages messages and `audit`. All can wait for locks, so an
-/// interactive transaction does this in a step before its commit.
+/// interactive transaction does this in a request before its commit.
 pub(in crate::decide) fn run_last_step(
     writer: &mut OverlayWriter<'_>,
     audit: Option<&SystemWrite>,

@@ -59,7 +59,7 @@ fn restored_document_keeps_its_timestamps_and_gets_no_defaults() {
 }
 
 #[test]
-fn constraints_hold_after_each_step_of_restoring_a_cycle() {
+fn constraints_hold_after_each_batch_of_restoring_a_cycle() {
     let mut leader = TestLeader::new();
     let references = r#"[{"field":"next","collection":"ring","on_delete":"restrict"}]"#;
     leader.submit(&create_with("ring", references));

@@ -1,7 +1,7 @@
 //! Detached runs: their limits, their validation, and the holds that let them commit.
 
 use super::sql_host::{describe, script};
-use super::transactions::hidden::apply_hidden_steps;
+use super::transactions::hidden::apply_hidden_batches;
 use super::*;
 use crate::storage::state::keys;
 use crate::testing::{delete, insert, keyed, replay, user_caller};
@@ -37,18 +37,18 @@ pub(super) fn open_shop(ordinary: usize, large: usize) -> TestLeader {
     leader
 }
 
-/// Also writes the hidden steps that the command needs.
+/// Also writes the hidden batches that the command needs.
 fn decide_within(
     leader: &mut TestLeader,
     command: &Command,
     grant: WorkGrant,
 ) -> Result<CommandVerdict, CommandDeferral> {
     let decided = leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap();
-    if !matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })) {
+    if !matches!(decided.verdict, Err(CommandDeferral::WritingBatches { .. })) {
         return decided.verdict;
     }
-    apply_hidden_steps(leader);
-    decide_within(leader, command, WorkGrant::Stepped)
+    apply_hidden_batches(leader);
+    decide_within(leader, command, WorkGrant::AfterBatches)
 }
 
 /// Runs `command` on the worker, decides `others` meanwhile, and then commits it.
@@ -232,7 +232,7 @@ fn a_run_does_not_commit_after_a_duplicate_or_a_revocation() {
 }
 
 #[test]
-fn sql_that_exceeds_its_steps_succeeds_on_the_worker() {
+fn sql_that_exceeds_its_work_limit_succeeds_on_the_worker() {
     let mut leader = open_shop(2_000, 101_000);
     let hash = script(&["insert into c (id, hash) values ('k', crypt('key', gen_salt('bf', 9)))"]);
     let deferred = decide_within(&mut leader, &hash, WorkGrant::Large);

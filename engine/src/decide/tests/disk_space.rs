@@ -154,7 +154,7 @@ fn a_running_index_build_waits_for_space() {
     leader.submit(&put("c", "a", r#"{"n":1}"#));
     leader.submit(&create_index("c", r#"{"name":"by_n","fields":["n"]}"#));
     leader.set_headroom(0, RESERVE_BYTES);
-    let verdict = show(&leader.build_step(10).unwrap());
+    let verdict = show(&leader.build_batch(10).unwrap());
     assert!(verdict.starts_with("storage_full"), "{verdict}");
 
     leader.set_headroom(RESERVE_BYTES, RESERVE_BYTES);

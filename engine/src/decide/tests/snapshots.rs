@@ -115,28 +115,28 @@ fn readers_see_nothing_of_a_restore_before_its_end() {
     leader.submit(&put("c", "d", r#"{"n":4}"#));
     let before = leader.node.view().revision();
     leader.submit(&restore("r", "s", "c", ""));
-    let mut steps = 0;
+    let mut batches = 0;
     loop {
         let view = leader.node.view();
         let collection = view.collection("c").unwrap();
         if view.running_restore().unwrap().is_none() {
             break;
         }
-        assert_eq!(numbers(&leader, "c").as_deref(), Some("a9 c3 d4"), "after {steps} steps");
+        assert_eq!(numbers(&leader, "c").as_deref(), Some("a9 c3 d4"), "after {batches} batches");
         assert!(view.get(&collection, "b").unwrap().is_none());
         assert!(view.changes(&collection, before, 10, usize::MAX).unwrap().items.is_empty());
         refused(&mut leader, &put("c", "a", "{}"), "restoring");
         refused(&mut leader, &drop("c"), "restoring");
         refused(&mut leader, &restore("other", "s", "c", ""), "restoring");
-        leader.restore_step(1);
+        leader.restore_batch(1);
         leader.append();
         leader.apply();
         // A new leader resumes the restore.
         leader.new_term();
-        steps += 1;
+        batches += 1;
     }
     assert_eq!(numbers(&leader, "c").as_deref(), Some("a1 b2 c3"));
-    assert!(steps > 3, "{steps} steps");
+    assert!(batches > 3, "{batches} batches");
     let view = leader.node.view();
     let collection = view.collection("c").unwrap();
     // The feed has only the differences, and no earlier revision shows a partial restore.
@@ -163,7 +163,7 @@ fn what_cannot_come_back_is_listed_and_nothing_changes() {
         r#"{"properties":{"n":{"minimum":2}}}"#,
         proto::Validation::Strict,
     ));
-    while leader.schema_step(10).is_some() {
+    while leader.schema_batch(10).is_some() {
         leader.append();
         leader.apply();
     }
@@ -177,7 +177,7 @@ fn what_cannot_come_back_is_listed_and_nothing_changes() {
     assert!(show(&leader.decide(&put("c", "b", r#"{"n":8}"#))).starts_with("changed"));
 }
 
-/// Values that documents have exchanged are unique at the end, not at each step.
+/// Values that documents have exchanged are unique at the end, not at each batch.
 #[test]
 fn exchanged_unique_values_come_back() {
     let mut leader = TestLeader::new();
@@ -383,7 +383,7 @@ fn writes_that_rest_on_reads_during_a_restore_heed_what_came_back() {
     leader.submit(&snapshot("s"));
     leader.submit(&put("c", "a", r#"{"n":9}"#));
     leader.submit(&restore("r", "s", "c", ""));
-    leader.restore_step(1);
+    leader.restore_batch(1);
     leader.append();
     leader.apply();
     assert_eq!(leader.node.view().running_restore().unwrap().unwrap().written, 1);

@@ -338,8 +338,8 @@ fn runaway_calls_use_up_only_their_callers_share() {
 }
 
 #[test]
-fn written_rows_raise_the_step_limit_and_use_up_the_share() {
-    // Over 200,000 steps. The block undoes the rows, so that each call does the same work.
+fn written_rows_raise_the_work_limit_and_use_up_the_share() {
+    // Over 200,000 work units. The block undoes the rows, so that each call does the same work.
     let fill = "create function fill() returns int language plpgsql security definer as $$ begin
         for i in 1..1000 loop
           insert into c (id, code) values ('r' || i, i);
@@ -375,7 +375,7 @@ fn a_loop_that_inserts_missing_rows_uses_the_index_that_finds_few() {
 }
 
 #[test]
-fn lookups_raise_the_step_limit_without_writing() {
+fn lookups_raise_the_work_limit_without_writing() {
     let indexes = r#"
         index c {"name":"by_a","fields":["a"]}
         index c {"name":"by_b","fields":["b"]}
@@ -386,14 +386,14 @@ fn lookups_raise_the_step_limit_without_writing() {
     let mut leader = prepare(indexes, &[]);
     let fill = "insert into c (id, a, b) select 'r' || i, 7, i from generate_series(0, 99) i";
     assert!(leader.submit(&script(&[fill])).changed);
-    // The lookups alone take over 200,000 steps, and every row exists.
+    // The lookups alone take over 200,000 work units, and every row exists.
     let refill = "do $$ begin for i in 1..1000 loop
           if not exists (select 1 from c where a = 7 and b = i % 100) then
             insert into c (id) values ('missing');
           end if;
         end loop; end $$";
     expect(&mut leader, &script(&[refill, "select count(*) from c"]), "[[100]]");
-    // Too few rows to reach the limit on reads, but more steps than scans can add.
+    // Too few rows to reach the limit on reads, but more work units than scans can add.
     let longer = refill.replace("1..1000", "1..3000");
     expect(&mut leader, &script(&[longer.as_str()]), "54000");
 }
@@ -579,7 +579,7 @@ fn delayed_jobs_need_a_definer_function() {
 }
 
 #[test]
-fn the_bytes_of_requests_and_arguments_count_as_steps() {
+fn the_bytes_of_requests_and_arguments_count_as_work() {
     let accept = "create function accept(t text) returns int language sql as $$ select 1 $$";
     let mut leader = prepare(SHOP, &[accept]);
     let flood = "do $$ declare body jsonb := to_jsonb(repeat('x', 200000)); begin

@@ -17,9 +17,9 @@ mod truncation;
 
 use std::collections::BTreeMap;
 
+use proto::interactive_request::Action;
 use proto::savepoint_change::Change;
-use proto::transaction_step::Action;
-use proto::{IsolationLevel, TransactionStep};
+use proto::{InteractiveRequest, IsolationLevel};
 
 use super::sql_host::{describe, script};
 use super::*;
@@ -110,8 +110,8 @@ fn summarize(outcome: &Outcome) -> String {
 
 struct TestClients {
     transactions: BTreeMap<u64, OpenTransaction>,
-    /// The blocked step of each connection. The commit has none.
-    blocked_steps: BTreeMap<u64, (Option<TransactionStep>, LockWait)>,
+    /// The blocked request of each connection. The commit has none.
+    blocked_requests: BTreeMap<u64, (Option<InteractiveRequest>, LockWait)>,
     blocked_command: Option<(Command, LockWait)>,
     isolation: IsolationLevel,
     /// Whether decided commands stay unapplied.
@@ -131,7 +131,7 @@ impl TestClients {
         leader.build(usize::MAX);
         Self {
             transactions: BTreeMap::new(),
-            blocked_steps: BTreeMap::new(),
+            blocked_requests: BTreeMap::new(),
             blocked_command: None,
             isolation,
             is_lagging: false,
@@ -159,7 +159,7 @@ impl TestClients {
         let owner = u64::from(client.as_bytes()[0]);
         let change_savepoint = |change| {
             let savepoints = vec![proto::SavepointChange { change: Some(change) }];
-            Some(TransactionStep { savepoints, ..Default::default() })
+            Some(InteractiveRequest { savepoints, ..Default::default() })
         };
         match (client, action) {
             ("log", _) => {
@@ -170,13 +170,13 @@ impl TestClients {
             ("http", sql) => return self.submit(script(&[sql]), WorkGrant::Whole),
             (_, "rollback") => drop(self.transactions.remove(&owner)),
             (_, "disconnect") => self.leader.decider.locks().release_session(owner),
-            (_, "cancel") => self.transactions.get_mut(&owner).unwrap().cancel_step(),
+            (_, "cancel") => self.transactions.get_mut(&owner).unwrap().cancel_request(),
             (_, "commit") => return self.attempt(owner, None),
             (_, "savepoint") => return self.attempt(owner, change_savepoint(Change::Create(true))),
             (_, "undo") => return self.attempt(owner, change_savepoint(Change::RollBackTo(0))),
             (_, "resume") => {
-                let (step, wait) = self.blocked_steps[&owner].clone();
-                return if wait.is_ready() { self.attempt(owner, step) } else { "waits".into() };
+                let (request, wait) = self.blocked_requests[&owner].clone();
+                return if wait.is_ready() { self.attempt(owner, request) } else { "waits".into() };
             }
             (_, sql) => {
                 let run = proto::RunSql { statements: vec![sql.to_owned()], ..Default::default() };
@@ -190,7 +190,7 @@ impl TestClients {
         let caller = script(&[]).caller;
         self.attempt(
             owner,
-            Some(TransactionStep { caller, action: Some(action), ..Default::default() }),
+            Some(InteractiveRequest { caller, action: Some(action), ..Default::default() }),
         )
     }
 
@@ -205,35 +205,35 @@ impl TestClients {
             .unwrap()
     }
 
-    /// Runs `step` in the transaction of `owner`, which begins if needed. `None` commits it.
-    fn attempt(&mut self, owner: u64, step: Option<TransactionStep>) -> String {
+    /// Runs `request` in the transaction of `owner`, which begins if needed. `None` commits it.
+    fn attempt(&mut self, owner: u64, request: Option<InteractiveRequest>) -> String {
         let mut transaction =
             self.transactions.remove(&owner).unwrap_or_else(|| self.begin(owner).unwrap());
         let now_ms = self.leader.clock_ms;
-        let progress = match &step {
-            Some(step) => {
-                self.serve_hidden_steps(|| transaction.step(step, now_ms, Arc::default()).unwrap())
-            }
-            None => match self.serve_hidden_steps(|| {
+        let progress = match &request {
+            Some(request) => self.serve_hidden_batches(|| {
+                transaction.attempt_request(request, now_ms, Arc::default()).unwrap()
+            }),
+            None => match self.serve_hidden_batches(|| {
                 transaction.prepare_commit(None, now_ms, Arc::default()).unwrap()
             }) {
-                StepProgress::Done(Ok(prepared)) => {
+                RequestProgress::Done(Ok(prepared)) => {
                     return self
                         .submit(command(Op::CommitTransaction(0)), WorkGrant::Commit(prepared));
                 }
-                StepProgress::Done(Err(refused)) => {
+                RequestProgress::Done(Err(refused)) => {
                     let result = Some(proto::outcome::Result::Refusal(refused));
                     return summarize(&Outcome { result, ..Outcome::default() });
                 }
-                StepProgress::Blocked(wait) => StepProgress::Blocked(wait),
+                RequestProgress::Blocked(wait) => RequestProgress::Blocked(wait),
             },
         };
         self.transactions.insert(owner, transaction);
         match progress {
-            StepProgress::Done(outcome) => summarize(&outcome),
-            StepProgress::Blocked(wait) if wait.is_ready() => self.attempt(owner, step),
-            StepProgress::Blocked(wait) => {
-                self.blocked_steps.insert(owner, (step, wait));
+            RequestProgress::Done(outcome) => summarize(&outcome),
+            RequestProgress::Blocked(wait) if wait.is_ready() => self.attempt(owner, request),
+            RequestProgress::Blocked(wait) => {
+                self.blocked_requests.insert(owner, (request, wait));
                 "waits".to_owned()
             }
         }
@@ -301,16 +301,16 @@ fn a_transaction_needs_its_epoch_and_its_feature_level() {
 }
 
 #[test]
-fn a_step_checks_its_caller_and_survives_cancellation() {
+fn a_request_checks_its_caller_and_survives_cancellation() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play("a update c set n = 1 \n a savepoint");
     let run = proto::RunSql { statements: vec!["delete from c".into()], ..Default::default() };
-    let anonymous = TransactionStep { action: Some(Action::Run(run)), ..Default::default() };
-    let step = TransactionStep { caller: script(&[]).caller, ..anonymous.clone() };
+    let anonymous = InteractiveRequest { action: Some(Action::Run(run)), ..Default::default() };
+    let request = InteractiveRequest { caller: script(&[]).caller, ..anonymous.clone() };
     assert!(clients.attempt(b'a'.into(), Some(anonymous)).starts_with("error"));
     let transaction = clients.transactions.values_mut().next().unwrap();
-    let progress = transaction.step(&step, 0, Arc::new(true.into())).unwrap();
-    assert!(matches!(progress, StepProgress::Done(it) if summarize(&it) == "error 57014"));
+    let progress = transaction.attempt_request(&request, 0, Arc::new(true.into())).unwrap();
+    assert!(matches!(progress, RequestProgress::Done(it) if summarize(&it) == "error 57014"));
     // Neither delete has taken effect, so both rows remain with `n = 1`.
     clients.play("a commit \n http select sum(n) from c => [[2]]");
 }
@@ -321,13 +321,13 @@ fn an_abandoned_inline_attempt_leaves_no_gap_in_a_sequence() {
     let sql = "update c set n = nextval('tickets') where id = '1'
                returning n, (select count(*) from generate_series(1, 100000))";
     let run = proto::RunSql { statements: vec![sql.into()], ..Default::default() };
-    let step = TransactionStep {
+    let request = InteractiveRequest {
         caller: script(&[]).caller,
         action: Some(Action::Run(run)),
         is_point: true,
         ..Default::default()
     };
-    assert_eq!(clients.attempt(b'a'.into(), Some(step)), "[[1,100000]]");
+    assert_eq!(clients.attempt(b'a'.into(), Some(request)), "[[1,100000]]");
     clients.play("a select nextval('tickets') => [[2]] \n a commit");
     clients.finish();
 }

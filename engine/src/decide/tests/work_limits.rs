@@ -119,7 +119,8 @@ fn parsing_is_charged_by_the_number_of_values() {
     check_refused(&mut leader, &put("c", "dense", &dense), "query_too_expensive");
 }
 
-/// A leader whose small grant is 500,000 steps, and whose collection `c` has the policy `using`.
+/// A leader whose small grant is 500,000 work units, and whose collection `c` has the policy
+/// `using`.
 fn shared_leader(using: &str, script: &str) -> TestLeader {
     let policy = format!(r#"policy c {{"name":"p","operation":"all","using":{using}}}"#);
     let limits = Limits { command_steps_max: 50_000_000, ..Limits::default() };

@@ -146,8 +146,8 @@ impl Decider {
         let Some(run) = &commit.staged else { return false };
         let Some(journal) = &self.journal else { return self.needs_reverted_collection(run) };
         let mut written = run.writes.collections().iter().copied().chain(run.hidden.list_marked());
-        if let Some(stepped) = &self.stepped {
-            return run.catalog.is_some() || written.any(|id| stepped.reads().has_collection(id));
+        if let Some(batched) = &self.batched {
+            return run.catalog.is_some() || written.any(|id| batched.reads().has_collection(id));
         }
         let mut sequences = run.locks.sequences.used.keys().map(|(collection, _)| collection);
         match journal.hold() {
@@ -165,15 +165,15 @@ impl Decider {
         let is_marked = |id: &u32| marks.find_open(*id).is_some() && !run.hidden.has_marked(*id);
         marks.has_open()
             && (run.catalog.is_some() || run.writes.collections().iter().any(is_marked))
-            && self.locks().has_run_steps()
+            && self.locks().has_run_batches()
     }
 
-    /// Whether a detached run, or the revert of its steps, can still hold writes.
+    /// Whether a detached run, or the revert of its batches, can still hold writes.
     pub fn may_hold_writes(&self) -> bool {
-        self.journal.is_some() || self.locks().has_run_steps()
+        self.journal.is_some() || self.locks().has_run_batches()
     }
 
-    /// Stages `run` together with the effects that commit its hidden steps.
+    /// Stages `run` together with the effects that commit its hidden batches.
     pub(in crate::decide) fn stage_with_hidden_writes(
         &mut self,
         command: &Command,
@@ -195,8 +195,8 @@ impl Decider {
         }
         let commit = |collection| Effect { kind: Some(Kind::CommitHidden(collection)) };
         effects.splice(0..0, hidden.list_marked().map(commit));
-        for step in hidden.steps.iter().filter(|step| step.has_key_changes) {
-            self.locks().record_key_change(step.collection, self.revision + 1);
+        for batch in hidden.batches.iter().filter(|batch| batch.has_key_changes) {
+            self.locks().record_key_change(batch.collection, self.revision + 1);
         }
         Ok(OperationDecision::Change { effects, result })
     }

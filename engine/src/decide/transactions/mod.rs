@@ -1,7 +1,7 @@
 //! An interactive transaction: a [run](super::detached) that stays open between the statements of a
 //! connection, and is protected by [locks](super::locks).
 //!
-//! A step reads a snapshot plus the transaction's staged writes. If it meets a lock, or its
+//! A request reads a snapshot plus the transaction's staged writes. If it meets a lock, or its
 //! snapshot turns out to be stale, it is undone and attempted again, and keeps its locks meanwhile.
 //! The client sees only the last attempt.
 //!
@@ -11,8 +11,8 @@
 //! | Repeatable read | That of the first statement | Fails with `40001` | |
 //! | Serializable | That of the first statement | Fails with `40001` | Everything that was read |
 //!
-//! A *step* is one request of the connection: a data statement (`Action::Run`), DDL
-//! (`Action::Define`), a request for the catalog lock, or only savepoint commands.
+//! A request of the connection is a data statement (`Action::Run`), DDL (`Action::Define`), a
+//! request for the catalog lock, or only savepoint commands.
 
 mod commit;
 mod requests;
@@ -22,11 +22,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use aerodb_proto::interactive_request::Action;
 use aerodb_proto::savepoint_change::Change;
-use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
-    FEATURE_LEVEL_MIN, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults, SystemWrite,
-    TransactionMode, TransactionStep, outcome,
+    FEATURE_LEVEL_MIN, InteractiveRequest, IsolationLevel, Outcome, Refusal, SavepointChange,
+    SqlResults, SystemWrite, TransactionMode, outcome,
 };
 use aerodb_sql::CopyStream;
 use aerodb_sql::base::sqlstate;
@@ -63,17 +63,17 @@ pub struct TransactionOptions {
     pub secret: [u8; 32],
 }
 
-/// The result of one attempt at a step.
-pub enum StepProgress<T> {
+/// The result of one attempt at a request.
+pub enum RequestProgress<T> {
     /// It has succeeded or failed.
     Done(T),
-    /// Repeat the same call once the wait is over, or call [`OpenTransaction::cancel_step`].
+    /// Repeat the same call once the wait is over, or call [`OpenTransaction::cancel_request`].
     /// Check [`OpenTransaction::needs_xmin`] first.
     Blocked(LockWait),
 }
 
-/// A transaction between its steps. Dropping it is a rollback. It is
-/// empty once it is aborted or prepared.
+/// A transaction between its requests. Dropping it is a rollback. It is empty once it is aborted or
+/// prepared.
 pub struct OpenTransaction(Option<Box<ActiveTransaction>>);
 
 struct ActiveTransaction {
@@ -85,9 +85,9 @@ struct ActiveTransaction {
     first_revision: u64,
     /// Whether a statement has taken the snapshot that all later ones must read.
     is_snapshot_fixed: bool,
-    /// The step that has begun and not ended. The latest savepoint is its own.
-    current_step: Option<CurrentStep>,
-    /// The counters of temporary tables that the blocked attempt at that step has advanced.
+    /// The request that has begun and not ended. The latest savepoint is its own.
+    current_request: Option<CurrentRequest>,
+    /// The counters of temporary tables that the blocked attempt at that request has advanced.
     drawn_serials: BTreeMap<i64, i64>,
     /// Present if the transaction is a script.
     script_draws: Option<ScriptDraws>,
@@ -96,17 +96,17 @@ struct ActiveTransaction {
 }
 
 #[derive(Clone, Copy)]
-struct CurrentStep {
+struct CurrentRequest {
     /// Restored after a `LOCK`, which does not fix the snapshot.
     was_snapshot_fixed: bool,
     /// Whether an inline attempt has failed.
     needs_thread: bool,
 }
 
-/// What a step does.
+/// What a request does.
 #[derive(Clone, Copy)]
-enum StepWork<'a> {
-    Client(&'a TransactionStep),
+enum RequestWork<'a> {
+    Client(&'a InteractiveRequest),
     /// Checks the deferred constraints, and stages the audit entry.
     Prepare(Option<&'a SystemWrite>),
 }
@@ -170,7 +170,7 @@ impl OpenTransaction {
                 isolation,
                 savepoints: SavepointStack::default(),
                 is_snapshot_fixed: false,
-                current_step: None,
+                current_request: None,
                 drawn_serials: BTreeMap::new(),
                 script_draws: None,
                 copy_stream: None,
@@ -178,31 +178,32 @@ impl OpenTransaction {
         }))
     }
 
-    /// Attempts `step`. The outcome has SQL results or a refusal, and the revision that was read.
+    /// Attempts `request`. The outcome has SQL results or a refusal, and the revision that was
+    /// read.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn step(
+    pub fn attempt_request(
         &mut self,
-        step: &TransactionStep,
+        request: &InteractiveRequest,
         now_ms: u64,
         is_cancelled: Arc<AtomicBool>,
-    ) -> Result<StepProgress<Outcome>, Error> {
-        let result = match self.advance(StepWork::Client(step), now_ms, &is_cancelled) {
-            Ok(StepProgress::Blocked(wait)) => return Ok(StepProgress::Blocked(wait)),
-            Ok(StepProgress::Done(results)) => outcome::Result::Sql(results),
+    ) -> Result<RequestProgress<Outcome>, Error> {
+        let result = match self.advance(RequestWork::Client(request), now_ms, &is_cancelled) {
+            Ok(RequestProgress::Blocked(wait)) => return Ok(RequestProgress::Blocked(wait)),
+            Ok(RequestProgress::Done(results)) => outcome::Result::Sql(results),
             Err(error) => {
                 if let Some(active) = &mut self.0 {
-                    active.end_step();
+                    active.end_request();
                     if let Some(draws) = active.script_draws.take() {
                         draws.return_if_retried(&error);
                     }
                 }
-                self.cancel_step();
+                self.cancel_request();
                 outcome::Result::Refusal(to_refusal(error, &is_cancelled)?)
             }
         };
-        Ok(StepProgress::Done(Outcome {
+        Ok(RequestProgress::Done(Outcome {
             revision: self.0.as_ref().map_or(0, |active| active.run.context.view.revision()),
             time_ms: now_ms,
             result: Some(result),
@@ -210,7 +211,7 @@ impl OpenTransaction {
         }))
     }
 
-    /// Provides the rows of `COPY FROM`, from the first one, to the next attempt at a step.
+    /// Provides the rows of `COPY FROM`, from the first one, to the next attempt at a request.
     pub fn set_copy_stream(&mut self, stream: Arc<dyn CopyStream>) {
         if let Some(active) = &mut self.0 {
             active.copy_stream = Some(stream);
@@ -218,7 +219,7 @@ impl OpenTransaction {
     }
 
     /// Lets large parameters and results, and queued triggers and checks, overflow to `disk`. Call
-    /// it before the first step.
+    /// it before the first request.
     pub fn set_spool_disk(&mut self, disk: Arc<dyn aerodb_sql::SpoolDisk>) {
         if let Some(active) = &mut self.0 {
             active.run.overlay().spill.disk = Some(disk.clone());
@@ -235,12 +236,12 @@ impl OpenTransaction {
         }
     }
 
-    /// Whether [`Self::prepare_commit`] may block until the decide task has taken hidden steps.
-    pub fn needs_hidden_steps(&self) -> bool {
+    /// Whether [`Self::prepare_commit`] may block until the decide task has taken hidden batches.
+    pub fn needs_hidden_batches(&self) -> bool {
         let Some(active) = &self.0 else { return false };
         let overlay = &active.run.context.decider.overlay;
         !overlay.hidden.is_empty()
-            || overlay.may_need_steps_for_messages()
+            || overlay.may_need_batches_for_messages()
             || overlay.measure_large_commit().is_some()
     }
 
@@ -260,24 +261,24 @@ impl OpenTransaction {
     }
 
     /// Whether the transaction has few changes, all in memory, and no DDL or deferred checks.
-    /// Unless it [needs hidden steps](Self::needs_hidden_steps), its commit needs no thread.
+    /// Unless it [needs hidden batches](Self::needs_hidden_batches), its commit needs no thread.
     pub fn is_small(&self) -> bool {
         let Some(active) = &self.0 else { return false };
         let overlay = &active.run.context.decider.overlay;
         active.is_in_memory()
             && overlay.staged_count() <= SMALL_ROWS_MAX
             && overlay.measure_memory() <= SMALL_BYTES_MAX
-            && !overlay.may_need_steps_for_messages()
+            && !overlay.may_need_batches_for_messages()
             && !overlay.sql.deferred.has_checks()
     }
 
-    /// Whether the next attempt at `step` is short and never blocks, so that an async task can make
-    /// it. If it needs the disk or more work, or fails, it is undone and reported as blocked.
-    pub fn can_step_inline(&self, step: &TransactionStep) -> bool {
-        self.0.as_ref().is_some_and(|active| active.can_step_inline(step))
+    /// Whether the next attempt at `request` is short and never blocks, so that an async task can
+    /// make it. If it needs the disk or more work, or fails, it is undone and reported as blocked.
+    pub fn can_attempt_inline(&self, request: &InteractiveRequest) -> bool {
+        self.0.as_ref().is_some_and(|active| active.can_attempt_inline(request))
     }
 
-    /// Whether the blocked step can continue only after [`Self::set_xmin`].
+    /// Whether the blocked request can continue only after [`Self::set_xmin`].
     pub fn needs_xmin(&self) -> bool {
         let Some(active) = &self.0 else { return false };
         active.run.context.decider.overlay.locks.xmin == RunXmin::Requested
@@ -290,17 +291,17 @@ impl OpenTransaction {
         }
     }
 
-    /// The last values that the blocked step has drawn for temporary tables, by counter ID. They
-    /// stay used if the step is cancelled.
+    /// The last values that the blocked request has drawn for temporary tables, by counter ID. They
+    /// stay used if the request is cancelled.
     pub fn list_drawn_serials(&self) -> BTreeMap<i64, i64> {
         self.0.as_ref().map(|active| active.drawn_serials.clone()).unwrap_or_default()
     }
 
-    /// Fails the current step. As in PostgreSQL, the transaction returns to its latest savepoint at
-    /// once, so that others get its locks. Without one, it is aborted.
-    pub fn cancel_step(&mut self) {
+    /// Fails the current request. As in PostgreSQL, the transaction returns to its latest savepoint
+    /// at once, so that others get its locks. Without one, it is aborted.
+    pub fn cancel_request(&mut self) {
         let Some(active) = &mut self.0 else { return };
-        active.end_step();
+        active.end_request();
         // A script whose wait for a lock has timed out may run again.
         if let Some(draws) = active.script_draws.take() {
             draws.return_all();
@@ -321,10 +322,10 @@ impl OpenTransaction {
         audit: Option<&SystemWrite>,
         now_ms: u64,
         is_cancelled: Arc<AtomicBool>,
-    ) -> Result<StepProgress<Result<PreparedCommit, Refusal>>, Error> {
-        let checked = self.advance(StepWork::Prepare(audit), now_ms, &is_cancelled);
-        if let Ok(StepProgress::Blocked(wait)) = checked {
-            return Ok(StepProgress::Blocked(wait));
+    ) -> Result<RequestProgress<Result<PreparedCommit, Refusal>>, Error> {
+        let checked = self.advance(RequestWork::Prepare(audit), now_ms, &is_cancelled);
+        if let Ok(RequestProgress::Blocked(wait)) = checked {
+            return Ok(RequestProgress::Blocked(wait));
         }
         let mut active = self.0.take();
         let script_draws = active.as_mut().and_then(|active| active.script_draws.take());
@@ -332,7 +333,7 @@ impl OpenTransaction {
             let active = *active.ok_or_else(refuse_aborted)?;
             PreparedCommit::new(active.run, active.locks, active.isolation, active.first_revision)
         });
-        Ok(StepProgress::Done(match prepared {
+        Ok(RequestProgress::Done(match prepared {
             Ok(mut prepared) => {
                 prepared.script_draws = script_draws;
                 Ok(prepared)
@@ -346,59 +347,63 @@ impl OpenTransaction {
         }))
     }
 
-    /// Begins or resumes the step for `work`, and makes one attempt at it.
+    /// Begins or resumes the request for `work`, and makes one attempt at it.
     fn advance(
         &mut self,
-        work: StepWork<'_>,
+        work: RequestWork<'_>,
         now_ms: u64,
         is_cancelled: &Arc<AtomicBool>,
-    ) -> Result<StepProgress<SqlResults>, DecideError> {
+    ) -> Result<RequestProgress<SqlResults>, DecideError> {
         let active = self.0.as_mut().ok_or_else(refuse_aborted)?;
-        if active.current_step.is_none() {
-            active.begin_step(work)?;
+        if active.current_request.is_none() {
+            active.begin_request(work)?;
         }
         let Some(results) = active.attempt(work, now_ms, is_cancelled)? else {
             active.savepoints.undo(&mut active.run);
             active.release_snapshot();
-            return Ok(StepProgress::Blocked(active.locks.wait()));
+            return Ok(RequestProgress::Blocked(active.locks.wait()));
         };
-        if matches!(work, StepWork::Client(TransactionStep { action: Some(Action::Define(_)), .. }))
-        {
+        if matches!(
+            work,
+            RequestWork::Client(InteractiveRequest { action: Some(Action::Define(_)), .. })
+        ) {
             active.fix_snapshot();
         }
-        active.end_step();
+        active.end_request();
         active.locks.reserve_memory(active.measure_memory())?;
-        Ok(StepProgress::Done(results))
+        Ok(RequestProgress::Done(results))
     }
 }
 
 impl ActiveTransaction {
-    /// Whether the transaction has no DDL, and no hidden steps to write or await.
+    /// Whether the transaction has no DDL, and no hidden batches to write or await.
     fn is_in_memory(&self) -> bool {
         let overlay = &self.run.context.decider.overlay;
         self.run.definitions.is_none() && !overlay.is_spilling() && !overlay.has_spilled()
     }
 
-    fn can_step_inline(&self, step: &TransactionStep) -> bool {
-        step.is_point
-            && step.savepoints.is_empty()
-            && matches!(step.action, Some(Action::Run(_)))
-            && self.current_step.is_none_or(|current| !current.needs_thread)
+    fn can_attempt_inline(&self, request: &InteractiveRequest) -> bool {
+        request.is_point
+            && request.savepoints.is_empty()
+            && matches!(request.action, Some(Action::Run(_)))
+            && self.current_request.is_none_or(|current| !current.needs_thread)
             && self.is_in_memory()
     }
 
-    /// Applies the client's savepoint commands, and creates the step's own savepoint.
-    fn begin_step(&mut self, work: StepWork<'_>) -> Result<(), Refusal> {
-        if let StepWork::Client(step) = work {
-            step.savepoints.iter().try_for_each(|change| self.change_savepoints(change))?;
-            if step.mode() != TransactionMode::Connection && self.script_draws.is_none() {
+    /// Applies the client's savepoint commands, and creates the request's own savepoint.
+    fn begin_request(&mut self, work: RequestWork<'_>) -> Result<(), Refusal> {
+        if let RequestWork::Client(request) = work {
+            request.savepoints.iter().try_for_each(|change| self.change_savepoints(change))?;
+            if request.mode() != TransactionMode::Connection && self.script_draws.is_none() {
                 self.script_draws = Some(ScriptDraws::new(&self.run.overlay().locks));
             }
         }
         self.savepoints.create(&mut self.run, self.locks.count_held());
         self.run.overlay().locks.earlier_count = self.savepoints.count_locks();
-        self.current_step =
-            Some(CurrentStep { was_snapshot_fixed: self.is_snapshot_fixed, needs_thread: false });
+        self.current_request = Some(CurrentRequest {
+            was_snapshot_fixed: self.is_snapshot_fixed,
+            needs_thread: false,
+        });
         Ok(())
     }
 
@@ -420,8 +425,8 @@ impl ActiveTransaction {
         }
         let reserved = self.locks.reserve_memory(self.measure_memory());
         if reserved.is_err() {
-            // The client's savepoints no longer match. Release all of them, so that `cancel_step`
-            // aborts the whole transaction.
+            // The client's savepoints no longer match. Release all of them, so that
+            // `cancel_request` aborts the whole transaction.
             self.savepoints.release(0);
         }
         reserved
@@ -436,11 +441,11 @@ impl ActiveTransaction {
     /// Runs `work` once. Returns `None` if it has to be undone and repeated.
     fn attempt(
         &mut self,
-        work: StepWork<'_>,
+        work: RequestWork<'_>,
         now_ms: u64,
         is_cancelled: &Arc<AtomicBool>,
     ) -> Result<Option<SqlResults>, DecideError> {
-        if matches!(work, StepWork::Client(TransactionStep { action: None, .. })) {
+        if matches!(work, RequestWork::Client(InteractiveRequest { action: None, .. })) {
             return Ok(Some(SqlResults::default()));
         }
         self.run.overlay().locks.resume_acquiring();
@@ -452,7 +457,7 @@ impl ActiveTransaction {
         }
 
         self.take_snapshot(work, now_ms, is_cancelled)?;
-        if matches!(work, StepWork::Client(step) if self.can_step_inline(step)) {
+        if matches!(work, RequestWork::Client(request) if self.can_attempt_inline(request)) {
             self.run.restrict_to_memory();
         }
         let result = self.run_work(work);
@@ -460,8 +465,8 @@ impl ActiveTransaction {
             && self.may_be_inline_failure(error)
         {
             self.check_fatal_conflict()?;
-            self.current_step =
-                self.current_step.map(|it| CurrentStep { needs_thread: true, ..it });
+            self.current_request =
+                self.current_request.map(|it| CurrentRequest { needs_thread: true, ..it });
             return Ok(None);
         }
         if let Err(failed @ DecideError::Failed(_)) = result {
@@ -493,7 +498,7 @@ impl ActiveTransaction {
     /// Chooses the snapshot of an attempt: the fixed one if there is one, or else the latest state.
     fn take_snapshot(
         &mut self,
-        work: StepWork<'_>,
+        work: RequestWork<'_>,
         now_ms: u64,
         is_cancelled: &Arc<AtomicBool>,
     ) -> Result<(), DecideError> {
@@ -507,12 +512,15 @@ impl ActiveTransaction {
         self.run.move_to(view, now_ms, is_cancelled.clone())?;
         // A data statement fixes the snapshot at once. DDL does so only after it has succeeded (in
         // `advance`), because it may have to wait for writers and then see their rows.
-        if matches!(work, StepWork::Client(TransactionStep { action: Some(Action::Run(_)), .. })) {
+        if matches!(
+            work,
+            RequestWork::Client(InteractiveRequest { action: Some(Action::Run(_)), .. })
+        ) {
             self.fix_snapshot();
         }
         let snapshot = StatementSnapshot { revision, is_fixed: self.is_snapshot_fixed };
         self.run.overlay().locks.begin_attempt(snapshot);
-        self.run.overlay().add_own_steps_to_view()
+        self.run.overlay().add_own_batches_to_view()
     }
 
     /// Makes all later statements read the current snapshot, except under `READ COMMITTED`.
@@ -520,19 +528,19 @@ impl ActiveTransaction {
         self.is_snapshot_fixed = self.isolation != IsolationLevel::ReadCommitted;
     }
 
-    fn run_work(&mut self, work: StepWork<'_>) -> Result<SqlResults, DecideError> {
+    fn run_work(&mut self, work: RequestWork<'_>) -> Result<SqlResults, DecideError> {
         let undone = &self.savepoints.undone_sequences;
         self.run.context.write(|writer| writer.restore_private_sequences(undone))?;
         match work {
-            StepWork::Client(step) => {
+            RequestWork::Client(request) => {
                 // DDL discards the undo log, so undoing it needs a copy of the state.
-                if matches!(step.action, Some(Action::Define(_))) {
+                if matches!(request.action, Some(Action::Define(_))) {
                     self.savepoints.create_checkpoint(&self.run);
                 }
                 self.run.connection.copy_stream = self.copy_stream.take();
-                self.run.run_action(step)
+                self.run.run_action(request)
             }
-            StepWork::Prepare(audit) => {
+            RequestWork::Prepare(audit) => {
                 if self.run.overlay().sql.deferred.has_checks() {
                     self.savepoints.create_checkpoint(&self.run);
                 }
@@ -543,7 +551,7 @@ impl ActiveTransaction {
         }
     }
 
-    /// Fails if the step has a conflict that another attempt cannot resolve.
+    /// Fails if the request has a conflict that another attempt cannot resolve.
     fn check_fatal_conflict(&mut self) -> Result<(), Refusal> {
         match self.run.overlay().locks.conflict {
             Some(LockConflict::Deadlock) => {
@@ -554,14 +562,14 @@ impl ActiveTransaction {
         }
     }
 
-    /// Releases the step's own savepoint, and the locks that it needed only temporarily.
-    fn end_step(&mut self) {
+    /// Releases the request's own savepoint, and the locks that it needed only temporarily.
+    fn end_request(&mut self) {
         self.copy_stream = None;
-        let Some(step) = self.current_step.take() else { return };
+        let Some(request) = self.current_request.take() else { return };
         self.drawn_serials.clear();
         let locks = &mut self.run.overlay().locks;
         if locks.has_only_locked_tables() {
-            self.is_snapshot_fixed = step.was_snapshot_fixed;
+            self.is_snapshot_fixed = request.was_snapshot_fixed;
         }
         if let Some(draws) = &mut self.script_draws {
             draws.take_from(locks);

@@ -1,7 +1,7 @@
-//! Runs one step of an interactive transaction (`BEGIN` ... `COMMIT` on a connection): moves the
-//! transaction to the step's snapshot, and executes its statement or DDL.
+//! Runs one request of an interactive transaction (`BEGIN` ... `COMMIT` on a connection): moves the
+//! transaction to the request's snapshot, and executes its statement or DDL.
 //!
-//! The DDL of one step is planned as a list of *substeps*. Each changes the catalog or runs SQL.
+//! The DDL of one request is planned as a list of steps. Each changes the catalog or runs SQL.
 //!
 //! The commit revision is not known yet, so uncommitted changes carry a *provisional* one.
 
@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use aerodb_proto::command::Op;
-use aerodb_proto::sql_transaction_step::Action as SubstepAction;
-use aerodb_proto::transaction_step::Action;
+use aerodb_proto::interactive_request::Action;
+use aerodb_proto::sql_transaction_step::Action as StepAction;
 use aerodb_proto::{
-    Command, SqlConnectionResult, SqlResultSet, SqlResults, SqlTransaction, TransactionMode,
-    TransactionStep,
+    Command, InteractiveRequest, SqlConnectionResult, SqlResultSet, SqlResults, SqlTransaction,
+    TransactionMode,
 };
 use aerodb_sql::ConnectionSettings;
 use aerodb_sql::base::sqlstate;
@@ -55,7 +55,7 @@ impl OpenRun {
             state.view = view.clone();
             state.is_inline = false;
         }
-        overlay.sql.begin_step(now_ms);
+        overlay.sql.begin_request(now_ms);
         context.now_ms = now_ms;
         context.view = view;
         Ok(())
@@ -69,30 +69,33 @@ impl OpenRun {
         state.is_inline = true;
     }
 
-    /// Authorizes the caller of `step`, and runs its statement, DDL or request for the catalog
+    /// Authorizes the caller of `request`, and runs its statement or DDL, or takes the catalog
     /// lock.
-    pub(super) fn run_action(&mut self, step: &TransactionStep) -> Result<SqlResults, DecideError> {
-        // Authorization takes a command, so build one that needs the same rights as the step. It is
-        // never executed, and its transaction number 0 is a placeholder.
-        let op = match &step.action {
+    pub(super) fn run_action(
+        &mut self,
+        interactive: &InteractiveRequest,
+    ) -> Result<SqlResults, DecideError> {
+        // Authorization takes a command, so build one that needs the same rights as the request. It
+        // is never executed, and its transaction number 0 is a placeholder.
+        let op = match &interactive.action {
             Some(Action::Define(definitions)) => Op::SqlTransaction(definitions.clone()),
             // Whoever may commit a transaction may run statements in it.
             _ => Op::CommitTransaction(0),
         };
         self.authorize(&Command {
-            caller: step.caller.clone(),
+            caller: interactive.caller.clone(),
             op: Some(op),
-            skips_triggers: step.skips_triggers,
+            skips_triggers: interactive.skips_triggers,
             ..Command::default()
         })?;
-        let locks_reads = step.mode() == TransactionMode::LockingScript;
-        match &step.action {
+        let locks_reads = interactive.mode() == TransactionMode::LockingScript;
+        match &interactive.action {
             Some(Action::Run(request)) => {
                 self.overlay().locks.locks_scanned_tables = locks_reads;
-                self.overlay().sql.skips_triggers = step.skips_triggers;
+                self.overlay().sql.skips_triggers = interactive.skips_triggers;
                 let results = self
                     .context
-                    .write(|writer| sql::run_step(writer, request, &mut self.connection));
+                    .write(|writer| sql::run_interactive(writer, request, &mut self.connection));
                 self.overlay().sql.skips_triggers = false;
                 results
             }
@@ -109,7 +112,7 @@ impl OpenRun {
                 }
                 let settings = ConnectionSettings::from_map(&definitions.settings);
                 self.statements.session.set_settings(&settings);
-                let defined = self.run_definitions(definitions, settings, step.mode());
+                let defined = self.run_definitions(definitions, settings, interactive.mode());
                 self.connection.take_triggers_from(&mut self.statements.session);
                 let mut results = std::mem::take(&mut self.statements).into_results();
                 // The writes of a `DO` block can have deferred the transaction's first triggers.
@@ -143,7 +146,7 @@ impl OpenRun {
     }
 
     /// Runs the substeps of DDL. Fails with `40001` if the catalog has changed since planning. A
-    /// lock conflict stops the loop but returns `Ok`: the connection's step runner finds it in
+    /// lock conflict stops the loop but returns `Ok`: the code that runs the request finds it in
     /// `locks.conflict`, and decides whether to wait and retry.
     fn run_definitions(
         &mut self,
@@ -156,17 +159,17 @@ impl OpenRun {
         }
         let locks_reads = mode == TransactionMode::LockingScript;
         let _settings = SettingScope::inherit(settings);
-        for substep in &definitions.steps {
-            if matches!(substep.action, Some(SubstepAction::Define(_))) {
+        for step in &definitions.steps {
+            if matches!(step.action, Some(StepAction::Define(_))) {
                 self.overlay().request_catalog_lock();
                 self.raise_provisional_revision()?;
             }
             // SQL that DDL generates, such as the update of a rewrite, must not miss any row.
-            self.overlay().locks.locks_scanned_tables = match &substep.action {
-                Some(SubstepAction::Run(run)) => run.is_internal || locks_reads,
+            self.overlay().locks.locks_scanned_tables = match &step.action {
+                Some(StepAction::Run(run)) => run.is_internal || locks_reads,
                 _ => locks_reads,
             };
-            self.step(substep)?;
+            self.run_planned_step(step)?;
             let overlay = self.overlay();
             overlay.request_definition_locks();
             overlay.locks.acquire_requested();
@@ -179,7 +182,7 @@ impl OpenRun {
     }
 
     /// Raises the provisional revision above the current snapshot. A column change applies only to
-    /// rows with a lower revision, and others may have written rows since the previous DDL step.
+    /// rows with a lower revision, and others may have written rows since the previous DDL request.
     fn raise_provisional_revision(&mut self) -> Result<(), DecideError> {
         let context = &mut self.context;
         let former = context.stamp;

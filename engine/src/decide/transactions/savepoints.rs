@@ -1,5 +1,6 @@
 //! The savepoints of an interactive transaction. They cover its rows, definitions, deferred work
-//! and locks. Each step also runs in a savepoint of its own, so that it can be undone and repeated.
+//! and locks. Each request also runs in a savepoint of its own, so that it can be undone and
+//! repeated.
 //!
 //! A savepoint is normally a position in the overlay's undo log. DDL discards that log, so
 //! it is preceded by a *checkpoint*: a copy of the staged rows and the log. A rollback restores the
@@ -52,7 +53,7 @@ impl RunSavepoint {
 pub(super) struct SavepointStack {
     savepoints: Vec<RunSavepoint>,
     pub(super) bytes: usize,
-    /// The sequence values that a rollback has undone, and that the next step must stage again.
+    /// The sequence values that a rollback has undone, and that the next request must stage again.
     pub(super) undone_sequences: PrivateChanges,
 }
 
@@ -131,7 +132,7 @@ impl SavepointStack {
         }
     }
 
-    /// Takes over the changes that a finished step has made to private sequences.
+    /// Takes over the changes that a finished request has made to private sequences.
     pub(super) fn record_sequences(&mut self, changes: PrivateChanges) {
         self.undone_sequences.remove_superseded(&changes);
         if let Some(latest) = self.savepoints.last_mut() {

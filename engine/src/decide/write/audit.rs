@@ -173,9 +173,9 @@ impl DocumentWrites {
     }
 }
 
-/// Counts the rows that a transaction's hidden steps have changed in audited tables, and the
+/// Counts the rows that a transaction's hidden batches have changed in audited tables, and the
 /// audited users. It reads all of them, so it runs on the transaction's thread, after the last
-/// step.
+/// batch.
 pub(in crate::decide) fn count_hidden_writes(
     overlay: &Overlay,
 ) -> Result<BTreeMap<u32, DocumentWrites>, Error> {

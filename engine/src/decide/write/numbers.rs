@@ -31,8 +31,8 @@ use crate::query::sql::sequences::{COUNTER_COLLECTION, StoredSequence};
 use crate::query::view::StateView;
 use crate::storage::state::record::DocumentRecord;
 
-/// The work budget, in steps, that is charged for skipping an ID that is already in use.
-const SKIP_STEPS: usize = 500;
+/// The work units that are charged for skipping an ID that is already in use.
+const SKIP_UNITS: usize = 500;
 /// The largest integer that JavaScript represents safely.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The system collection of counters. A counter's document ID is the ID of its collection.
@@ -184,7 +184,7 @@ impl OverlayWriter<'_> {
     fn probe_number(&self, target: &TargetCollection, number: u64) -> Result<bool, DecideError> {
         let is_taken = self.overlay.document(target.id, &format_counter_id(number))?.is_some();
         if is_taken {
-            self.meter.spend(SKIP_STEPS)?;
+            self.meter.spend(SKIP_UNITS)?;
         }
         Ok(is_taken)
     }

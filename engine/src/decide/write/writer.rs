@@ -24,7 +24,7 @@ use crate::decide::maintenance::snapshots;
 use crate::decide::overlay::Overlay;
 use crate::decide::sql::native::{InsertOptions, WriteOrigin};
 use crate::document::body;
-use crate::document::body::estimate_parse_steps;
+use crate::document::body::estimate_parse_units;
 use crate::document::json::{SpliceResult, Value};
 use crate::document::matcher::FilterMatcher;
 use crate::prepare::fields_of;
@@ -289,12 +289,12 @@ impl OverlayWriter<'_> {
         change: &DocumentPatch,
         existing: &DocumentRecord,
     ) -> Result<Result<Option<Vec<u8>>, Refusal>, DecideError> {
-        self.meter.spend(change.steps(existing.body.len()))?;
+        self.meter.spend(change.estimate_units(existing.body.len()))?;
         Ok(match change.splice(&existing.body) {
             Some(SpliceResult::Same) => Ok(None),
             Some(SpliceResult::Changed(fields)) => Ok(Some(fields)),
             None => {
-                self.meter.spend(estimate_parse_steps(&existing.body))?;
+                self.meter.spend(estimate_parse_units(&existing.body))?;
                 let fields = fields_of(parse_stored(existing)?);
                 // Compared as JSON text, because 0.0 and -0.0 are equal values.
                 let before = fields.to_bytes();
@@ -407,7 +407,7 @@ impl OverlayWriter<'_> {
         existing: Option<DocumentRecord>,
     ) -> Result<(), DecideError> {
         if self.principal.is_none() {
-            // A node's own command, such as a step of a restore, cannot be split by a caller: the
+            // A node's own command, such as a batch of a restore, cannot be split by a caller: the
             // budget applies to each of its documents.
             self.meter.reset();
         }
@@ -486,7 +486,7 @@ impl OverlayWriter<'_> {
             }
         }
         if self.overlay.detached.is_some() {
-            // This is a large command on the worker thread. The remaining steps need the final
+            // This is a large command on the worker thread. The remaining work needs the final
             // revision, so they run when it commits.
             self.overlay.prepare_commit()?;
             return Ok(OperationDecision::Change { effects: Vec::new(), result });

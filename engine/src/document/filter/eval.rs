@@ -1,4 +1,4 @@
-//! Evaluates a filter for one document. The work is counted in steps, and a meter can stop it.
+//! Evaluates a filter for one document. A meter counts the work, and can stop it.
 //!
 //! A test compares its *operand*, the value written in the filter, with a [`TestSubject`] from the
 //! document. The subject hides the difference between a field and a single array element.
@@ -13,13 +13,13 @@ use crate::document::index::{collect_strings_at, parse_geo_point};
 use crate::document::json::{FieldPath, Value};
 use crate::document::sql_values::STORED_NAN;
 
-/// Steps that a test costs for each value that it compares.
-const VALUE_STEPS: usize = 8;
-/// Steps that `$within` costs for each edge of a polygon and each point.
-const EDGE_STEPS: usize = 2;
-/// Steps that `$text` costs for each byte that it splits into words.
-const TEXT_BYTE_STEPS: usize = 16;
-/// The total length of two collated strings above which each byte costs a step.
+/// Work units that a test costs for each value that it compares.
+const VALUE_UNITS: usize = 8;
+/// Work units that `$within` costs for each edge of a polygon and each point.
+const EDGE_UNITS: usize = 2;
+/// Work units that `$text` costs for each byte that it splits into words.
+const TEXT_BYTE_UNITS: usize = 16;
+/// The total length of two collated strings above which each byte costs a work unit.
 const PREPAID_COLLATION_BYTES: usize = 256;
 
 impl Filter {
@@ -97,7 +97,7 @@ impl FilterCondition {
 
 fn has_words(test: &TextTest, texts: Vec<&str>, meter: impl Metering) -> bool {
     let bytes: usize = texts.iter().map(|text| text.len() + 1).sum();
-    meter.allows(bytes * TEXT_BYTE_STEPS * test.search.work_factor()) && test.holds(texts)
+    meter.allows(bytes * TEXT_BYTE_UNITS * test.search.work_factor()) && test.holds(texts)
 }
 
 /// The part of a document that a test examines.
@@ -147,7 +147,7 @@ impl<'v, M: Metering> TestSubject<'v, M> {
 
     /// Whether any value passes `test` in its original form.
     fn any(self, test: impl Fn(&Value) -> bool) -> bool {
-        let test = |value: &Value| self.meter().allows(VALUE_STEPS) && test(value);
+        let test = |value: &Value| self.meter().allows(VALUE_UNITS) && test(value);
         match self {
             TestSubject::Field { path, document, meter } => {
                 path.any_within(document, meter, &mut |value| {
@@ -276,7 +276,7 @@ fn passes_test(test: &FieldTest, subject: TestSubject<'_, impl Metering>) -> boo
         FieldTest::Near(test) => subject.any(|value| test.holds(value)),
         FieldTest::Within(area) => {
             let edges = area.count_edges();
-            let contains = |place| meter.allows(edges * EDGE_STEPS) && area.contains(place);
+            let contains = |place| meter.allows(edges * EDGE_UNITS) && area.contains(place);
             subject.any(|value| parse_geo_point(value).is_some_and(contains))
         }
     }

@@ -11,8 +11,8 @@ use crate::base::work::Metering;
 use crate::document::index::{KeyFunction, SubstringSet, TextTransform};
 use crate::document::json::Value;
 
-/// The steps for comparing one element of an array.
-pub(super) const ELEMENT_STEPS: usize = 8;
+/// The work units for comparing one element of an array.
+pub(super) const ELEMENT_UNITS: usize = 8;
 
 /// A necessary condition on a top-level field. Users cannot write hints. A hint also accepts some
 /// values that fail its comparison, so it must never be negated.
@@ -151,7 +151,7 @@ impl KeyHint {
         match (&self.0, stored) {
             (HintKind::Transformed { .. }, Value::String(_)) => true,
             (HintKind::Elements(wanted), Value::Array(items)) => {
-                meter.allows(items.len() * ELEMENT_STEPS)
+                meter.allows(items.len() * ELEMENT_UNITS)
                     && (matches!(items.first(), Some(Value::Array(_)))
                         || items.iter().any(|item| wanted.contains(item)))
             }

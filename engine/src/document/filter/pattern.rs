@@ -33,11 +33,11 @@ pub const REGEX_PATTERN_BYTES_MAX: usize = 1000;
 /// Maximum patterns in a filter.
 pub const REGEXES_PER_FILTER_MAX: usize = 16;
 
-/// Maximum estimated steps for compiling the patterns of a request's filter: about 50 ms.
-pub(super) const REGEX_COMPILE_STEPS_MAX: usize = 25_000_000;
+/// Maximum estimated work units for compiling the patterns of a request's filter: about 50 ms.
+pub(super) const REGEX_COMPILE_UNITS_MAX: usize = 25_000_000;
 
-/// Steps that building the NFA costs for each of its bytes.
-const COMPILED_BYTE_STEPS: usize = 2;
+/// Work units that building the NFA costs for each of its bytes.
+const COMPILED_BYTE_UNITS: usize = 2;
 
 /// The maximum size of a compiled pattern, which is enough for a few Unicode classes such as `\w`.
 /// It also bounds the time for building the NFA to a millisecond or two.
@@ -49,8 +49,8 @@ const SEARCH_BYTES_MAX: usize = 1 << 20;
 /// Maximum nesting depth of groups and repetitions.
 const NESTING_MAX: u32 = 32;
 
-/// Steps that the DFA costs for each byte of the string.
-const SCANNED_BYTE_STEPS: usize = 2;
+/// Work units that the DFA costs for each byte of the string.
+const SCANNED_BYTE_UNITS: usize = 2;
 
 type CacheFactory = Box<dyn Fn() -> Cache + Send + Sync + UnwindSafe + RefUnwindSafe>;
 
@@ -94,9 +94,9 @@ impl<'a> ParsedPattern<'a> {
         Ok(Self { pattern, ast })
     }
 
-    /// The estimated steps of compiling it, without [`FilterRegex::automaton_steps`].
-    pub(super) fn estimate_steps(&self) -> usize {
-        compile_cost::estimate_steps(self.pattern, &self.ast)
+    /// The estimated work units of compiling it, without [`FilterRegex::automaton_units`].
+    pub(super) fn estimate_units(&self) -> usize {
+        compile_cost::estimate_units(self.pattern, &self.ast)
     }
 }
 
@@ -139,9 +139,9 @@ impl FilterRegex {
         Ok(Self(Arc::new(CompiledPattern { pattern, prefix, substrings, dfa, caches })))
     }
 
-    /// The steps that building its NFA took.
-    pub(super) fn automaton_steps(&self) -> usize {
-        self.0.dfa.get_nfa().memory_usage() * COMPILED_BYTE_STEPS
+    /// The work units that building its NFA took.
+    pub(super) fn automaton_units(&self) -> usize {
+        self.0.dfa.get_nfa().memory_usage() * COMPILED_BYTE_UNITS
     }
 
     /// The pattern as it was written.
@@ -156,7 +156,7 @@ impl FilterRegex {
 
     /// As [`FilterRegex::is_match`]; false if `meter` stops the search.
     pub(super) fn search(&self, text: &str, meter: impl Metering) -> bool {
-        if !meter.allows(text.len() * SCANNED_BYTE_STEPS) {
+        if !meter.allows(text.len() * SCANNED_BYTE_UNITS) {
             return false;
         }
         let CompiledPattern { dfa, caches, .. } = &*self.0;

@@ -81,7 +81,7 @@ impl RowPredicate {
     pub(super) fn evaluate(&self, document: &Value, meter: impl Metering) -> bool {
         let bound = self.evaluator.as_deref().zip(self.prepared.as_deref());
         match bound.and_then(|(evaluator, prepared)| evaluator.evaluate(prepared, document)) {
-            Some((holds, steps)) => meter.allows(steps) && holds,
+            Some((holds, units)) => meter.allows(units) && holds,
             None => {
                 meter.halt();
                 false

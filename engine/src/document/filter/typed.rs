@@ -26,12 +26,12 @@ use crate::document::filter::comparison::{ColumnComparison, JsonStep};
 use crate::document::json::Value;
 use crate::document::sql_values::{has_verbatim_form, read_plain_value};
 
-/// The filter steps (units of the work budget) that one step of the interpreter costs.
-const STEPS_PER_SQL_STEP: usize = 32;
-/// The filter steps for each byte that is built when a field is converted to a SQL value.
-const STEPS_PER_BUILT_BYTE: usize = 2;
-/// The interpreter's step limit in the first attempt to evaluate a comparison.
-const SQL_STEPS_MIN: usize = 64;
+/// The filter's work units that one unit of the interpreter costs.
+const UNITS_PER_SQL_UNIT: usize = 32;
+/// The filter's work units for each byte that is built when a field is converted to a SQL value.
+const UNITS_PER_BUILT_BYTE: usize = 2;
+/// The interpreter's work limit in the first attempt to evaluate a comparison.
+const SQL_UNITS_MIN: usize = 64;
 
 /// A comparison that has been type-checked and compiled for a column type.
 #[derive(Debug)]
@@ -223,7 +223,7 @@ impl TypedComparison {
         }
         let mut limit = limit_conversion();
         let mut charge = |bytes: usize| {
-            if !meter.allows(bytes * STEPS_PER_BUILT_BYTE) {
+            if !meter.allows(bytes * UNITS_PER_BUILT_BYTE) {
                 return Err(SqlError::new(
                     sqlstate::PROGRAM_LIMIT_EXCEEDED,
                     "the filter exceeds its work limit",
@@ -272,11 +272,11 @@ impl TypedTest {
             return result;
         }
         let Some(input) = bound.convert_field(verbatim, meter) else { return false };
-        let mut steps = SQL_STEPS_MIN;
-        // The interpreter cannot consult `meter`, so its step limit is charged in advance. If it
-        // reaches that limit (`54000`), retry with four times as many steps.
-        while meter.allows(steps * STEPS_PER_SQL_STEP) {
-            match (bound.expression.evaluate(&input, steps as u64), &self.regex) {
+        let mut units = SQL_UNITS_MIN;
+        // The interpreter cannot consult `meter`, so its work limit is charged in advance. If it
+        // reaches that limit (`54000`), retry with four times as many units.
+        while meter.allows(units * UNITS_PER_SQL_UNIT) {
+            match (bound.expression.evaluate(&input, units as u64), &self.regex) {
                 (Ok(SqlValue::Bool(result)), _) => return result != bound.is_negated,
                 (Ok(SqlValue::Text(text)), Some(regex)) => {
                     return regex.search(&text, meter) != bound.is_negated;
@@ -284,9 +284,9 @@ impl TypedTest {
                 (Ok(_), _) => return false,
                 (Err(error), _)
                     if error.code == sqlstate::PROGRAM_LIMIT_EXCEEDED
-                        && steps as u64 * 4 <= SqlLimits::READING.steps_max =>
+                        && units as u64 * 4 <= SqlLimits::READING.steps_max =>
                 {
-                    steps *= 4;
+                    units *= 4;
                 }
                 (Err(_), _) => {
                     meter.halt();

@@ -8,14 +8,14 @@ use std::mem::discriminant;
 use aerodb_sql::{SqlType, SqlValue, collate_text};
 
 use super::ValueSet;
-use super::hint::{ELEMENT_STEPS, encode_element, split_like};
+use super::hint::{ELEMENT_UNITS, encode_element, split_like};
 use crate::base::work::Metering;
 use crate::document::filter::comparison::{ColumnComparison, JsonStep};
 use crate::document::index::SubstringSet;
 use crate::document::json::{self, Value};
 
-/// The steps for one linguistic comparison. Longer strings cost a step for each byte.
-const COLLATION_STEPS: usize = 256;
+/// The work units for one linguistic comparison. Longer strings cost a unit for each byte.
+const COLLATION_UNITS: usize = 256;
 
 /// A comparison with its literal in the stored form. The `Array` variants apply to an array column,
 /// the `Json` variants to a JSON value, and the `Text` variants to the result of `->>`.
@@ -106,7 +106,7 @@ impl TypedShortcut {
         for step in &comparison.steps {
             let child = match (step, value) {
                 (JsonStep::Key(key), Value::Object(members)) => {
-                    meter.allows(members.len() * ELEMENT_STEPS).then(|| value.get(key))?
+                    meter.allows(members.len() * ELEMENT_UNITS).then(|| value.get(key))?
                 }
                 (JsonStep::Key(_), Value::Null) => None,
                 (JsonStep::Index(at), Value::Array(items)) => items.get(usize::try_from(*at).ok()?),
@@ -127,7 +127,7 @@ impl TypedShortcut {
                 | Self::JsonCompares(Value::String(other), accepts),
                 Value::String(text),
             ) if comparison.operator != "=" => {
-                meter.allows(COLLATION_STEPS.max(text.len() + other.len()))
+                meter.allows(COLLATION_UNITS.max(text.len() + other.len()))
                     && accepts(collate_text(text, other))
             }
             (Self::JsonCompares(other, accepts), _) => accepts(compare_scalars(value, other)?),
@@ -144,12 +144,12 @@ impl TypedShortcut {
 
     fn compare_array(&self, items: &[Value], meter: impl Metering) -> Option<bool> {
         let has_same_type = |literal: &[Value]| {
-            meter.allows(items.len() * ELEMENT_STEPS)
+            meter.allows(items.len() * ELEMENT_UNITS)
                 && items.iter().all(|item| discriminant(item) == discriminant(&literal[0]))
         };
         Some(match self {
             Self::ArrayContains(operand) if has_same_type(operand.as_slice()) => {
-                let has = |it| meter.allows(items.len() * ELEMENT_STEPS) && items.contains(it);
+                let has = |it| meter.allows(items.len() * ELEMENT_UNITS) && items.contains(it);
                 operand.as_slice().iter().all(has)
             }
             Self::ArrayContained(operand) if has_same_type(operand.as_slice()) => {
@@ -183,14 +183,14 @@ fn contains(outer: &Value, inner: &Value, meter: impl Metering) -> Option<bool> 
     match (outer, inner) {
         (Value::Object(present), Value::Object(expected)) => {
             let has = |(key, value): &(String, Value)| {
-                let found = meter.allows(present.len() * ELEMENT_STEPS).then(|| outer.get(key))?;
+                let found = meter.allows(present.len() * ELEMENT_UNITS).then(|| outer.get(key))?;
                 found.map_or(Some(false), |found| contains(found, value, meter))
             };
             expected.iter().map(has).find(is_unmet).unwrap_or(Some(true))
         }
         (Value::Array(present), Value::Array(expected)) => {
             let has = |value: &Value| {
-                meter.allows(present.len() * ELEMENT_STEPS).then_some(())?;
+                meter.allows(present.len() * ELEMENT_UNITS).then_some(())?;
                 let mut results = present.iter().map(|item| contains(item, value, meter));
                 results.find(|result| *result != Some(false)).unwrap_or(Some(false))
             };

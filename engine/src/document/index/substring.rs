@@ -31,8 +31,8 @@ const LOOKUP_CHARS_MIN: usize = 3;
 /// The maximum number of substrings kept from one pattern, and of lookups that the planner
 /// compares.
 pub(super) const LOOKUPS_MAX: usize = 4;
-/// The steps of filter evaluation for folding and searching one byte.
-const SEARCHED_BYTE_STEPS: usize = 4;
+/// The work units of filter evaluation for folding and searching one byte.
+const SEARCHED_BYTE_UNITS: usize = 4;
 /// The longest string that is searched without an allocation.
 const STACK_FOLDED_BYTES_MAX: usize = 512;
 
@@ -101,7 +101,7 @@ impl SubstringSet {
 
     /// False if `text` lacks one of the substrings, whatever their case.
     pub(crate) fn occurs_in(&self, text: &str, meter: impl Metering) -> bool {
-        if !meter.allows(text.len() * SEARCHED_BYTE_STEPS) {
+        if !meter.allows(text.len() * SEARCHED_BYTE_UNITS) {
             return false;
         }
         let mut short = [0; STACK_FOLDED_BYTES_MAX];

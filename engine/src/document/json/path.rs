@@ -12,8 +12,8 @@ use super::Value;
 use crate::base::work::{Metering, Unmetered};
 use crate::document::order::StringOrder;
 
-/// Steps that a path costs for each member or element that it passes.
-const PASSED_VALUE_STEPS: usize = 2;
+/// Work units that a path costs for each member or element that it passes.
+const PASSED_VALUE_UNITS: usize = 2;
 
 /// The maximum number of segments in a path.
 pub const PATH_SEGMENTS_MAX: usize = 32;
@@ -242,14 +242,14 @@ fn walk<'v>(
     };
     match value {
         Value::Object(members) => {
-            meter.allows(members.len() * PASSED_VALUE_STEPS)
+            meter.allows(members.len() * PASSED_VALUE_UNITS)
                 && value.get(&first.name).is_some_and(|value| walk(rest, value, meter, test))
         }
         Value::Array(items) => match first.index {
             Some(index) => items.get(index).is_some_and(|item| walk(rest, item, meter, test)),
             None => {
                 let mut objects = items.iter().filter(|item| matches!(item, Value::Object(_)));
-                meter.allows(items.len() * PASSED_VALUE_STEPS)
+                meter.allows(items.len() * PASSED_VALUE_UNITS)
                     && objects.any(|item| walk(segments, item, meter, test))
             }
         },

@@ -28,7 +28,7 @@ fn write_rows(leader: &mut TestLeader, seed: u64) {
 fn vacuum(engine: &Engine, spare_bytes: u64) -> CompactionResult {
     let mut cursor = VacuumCursor::new(&VacuumScope::Database);
     loop {
-        match engine.vacuum_step(&mut cursor, spare_bytes).unwrap() {
+        match engine.vacuum_batch(&mut cursor, spare_bytes).unwrap() {
             CompactionResult::Compacted => {}
             result => return result,
         }
@@ -58,13 +58,13 @@ fn expire_history(leader: &mut TestLeader) {
 }
 
 fn collect(engine: &Engine) {
-    while engine.collect_step().unwrap() {}
+    while engine.collect_batch().unwrap() {}
 }
 
 fn reclaim(engine: &Engine, spare_bytes: u64) -> CompactionResult {
     engine.flush().unwrap();
     for _ in 0..100 {
-        match engine.reclaim_step(&engine.find_dead_data().unwrap(), spare_bytes).unwrap() {
+        match engine.reclaim_batch(&engine.find_dead_data().unwrap(), spare_bytes).unwrap() {
             CompactionResult::Compacted => {}
             result => return result,
         }

@@ -20,8 +20,8 @@ use crate::document::json::{self, FieldPath, Value};
 use crate::document::query_error::QueryError;
 use crate::storage::error::Error;
 
-/// The SQL steps that the lookup for one document counts as.
-const LOOKUP_STEPS: u64 = 200;
+/// The SQL work units that the lookup for one document counts as.
+const LOOKUP_UNITS: u64 = 200;
 
 /// A test of one field against a lookup.
 pub(super) struct DeferredLookup {
@@ -64,7 +64,7 @@ impl DeferredLookup {
         run: &PredicateRun<'_>,
         document: &Value,
     ) -> Result<bool, QueryError> {
-        run.spend(LOOKUP_STEPS)?;
+        run.spend(LOOKUP_UNITS)?;
         let mut candidates = Vec::new();
         add_values(&self.path, document, &mut candidates);
         candidates.retain(|value| !value.is_null());
@@ -94,7 +94,7 @@ impl MembershipLookup for NarrowedLookup<'_, '_> {
 
     fn values(&self, membership: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
         if membership.depth > 0 {
-            self.run.spend(LOOKUP_STEPS)?;
+            self.run.spend(LOOKUP_UNITS)?;
             return self.run.values(membership);
         }
         let mut narrowed = membership.clone();

@@ -1,8 +1,6 @@
 //! The interpreter's host for the SQL predicates of policies. It serves their *lookups*: reads of
 //! tables by subqueries and functions. Outside `SECURITY DEFINER` functions, each such table's own
 //! policies apply. The host never writes.
-//!
-//! Work is measured in *SQL steps*, the unit of the interpreter's budget.
 
 use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
@@ -18,7 +16,7 @@ use aerodb_sql::{
 
 use super::session::PolicyNotification;
 use super::{PolicyEvaluation, PolicyMessages, PredicateRun, PredicateScope, fail_policy};
-use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
+use crate::base::work::{WORK_UNITS_MAX, WorkMeter};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::MappedTable;
@@ -27,12 +25,12 @@ use crate::document::filter::Filter;
 use crate::document::query_error::QueryError;
 use crate::query::sql::{self, ScanError, ScanSource};
 
-/// The SQL steps that it costs to resolve one policy for a caller.
-const POLICY_STEPS: u64 = 200;
-/// The SQL steps for reading a row's document again.
-const REREAD_STEPS: u64 = 20;
-/// The steps of filter evaluation that count as one SQL step.
-const FILTER_STEPS_PER_STEP: u64 = 32;
+/// The SQL work units that it costs to resolve one policy for a caller.
+const POLICY_UNITS: u64 = 200;
+/// The SQL work units for reading a row's document again.
+const REREAD_UNITS: u64 = 20;
+/// The work units of filter evaluation that count as one SQL work unit.
+const FILTER_UNITS_PER_SQL_UNIT: u64 = 32;
 
 /// A caller's read access to a table that a predicate looks into.
 pub(super) struct LookupAccess {
@@ -111,13 +109,13 @@ impl<'a> LookupHost<'a> {
     }
 
     /// Runs `work`, which evaluates another table's policies, with the nesting depth increased by
-    /// one. Deducts its steps from `meter`.
+    /// one. Deducts its units from `meter`.
     fn with_nested_run<T>(
         &self,
         meter: &mut SqlMeter,
         work: impl FnOnce(&PredicateRun<'_>) -> Result<T, QueryError>,
     ) -> SqlResult<T> {
-        let nested = self.run.descend(meter.remaining_steps(), self.zone.clone());
+        let nested = self.run.descend(meter.remaining_units(), self.zone.clone());
         let nested = nested.map_err(|cause| self.fail(cause))?;
         let result = work(&nested).map_err(|cause| self.fail(cause));
         self.messages.borrow_mut().append(nested.take_messages()).map_err(|it| self.fail(it))?;
@@ -147,7 +145,7 @@ impl<'a> LookupHost<'a> {
         let access = match catalog.find_policies(table.id(), who) {
             Some(policies) => self.with_nested_run(meter, |run| {
                 let rules = policies.resolve(path, who, checked, self.scope.caller.now_ms, run)?;
-                run.charge(rules.count() as u64 * POLICY_STEPS);
+                run.charge(rules.count() as u64 * POLICY_UNITS);
                 Ok(rules.access())
             })?,
             None => DocumentAccess::Closed,
@@ -184,9 +182,9 @@ impl<'a> LookupHost<'a> {
         let source = self.open_source(table);
         self.with_nested_run(meter, |run| {
             let Some(body) = source.read_document(table.id(), key)? else { return Ok(false) };
-            let work = WorkMeter::with_limit(WORK_STEPS_MAX);
+            let work = WorkMeter::with_limit(WORK_UNITS_MAX);
             let result = run.admits(filter, body.view(), &work);
-            run.charge(REREAD_STEPS + work.spent() / FILTER_STEPS_PER_STEP);
+            run.charge(REREAD_UNITS + work.spent() / FILTER_UNITS_PER_SQL_UNIT);
             result
         })
     }
@@ -268,7 +266,7 @@ impl ScanHost for LookupHost<'_> {
                 runs: request.cursor.is_none().into(),
                 rows_read: meter.read_rows() - read_before,
                 rows_returned: page.rows.len() as u64,
-                steps: 0,
+                units: 0,
             };
             (request.table.qualified_name(), meter.path().and_then(|it| it.index.clone()), work)
         });

@@ -10,8 +10,6 @@
 //! function has read.
 //!
 //! A part that sends a notice or a notification is neither folded nor cached.
-//!
-//! Work is measured in *SQL steps*, the unit of the interpreter's budget.
 
 mod deferred_lookups;
 mod host;
@@ -54,8 +52,8 @@ const POLICY_DEPTH_MAX: usize = 32;
 /// key.
 const RESULTS_MAX: usize = 4_096;
 const RESULT_KEY_BYTES_MAX: usize = 256;
-/// The bytes of a document's fields that are copied in one SQL step.
-const COPIED_BYTES_PER_STEP: usize = 8;
+/// The bytes of a document's fields that are copied in one SQL work unit.
+const COPIED_BYTES_PER_UNIT: usize = 8;
 /// The fields that the computed columns of `storage.objects` are derived from.
 const OBJECT_FIELDS: [&str; 9] = [
     "owner",
@@ -136,7 +134,7 @@ pub(crate) struct CurrentState<'a> {
     pub(crate) is_written: &'a dyn Fn(u32) -> bool,
 }
 
-/// Evaluates predicates against one database state, within a step budget.
+/// Evaluates predicates against one database state, within a work budget.
 pub(crate) struct PredicateRun<'a> {
     scans: &'a dyn ScanSource,
     /// The state that volatile functions read instead of `scans`.
@@ -212,19 +210,19 @@ impl<'a> PredicateRun<'a> {
         self.messages.take()
     }
 
-    /// Returns the SQL steps spent so far, including those of failed evaluations.
+    /// Returns the SQL work units spent so far, including those of failed evaluations.
     pub(crate) fn spent(&self) -> u64 {
         self.spent.get()
     }
 
-    /// Adds `steps` to the total, without checking the budget.
-    fn charge(&self, steps: u64) {
-        self.spent.set(self.spent.get().saturating_add(steps));
+    /// Adds `units` to the total, without checking the budget.
+    fn charge(&self, units: u64) {
+        self.spent.set(self.spent.get().saturating_add(units));
     }
 
-    /// Adds `steps` to the total, and fails if that exceeds the budget.
-    fn spend(&self, steps: u64) -> Result<(), QueryError> {
-        self.charge(steps);
+    /// Adds `units` to the total, and fails if that exceeds the budget.
+    fn spend(&self, units: u64) -> Result<(), QueryError> {
+        self.charge(units);
         if self.spent() <= self.limits.steps_max {
             return Ok(());
         }
@@ -251,7 +249,8 @@ impl<'a> PredicateRun<'a> {
         Ok(Self { depth: self.depth + 1, ..Self::new(self.scans, self.members, limits, session) })
     }
 
-    /// Calls `run` with a read-only interpreter session, and adds the session's steps to the total.
+    /// Calls `run` with a read-only interpreter session, and adds the session's work units to the
+    /// total.
     fn with_session<T>(
         &self,
         scope: &PredicateScope,
@@ -264,7 +263,7 @@ impl<'a> PredicateRun<'a> {
         let mut session = SqlSession::new(scope.schema.catalog(), &mut host, limits);
         session.set_zone(scope.caller.zone.clone());
         let result = run(&mut session);
-        self.charge(session.meter().steps().min(steps_max.saturating_add(1)));
+        self.charge(session.meter().units().min(steps_max.saturating_add(1)));
         drop(session);
         host.finish(result)
     }
@@ -364,7 +363,7 @@ impl<'a> PredicateRun<'a> {
         });
         // The JSON of the fields that the predicate reads is both its input and its cache key.
         let key = Value::Object(fields.collect()).to_bytes();
-        self.charge((1 + key.len() / COPIED_BYTES_PER_STEP) as u64);
+        self.charge((1 + key.len() / COPIED_BYTES_PER_UNIT) as u64);
         if !self.has_unstable_reads(&predicate.scope)
             && let Some(holds) = predicate.results.lock().get(&key)
         {

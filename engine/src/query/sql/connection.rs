@@ -21,7 +21,7 @@ use aerodb_sql::{
     SessionState, SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue,
 };
 
-use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
+use super::execute::{PARSE_UNITS_PER_BYTE, SqlOutput};
 use super::result_parts::PartWriter;
 use super::table_segments::{decode_segment, encode_segment};
 use crate::catalog::credential::Principal;
@@ -52,7 +52,7 @@ pub(crate) enum StatementMode<'a> {
     /// On the leader, as a command of its own.
     Autocommit,
     /// On the leader, in a transaction with this state.
-    Step(&'a mut SessionState),
+    Interactive(&'a mut SessionState),
 }
 
 /// A statement of a connection, with what it needs besides a host.
@@ -230,7 +230,7 @@ impl ConnectionStatement<'_> {
             super::trace::discard_trace();
         }
         let source_bytes = self.run.statements.iter().map(String::len).sum::<usize>() as u64;
-        let steps = session.meter().steps() + source_bytes * PARSE_STEPS_PER_BYTE;
+        let units = session.meter().units() + source_bytes * PARSE_UNITS_PER_BYTE;
         super::trace_session(session.meter());
         let has_failed = result.is_err() && self.who.can_run_transactions();
         let lasting_changes = has_failed.then(|| {
@@ -244,7 +244,7 @@ impl ConnectionStatement<'_> {
             results.push(last);
             results
         });
-        SqlOutput { result, steps, failed_statement, lasting_changes }
+        SqlOutput { result, units, failed_statement, lasting_changes }
     }
 
     /// Restores the connection's state, runs the statements, and returns the last result with the
@@ -260,7 +260,7 @@ impl ConnectionStatement<'_> {
             return self.run_prepared_read(session, read, sink);
         }
         let mut state = self.decode_state(&mode)?;
-        if let StatementMode::Step(transaction) = &mut mode {
+        if let StatementMode::Interactive(transaction) = &mut mode {
             while let Some(segment) = transaction.segments.pop() {
                 state.temporary_tables.fill_segment(segment);
             }
@@ -294,13 +294,13 @@ impl ConnectionStatement<'_> {
                 let connection = Some(Box::new(result));
                 earlier.push(SqlResultSet { row_count, connection, ..Default::default() });
             }
-            session.set_has_next_statement(matches!(mode, StatementMode::Step(_)));
+            session.set_has_next_statement(matches!(mode, StatementMode::Interactive(_)));
             row_count =
                 self.run_source(session, source, &settings, &tables, &mut mode, &mut result)?;
-        } else if let StatementMode::Step(transaction) = &mut mode {
+        } else if let StatementMode::Interactive(transaction) = &mut mode {
             session.fire_postponed_triggers(transaction)?;
         }
-        if let StatementMode::Step(transaction) = &mut mode {
+        if let StatementMode::Interactive(transaction) = &mut mode {
             session.postpone_triggers(transaction)?;
         }
 
@@ -335,8 +335,8 @@ impl ConnectionStatement<'_> {
             StatementMode::Autocommit if !written.is_empty() || !result.postponed.is_empty() => {
                 return Err(require_transaction());
             }
-            StatementMode::Step(_) if is_too_large => return Err(self.refuse_large_result()),
-            StatementMode::Step(transaction) => {
+            StatementMode::Interactive(_) if is_too_large => return Err(self.refuse_large_result()),
+            StatementMode::Interactive(transaction) => {
                 result.has_deferred_triggers = transaction.has_deferred_triggers();
                 transaction.connection_settings = Some(state.settings.clone());
                 result.keeps_settings = true;
@@ -378,7 +378,7 @@ impl ConnectionStatement<'_> {
         if sent.settings.is_some() {
             return Ok(state);
         }
-        if let StatementMode::Step(transaction) = mode
+        if let StatementMode::Interactive(transaction) = mode
             && let Some(kept) = &transaction.connection_settings
         {
             state.settings = kept.clone();
@@ -414,7 +414,7 @@ impl ConnectionStatement<'_> {
         session: &mut SqlSession<'_>,
         mode: &mut StatementMode<'_>,
     ) -> SqlResult<Vec<SqlValue>> {
-        let StatementMode::Step(transaction) = mode else {
+        let StatementMode::Interactive(transaction) = mode else {
             return unpack_values(&self.call.parameters);
         };
         if let Some(stream) = transaction.copy_stream.take() {
@@ -449,7 +449,7 @@ impl ConnectionStatement<'_> {
         let mut values = self.load_parameters(session, mode)?;
 
         let mut path = settings.search_path(session.catalog(), self.who.login_role());
-        if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {
+        if let (StatementMode::Interactive(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {
             transaction.portals.restore_search_path(fetch.id, &mut path);
         }
         let prepared = session.catalog().prepare_with_tables(
@@ -472,7 +472,7 @@ impl ConnectionStatement<'_> {
             return Ok(streamed.row_count);
         }
         // A catalog with temporary functions ends with this request, so its query cannot suspend.
-        if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch)
+        if let (StatementMode::Interactive(transaction), Some(fetch)) = (&*mode, &self.call.fetch)
             && (self.call.temporary_functions.is_empty() || fetch.number > 0)
         {
             transaction.portals.retain(&fetch.open_ids);
@@ -483,7 +483,7 @@ impl ConnectionStatement<'_> {
                 row_count: usize::try_from(fetch.row_count).unwrap_or(usize::MAX),
             });
         }
-        let returned = if let StatementMode::Step(transaction) = mode
+        let returned = if let StatementMode::Interactive(transaction) = mode
             && self.call.accepts_result_parts
             && self.who.can_run_transactions()
         {

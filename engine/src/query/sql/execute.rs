@@ -4,9 +4,7 @@
 //! - *Generated* queries, which a service such as `/rest/v1` has built. If they come with a call,
 //!   they receive its rows as a parameter, for example to filter them.
 //! - The statements of a session, which `connection` runs.
-//! - Statements that an administrator has written for a job or a migration's step.
-//!
-//! Work is measured in *steps*, the unit of the interpreter's budget.
+//! - Statements that an administrator has written for a job or a migration's work unit.
 
 use std::sync::Arc;
 
@@ -33,8 +31,8 @@ pub const READ_RESULT_BYTES_MAX: usize = 16 << 20;
 const NOTICES_MAX: usize = 64;
 /// Longer notices are truncated to this size.
 const NOTICE_BYTES_MAX: usize = 1 << 10;
-/// The steps that parsing costs for each byte of a statement.
-pub(crate) const PARSE_STEPS_PER_BYTE: u64 = 2;
+/// The work units that parsing costs for each byte of a statement.
+pub(crate) const PARSE_UNITS_PER_BYTE: u64 = 2;
 
 /// The messages of `RAISE NOTICE` and the other levels that do not fail.
 #[derive(Debug, Default)]
@@ -91,7 +89,7 @@ pub struct SqlOutput {
     /// One result for a call, or one for each statement.
     pub result: SqlResult<Vec<SqlResultSet>>,
     /// The work done, also if the request failed.
-    pub steps: u64,
+    pub units: u64,
     /// The position of the statement that failed.
     pub failed_statement: Option<u32>,
     /// What a failed statement has changed in its connection, such as the values of `currval`.
@@ -136,7 +134,7 @@ fn inspect_sequence(host: &mut dyn SqlHost, name: &str) -> SqlOutput {
         let json = format!("[{},{}]", row.last_value, row.is_called).into_bytes().into();
         vec![SqlResultSet { json, row_count: 1, ..SqlResultSet::default() }]
     });
-    SqlOutput { result, steps: 1, failed_statement: None, lasting_changes: None }
+    SqlOutput { result, units: 1, failed_statement: None, lasting_changes: None }
 }
 
 /// Like [`execute`]. With a `state`, the session starts from it and updates it, and deferred
@@ -154,7 +152,7 @@ pub(crate) fn execute_with_state(
         return inspect_sequence(host, &run.inspected_sequence);
     }
     if let Some(call) = &run.connection {
-        let mode = state.map_or(StatementMode::Autocommit, StatementMode::Step);
+        let mode = state.map_or(StatementMode::Autocommit, StatementMode::Interactive);
         let statement = ConnectionStatement { schema, run, call, who, result_bytes_max };
         return statement.execute(host, limits, mode);
     }
@@ -169,7 +167,7 @@ pub(crate) fn execute_with_state(
         steps_max: limits.steps_max,
         parsed_bytes: 0,
         statement: None,
-        is_step: state.is_some(),
+        is_interactive: state.is_some(),
     };
     let zone = match run.settings.get(SessionZone::CONNECTION_SETTING) {
         Some(name) => Ok(SessionZone::of_connection(name)),
@@ -203,7 +201,7 @@ pub(crate) fn execute_with_state(
                 execution.session.allow_identity_changes();
             }
             let results = match state {
-                Some(state) => execution.run_step(&run.statements, state),
+                Some(state) => execution.run_interactive(&run.statements, state),
                 None => execution.run_statements(&run.statements),
             };
             // Keep failed statements out of the query statistics, unless a limit or the host caused
@@ -220,11 +218,11 @@ pub(crate) fn execute_with_state(
             "only owners and developers can run SQL statements",
         )),
     });
-    let steps = execution.session.meter().steps() + execution.parsed_bytes * PARSE_STEPS_PER_BYTE;
+    let units = execution.session.meter().units() + execution.parsed_bytes * PARSE_UNITS_PER_BYTE;
     super::trace_session(execution.session.meter());
     let failed_statement = execution.statement.filter(|_| result.is_err());
     host.close_savepoint(result.is_ok());
-    SqlOutput { result, steps, failed_statement, lasting_changes: None }
+    SqlOutput { result, units, failed_statement, lasting_changes: None }
 }
 
 /// Wraps each scalar result in a one-column row, if [`SqlFunction::rpc_result_type`] is a row type.
@@ -297,7 +295,7 @@ struct RequestExecution<'a> {
     /// The position of the running statement.
     statement: Option<u32>,
     /// Whether the transaction continues after the request.
-    is_step: bool,
+    is_interactive: bool,
 }
 
 impl RequestExecution<'_> {
@@ -305,9 +303,9 @@ impl RequestExecution<'_> {
         // Eight bytes of JSON arguments count as one byte of SQL.
         self.parsed_bytes += call.arguments.len() as u64 / 8;
         let query_bytes: u64 = run.statements.iter().map(|query| query.len() as u64).sum();
-        // Check the budget before parsing, so that a caller without enough steps cannot make the
-        // leader do that work.
-        if (self.parsed_bytes + query_bytes) * PARSE_STEPS_PER_BYTE > self.steps_max {
+        // Check the budget before parsing, so that a caller without enough work units cannot make
+        // the leader do that work.
+        if (self.parsed_bytes + query_bytes) * PARSE_UNITS_PER_BYTE > self.steps_max {
             let message = "parsing the arguments would exceed steps_max: send smaller arguments";
             return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
                 .with_kind(ErrorKind::Limit));
@@ -362,7 +360,7 @@ impl RequestExecution<'_> {
     }
 
     /// Runs one statement, whose parameters are `leading` and then those of the request. Parsing is
-    /// charged even if the statement is cached, so that all nodes count the same steps.
+    /// charged even if the statement is cached, so that all nodes count the same work units.
     fn run_source(
         &mut self,
         source: &str,
@@ -422,7 +420,7 @@ impl RequestExecution<'_> {
     }
 
     /// Runs statements in the transaction of `state`, or its deferred triggers if there are none.
-    fn run_step(
+    fn run_interactive(
         &mut self,
         sources: &[String],
         state: &mut SessionState,
@@ -442,7 +440,8 @@ impl RequestExecution<'_> {
         let mut results = Vec::with_capacity(sources.len());
         for (position, source) in (0..).zip(sources) {
             self.statement = Some(position);
-            self.session.set_has_next_statement(self.is_step || results.len() + 1 < sources.len());
+            self.session
+                .set_has_next_statement(self.is_interactive || results.len() + 1 < sources.len());
             self.session.set_is_copy(self.copy_positions.contains(&position));
             let result = self.run_source(source, &[])?;
             let mut rows = self.writer.begin_rows(result.row_type, self.session.zone().clone());

@@ -49,7 +49,7 @@ impl SqlInspection {
 pub enum ExplainMode {
     /// How each table is read.
     Plan,
-    /// The plan, plus scan, row and step counts.
+    /// The plan, plus counts of scans, rows and work units.
     Analyze,
 }
 
@@ -74,10 +74,10 @@ impl ReportRow {
         Self { table, access: entry.path.access, index: entry.path.index.clone(), work: entry.work }
     }
 
-    fn into_values(self, has_steps: bool) -> Vec<SqlValue> {
-        let OperatorWork { runs, rows_read, rows_returned, steps } = self.work;
+    fn into_values(self, has_units: bool) -> Vec<SqlValue> {
+        let OperatorWork { runs, rows_read, rows_returned, units } = self.work;
         let names = [self.table, Some(self.access.to_owned()), self.index];
-        let counts = [Some(runs), Some(rows_read), Some(rows_returned), has_steps.then_some(steps)];
+        let counts = [Some(runs), Some(rows_read), Some(rows_returned), has_units.then_some(units)];
         let counts = counts.map(|count| count.map(|count| SqlValue::Int(count.cast_signed())));
         let names = names.map(|name| name.map(SqlValue::text));
         names.into_iter().chain(counts).map(Option::unwrap_or_default).collect()
@@ -128,12 +128,12 @@ impl ScanReport {
     pub(crate) fn replace_results(self, output: SqlOutput) -> SqlOutput {
         let result = output.result.and_then(|results| {
             let row_count = results.iter().map(|result| result.row_count).sum();
-            Ok(vec![self.render_rows(row_count, output.steps)?])
+            Ok(vec![self.render_rows(row_count, output.units)?])
         });
         SqlOutput { result, ..output }
     }
 
-    fn render_rows(self, rows_returned: u64, steps: u64) -> SqlResult<SqlResultSet> {
+    fn render_rows(self, rows_returned: u64, units: u64) -> SqlResult<SqlResultSet> {
         let width = self.mode.list_columns().len();
         let (mut rows, mut total) = (Vec::new(), OperatorWork::default());
         for scan in &self.profile.scans {
@@ -144,7 +144,7 @@ impl ScanReport {
             let lookups = POLICY_LOOKUPS.take().into_iter().flatten();
             let operators = self.profile.operators.iter().map(ReportRow::from_entry);
             rows.extend(lookups.chain(operators).map(|row| row.into_values(false)));
-            let work = OperatorWork { rows_returned, steps, ..total };
+            let work = OperatorWork { rows_returned, units, ..total };
             rows.push(
                 ReportRow { table: None, access: "total", index: None, work }.into_values(true),
             );

@@ -41,7 +41,7 @@ pub use connection::{
     update_connection_state,
 };
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX};
-pub(crate) use execute::{PARSE_STEPS_PER_BYTE, check_row_counts, execute, execute_with_state};
+pub(crate) use execute::{PARSE_UNITS_PER_BYTE, check_row_counts, execute, execute_with_state};
 pub use explain::{ExplainMode, SqlInspection};
 pub(crate) use explain::{ScanReport, record_policy_lookup};
 pub(crate) use field_privileges::authorize_fields;

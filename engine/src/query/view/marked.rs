@@ -47,8 +47,8 @@ impl MarkedCollections {
 
 impl StateView {
     /// The revision that describes a read of `collection` at `revision`. The rows of an open
-    /// transaction's hidden steps will all appear above it.
-    pub fn exclude_hidden_steps(&self, collection: &Collection, revision: u64) -> u64 {
+    /// transaction's hidden batches will all appear above it.
+    pub fn exclude_hidden_batches(&self, collection: &Collection, revision: u64) -> u64 {
         match self.find_marked_read(collection.id) {
             Some(MarkedRead::Before(before)) => revision.min(before),
             Some(MarkedRead::OwnWrites(_)) | None => revision,
@@ -68,7 +68,8 @@ impl StateView {
         self.with_routes(latest.raw_snapshot(), latest.revision(), collections)
     }
 
-    /// This view, except that `collections` are empty, as if a step at `revision` had cleared them.
+    /// This view, except that `collections` are empty, as if a batch at `revision` had cleared
+    /// them.
     pub(crate) fn with_cleared(&self, revision: u64, collections: &BTreeSet<u32>) -> Self {
         let empty: Arc<dyn KvSnapshot> = Arc::new(EmptySnapshot);
         self.with_routes(&empty, revision, collections)

@@ -307,7 +307,7 @@ impl MembershipLookup for StateView {
         crate::query::sql::record_policy_lookup(|| {
             let table = self.sql_schema().table(collection.id).map(|it| it.table.qualified_name());
             let (rows_read, rows_returned) = (actual.lock().examined, values.len() as u64);
-            let work = aerodb_sql::OperatorWork { runs: 1, rows_read, rows_returned, steps: 0 };
+            let work = aerodb_sql::OperatorWork { runs: 1, rows_read, rows_returned, units: 0 };
             let index = crate::query::sql::describe_access(&plan.access).index;
             (table.unwrap_or_else(|| collection.name.clone()), index, work)
         });

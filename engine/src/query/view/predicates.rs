@@ -1,7 +1,7 @@
 //! Binds the SQL predicates (expressions) of policies to a [`StateView`], from which their
 //! subqueries read. A query can then evaluate them as part of its filter.
 //!
-//! The interpreter measures work in *SQL steps*. Filters use the finer steps of a `WorkMeter`.
+//! The interpreter counts *SQL work units*. Filters use the finer units of a `WorkMeter`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -21,34 +21,35 @@ use crate::query::predicates::PredicateRun;
 /// The claims that change whenever a third party refreshes a token.
 const REFRESHED_CLAIMS: [&str; 4] = ["iat", "exp", "nbf", "jti"];
 /// The budget for evaluating a predicate once. The deadline is not checked during an evaluation.
-const EVALUATION_STEPS_MAX: u64 = 4_000_000;
+const EVALUATION_UNITS_MAX: u64 = 4_000_000;
 /// The total budget of one predicate over all documents of a read.
-const READ_STEPS_MAX: u64 = SqlLimits::READING.steps_max;
-/// The steps of a `WorkMeter` that one SQL step counts as.
-const WORK_STEPS_PER_SQL_STEP: u64 = 32;
+const READ_UNITS_MAX: u64 = SqlLimits::READING.steps_max;
+/// The work units of a `WorkMeter` that one SQL work unit counts as.
+const WORK_UNITS_PER_SQL_UNIT: u64 = 32;
 
 /// Evaluates a predicate with lookups in a view.
 struct ViewEvaluator {
     view: StateView,
-    /// The SQL steps used by all evaluations so far.
+    /// The SQL work units used by all evaluations so far.
     spent: AtomicU64,
     /// The first error, after which every evaluation fails.
     failure: OnceLock<QueryError>,
 }
 
 impl PredicateEvaluator for ViewEvaluator {
-    /// Whether `document` passes, and the `WorkMeter` steps used. `None` after an error.
+    /// Whether `document` passes, and the units of the `WorkMeter` that it has used. `None` after
+    /// an error.
     fn evaluate(&self, predicate: &dyn RowTest, document: &Value) -> Option<(bool, usize)> {
         if self.failure.get().is_some() {
             return None;
         }
-        let steps_left = READ_STEPS_MAX.saturating_sub(self.spent.load(Ordering::Relaxed));
-        let run = self.view.begin_predicate_run(steps_left.min(EVALUATION_STEPS_MAX));
+        let units_left = READ_UNITS_MAX.saturating_sub(self.spent.load(Ordering::Relaxed));
+        let run = self.view.begin_predicate_run(units_left.min(EVALUATION_UNITS_MAX));
         let result = self.view.deliver_messages(&run, run.test(predicate, document));
         self.spent.fetch_add(run.spent(), Ordering::Relaxed);
-        let steps = usize::try_from(run.spent() * WORK_STEPS_PER_SQL_STEP).unwrap_or(usize::MAX);
+        let units = usize::try_from(run.spent() * WORK_UNITS_PER_SQL_UNIT).unwrap_or(usize::MAX);
         let holds = result.map_err(|failure| self.failure.get_or_init(|| failure)).ok()?;
-        Some((holds, steps))
+        Some((holds, units))
     }
 
     fn failure(&self) -> Option<QueryError> {
@@ -90,7 +91,7 @@ impl StateView {
         caller: (&Principal, u64),
         source: Arc<str>,
     ) -> Result<PredicateOutcome, QueryError> {
-        let run = self.begin_predicate_run(EVALUATION_STEPS_MAX);
+        let run = self.begin_predicate_run(EVALUATION_UNITS_MAX);
         let mut outcome =
             self.deliver_messages(&run, run.prepare_predicate(policies, caller, source))?;
         if let PredicateOutcome::PerRow(predicate) = &mut outcome {

@@ -75,7 +75,7 @@ pub struct SqlReadOutcome {
     /// The results, or the error that SQL raised.
     pub result: Result<SqlResults, Refusal>,
     /// The work done.
-    pub steps: u64,
+    pub units: u64,
     /// The collections that were read and whose reads are audited. The caller must record them even
     /// if SQL failed, because an error message can contain data.
     pub audited: Vec<Arc<Collection>>,
@@ -305,7 +305,7 @@ impl StateView {
         if let Some((observer, mut trace)) = observer.zip(trace) {
             trace.returned = output.result.iter().flatten().map(|it| it.row_count).sum();
             if !limits.is_timed {
-                trace.compare_limit("steps_max", output.steps, limits.steps_max);
+                trace.compare_limit("steps_max", output.units, limits.steps_max);
             }
             trace.compare_session_limits(&limits);
             observer.record_sql(&self.catalog, SqlOrigin::Request(run), &trace);
@@ -317,7 +317,7 @@ impl StateView {
             return Err(host.failure.unwrap_or(QueryError::OutOfTime { page_items: 0 }));
         }
         Ok(SqlReadOutcome {
-            steps: output.steps,
+            units: output.units,
             lock_use: host.lock_use,
             locked_collections: host.locked_collections,
             needs_transaction_id: host.needs_transaction_id,

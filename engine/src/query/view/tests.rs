@@ -138,7 +138,7 @@ pub(super) fn advance_watermark(leader: &mut TestLeader, name: &str, revision: u
 
 /// Removes what is below the watermarks.
 pub(super) fn collect_garbage(leader: &TestLeader) {
-    while leader.node.engine().collect_step().unwrap() {}
+    while leader.node.engine().collect_batch().unwrap() {}
 }
 
 pub(super) fn versions_query(id: &str, limit: usize) -> VersionsQuery {

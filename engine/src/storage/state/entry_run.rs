@@ -4,7 +4,7 @@
 //! (`entry_role.rs`), and the length of the ID in two bytes. Records sort as their index keys do. A
 //! *run* is a prefix-compressed block of records in ascending order.
 
-use aerodb_proto::{IndexStep, IndexedDocument};
+use aerodb_proto::{IndexBatch, IndexedDocument};
 use aerodb_sql::{PrefixDecoder, PrefixEncoder};
 
 use super::entry_role::EntryRole;
@@ -85,24 +85,24 @@ pub(crate) fn split_entry(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
     parts.ok_or_else(|| Error::UnknownOperation("an index entry with an unknown role".into()))
 }
 
-/// Visits the key and the role of each entry that `step` adds.
-pub(crate) fn visit_step_keys(
-    step: &IndexStep,
+/// Visits the key and the role of each entry that `batch` adds.
+pub(crate) fn visit_batch_keys(
+    batch: &IndexBatch,
     mut visit: impl FnMut(&[u8], EntryRole),
 ) -> Result<(), Error> {
     let mut key = Vec::new();
-    let id_form = step.id_form();
+    let id_form = batch.id_form();
     let mut visit_entry = |values: &[u8], id: &[u8], role: EntryRole| {
-        keys::write_index_entry(step.collection_id, step.index_id, values, id, id_form, &mut key);
+        keys::write_index_entry(batch.collection_id, batch.index_id, values, id, id_form, &mut key);
         visit(&key, role);
     };
-    for document in &step.documents {
+    for document in &batch.documents {
         for entry in &document.added {
             let (role, values) = split_entry(entry)?;
             visit_entry(values, &document.id, role);
         }
     }
-    let mut entries = RunEntries::new(&step.run);
+    let mut entries = RunEntries::new(&batch.run);
     while let Some(entry) = entries.read_next()? {
         visit_entry(entry.values, entry.id.as_bytes(), entry.role);
     }

@@ -270,7 +270,7 @@ pub(crate) fn all_marks() -> (Vec<u8>, Vec<u8>) {
     (vec![MARKS], vec![MARKS + 1])
 }
 
-/// The [`aerodb_proto::HiddenUndo`] of a write step. Ordinals start at 0 with each mark.
+/// The [`aerodb_proto::HiddenUndo`] of a write batch. Ordinals start at 0 with each mark.
 pub(crate) fn hidden_undo(collection: u32, ordinal: u32) -> Vec<u8> {
     key(&[&[HIDDEN_UNDO], &collection.to_be_bytes(), &ordinal.to_be_bytes()])
 }

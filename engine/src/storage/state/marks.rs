@@ -1,6 +1,6 @@
 //! Reads the stored marks of large transactions.
 //!
-//! A transaction *marks* a collection before it writes uncommitted rows to it in *hidden steps*
+//! A transaction *marks* a collection before it writes uncommitted rows to it in *hidden batches*
 //! (`decide/hidden.rs`). The mark saves the collection's revision and counters from before those
 //! writes. `raw` is a snapshot that includes the hidden writes.
 
@@ -21,7 +21,7 @@ pub(crate) fn read_marks(raw: &dyn KvSnapshot, collection: u32) -> kv::Result<Co
     decode_marks(&raw.get(META, &keys::marks(collection))?.unwrap_or_default())
 }
 
-/// The number of hidden steps that have written to `collection` under its open mark, and have not
+/// The number of hidden batches that have written to `collection` under its open mark, and have not
 /// been reverted.
 pub(crate) fn count_hidden_writes(raw: &dyn KvSnapshot, collection: u32) -> Result<usize, Error> {
     Ok(read_marks(raw, collection)?.open.map_or(0, |mark| mark.writes as usize))

@@ -1,5 +1,5 @@
-//! Runs a request of an interactive transaction on the leader. The request is either a *step*, such
-//! as a statement, or the preparation of the commit.
+//! Runs a request of an interactive transaction on the leader. It is either the client's, such as a
+//! statement, or the preparation of the commit.
 //!
 //! If an *attempt* is blocked by a lock, the request waits for that lock and runs again. A short
 //! attempt runs *inline*, on the current task, because waking a worker thread would take longer.
@@ -8,18 +8,18 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use aerodb_engine::decide::{LockWait, OpenTransaction, PreparedCommit, StepProgress};
+use aerodb_engine::decide::{LockWait, OpenTransaction, PreparedCommit, RequestProgress};
 use aerodb_engine::planted;
 use aerodb_proto::command::Op;
 use aerodb_proto::{
-    Command, CommitPreparation, ConnectionFailure, Outcome, Refusal, SqlConnectionState,
-    TransactionStep,
+    Command, CommitPreparation, ConnectionFailure, InteractiveRequest, Outcome, Refusal,
+    SqlConnectionState,
 };
 use prost::Message;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::sleeps::StepPermits;
+use super::sleeps::RequestPermits;
 use super::{HostedConnection, RequestInterrupt, RequestResult};
 use crate::base::runtime::spawn::run_transaction_work;
 use crate::base::time::clock::Clock;
@@ -50,29 +50,30 @@ pub(super) trait TransactionWork: Clone + Send + Sync + 'static {
         transaction: &mut OpenTransaction,
         now_ms: u64,
         is_cancelled: Arc<AtomicBool>,
-    ) -> Result<StepProgress<Self::Output>, aerodb_engine::Error>;
+    ) -> Result<RequestProgress<Self::Output>, aerodb_engine::Error>;
 }
 
-impl TransactionWork for TransactionStep {
+impl TransactionWork for InteractiveRequest {
     type Output = Outcome;
 
     fn choose_threads(host: &ConnectionHost) -> &Semaphore {
-        &host.step_threads
+        &host.request_threads
     }
 
-    /// The role's limit comes first, so that its surplus steps do not queue before those of others.
+    /// The role's limit comes first, so that its surplus requests do not queue before those of
+    /// others.
     fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>> {
         // A rollback to a savepoint releases locks, so it must not wait for long statements.
         if self.action.is_none() && !planted!("rollback-waits-for-steps") {
             return Vec::new();
         }
-        let of_leader = &connection.context.node.consensus.proposer.host().running_steps;
-        let of_role = connection.role_share.iter().map(|share| &share.steps);
+        let of_leader = &connection.context.node.consensus.proposer.host().running_requests;
+        let of_role = connection.role_share.iter().map(|share| &share.requests);
         of_role.chain([of_leader]).cloned().collect()
     }
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
-        transaction.can_step_inline(self)
+        transaction.can_attempt_inline(self)
     }
 
     fn find_copy_source(&self) -> Option<u64> {
@@ -84,8 +85,8 @@ impl TransactionWork for TransactionStep {
         transaction: &mut OpenTransaction,
         now_ms: u64,
         is_cancelled: Arc<AtomicBool>,
-    ) -> Result<StepProgress<Self::Output>, aerodb_engine::Error> {
-        transaction.step(self, now_ms, is_cancelled)
+    ) -> Result<RequestProgress<Self::Output>, aerodb_engine::Error> {
+        transaction.attempt_request(self, now_ms, is_cancelled)
     }
 }
 
@@ -99,13 +100,15 @@ impl TransactionWork for CommitPreparation {
     /// A commit releases locks, so it must not wait for the permits of long statements.
     fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>> {
         if planted!("commit-waits-for-steps") {
-            return vec![connection.context.node.consensus.proposer.host().running_steps.clone()];
+            return vec![
+                connection.context.node.consensus.proposer.host().running_requests.clone(),
+            ];
         }
         connection.role_share.iter().map(|share| share.commits.clone()).collect()
     }
 
     fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
-        self.audit.is_none() && transaction.is_small() && !transaction.needs_hidden_steps()
+        self.audit.is_none() && transaction.is_small() && !transaction.needs_hidden_batches()
     }
 
     fn attempt(
@@ -113,14 +116,14 @@ impl TransactionWork for CommitPreparation {
         transaction: &mut OpenTransaction,
         now_ms: u64,
         is_cancelled: Arc<AtomicBool>,
-    ) -> Result<StepProgress<Self::Output>, aerodb_engine::Error> {
+    ) -> Result<RequestProgress<Self::Output>, aerodb_engine::Error> {
         transaction.prepare_commit(self.audit.as_ref(), now_ms, is_cancelled)
     }
 }
 
 impl HostedConnection {
     /// Repeats `work` until no lock blocks it. It runs at least once even if it is already
-    /// cancelled, because the client's node assumes that a step it has sent has created its
+    /// cancelled, because the client's node assumes that a request it has sent has created its
     /// savepoints.
     pub(super) async fn run_to_end<W: TransactionWork>(
         &mut self,
@@ -139,8 +142,8 @@ impl HostedConnection {
                 self.run_on_thread(work.clone(), interrupt).await?
             };
             let wait = match progress {
-                StepProgress::Done(result) => return Ok(result),
-                StepProgress::Blocked(wait) => wait,
+                RequestProgress::Done(result) => return Ok(result),
+                RequestProgress::Blocked(wait) => wait,
             };
             let mut waited = wait_for_lock(&self.context.node, wait, interrupt).await;
             if waited.is_ok() {
@@ -149,18 +152,18 @@ impl HostedConnection {
             if waited.is_err()
                 && let Some(transaction) = &mut self.transaction
             {
-                // Return the serial values that the step has drawn for temporary tables along with
-                // the failure, because they stay used up.
+                // Return the serial values that the request has drawn for temporary tables along
+                // with the failure, because they stay used up.
                 let serial_values = transaction.list_drawn_serials();
                 let changes = SqlConnectionState { serial_values, ..Default::default() };
                 self.unsent = changes.encode_to_vec().into();
-                transaction.cancel_step();
+                transaction.cancel_request();
             }
             waited?;
         }
     }
 
-    /// Reserves a revision as the transaction's `xmin`, if its blocked step needs one.
+    /// Reserves a revision as the transaction's `xmin`, if its blocked request needs one.
     async fn reserve_xmin(&mut self, interrupt: &RequestInterrupt) -> RequestResult<()> {
         let Some(transaction) = self.transaction.as_mut().filter(|it| it.needs_xmin()) else {
             return Ok(());
@@ -188,9 +191,9 @@ impl HostedConnection {
         &mut self,
         work: W,
         interrupt: &RequestInterrupt,
-    ) -> RequestResult<StepProgress<W::Output>> {
+    ) -> RequestResult<RequestProgress<W::Output>> {
         // Cancelled work stops at once, so it can do without these permits.
-        let mut permits = StepPermits::new(work.list_limits(self));
+        let mut permits = RequestPermits::new(work.list_limits(self));
         interrupt.cancel.run_until_cancelled(permits.acquire()).await;
         let host = self.context.node.consensus.proposer.host().clone();
         let threads = W::choose_threads(&host);

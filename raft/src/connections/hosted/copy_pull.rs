@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::sleeps::StepPermits;
+use super::sleeps::RequestPermits;
 use super::{HostedConnection, LeaseContext};
 use crate::connections::COPY_TOPIC;
 use crate::connections::limits::{RETRY_DELAY, UNLIMITED_TIME};
@@ -88,17 +88,17 @@ impl LeaseContext {
 impl HostedConnection {
     /// Waits until a statement may wait for its client, or no longer has to. It must keep the
     /// returned permits while it runs.
-    pub(super) async fn admit_copy(&mut self, source: u64) -> StepPermits {
+    pub(super) async fn admit_copy(&mut self, source: u64) -> RequestPermits {
         let of_role = self.role_share.as_ref().map(|share| &share.copies);
         let of_leader = &self.context.node.consensus.proposer.host().streamed_copies;
         let mut permits =
-            StepPermits::new(of_role.into_iter().chain([of_leader]).cloned().collect());
+            RequestPermits::new(of_role.into_iter().chain([of_leader]).cloned().collect());
         tokio::select! {
             biased;
             () = permits.acquire() => permits,
             // After a failure, the statement does not wait either: its first read fails too.
             _ = self.context.fetch_chunk(CopyChunkRequest { source, offset: None }) => {
-                StepPermits::new(Vec::new())
+                RequestPermits::new(Vec::new())
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Lets a step sleep on its thread without delaying other steps. For as long as it is in
-//! `pg_sleep`, it exchanges its permits for those of *sleeping* steps. A long step of a login role
-//! also blocks its thread between its [turns](super::turns).
+//! Lets a request sleep on its thread without delaying other requests. For as long as it is in
+//! `pg_sleep`, it exchanges its permits for those of *sleeping* requests. A long request of a login
+//! role also blocks its thread between its [turns](super::turns).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use tokio_util::sync::CancellationToken;
 use super::HostedConnection;
 use super::turns::AttemptTurns;
 use crate::connections::ConnectionHost;
-use crate::connections::limits::{ROLE_SLEEPING_STEPS_MAX, SLEEPING_STEPS_MAX};
+use crate::connections::limits::{ROLE_SLEEPING_REQUESTS_MAX, SLEEPING_REQUESTS_MAX};
 
-/// A step's permits of some semaphores.
-pub(super) struct StepPermits {
+/// A request's permits of some semaphores.
+pub(super) struct RequestPermits {
     limits: Vec<Arc<Semaphore>>,
     held: Vec<OwnedSemaphorePermit>,
 }
 
-impl StepPermits {
+impl RequestPermits {
     /// Holds none yet.
     pub(super) fn new(limits: Vec<Arc<Semaphore>>) -> Self {
         Self { limits, held: Vec::new() }
@@ -39,8 +39,8 @@ impl StepPermits {
 /// The thread of one attempt.
 struct AttemptThread {
     host: Arc<ConnectionHost>,
-    running: StepPermits,
-    /// The role's limit on sleeping steps. Like `turns`, it is absent for an API key.
+    running: RequestPermits,
+    /// The role's limit on sleeping requests. Like `turns`, it is absent for an API key.
     role_sleeps: Option<Arc<Semaphore>>,
     turns: Option<AttemptTurns>,
     /// Interrupts the request.
@@ -55,11 +55,11 @@ impl StatementThread for AttemptThread {
             return Ok(());
         }
         let Self { host, running, role_sleeps, turns, cancel, slot_end } = self;
-        let limits = role_sleeps.iter().chain([&host.sleeping_steps]);
-        let _sleeping = limits
-            .map(|limit| limit.try_acquire())
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|_| SqlError::too_many_sleeps(SLEEPING_STEPS_MAX, ROLE_SLEEPING_STEPS_MAX))?;
+        let limits = role_sleeps.iter().chain([&host.sleeping_requests]);
+        let _sleeping =
+            limits.map(|limit| limit.try_acquire()).collect::<Result<Vec<_>, _>>().map_err(
+                |_| SqlError::too_many_sleeps(SLEEPING_REQUESTS_MAX, ROLE_SLEEPING_REQUESTS_MAX),
+            )?;
         slot_end.cancel();
         if !planted!("sleep-keeps-its-permits") {
             running.held.clear();
@@ -85,11 +85,11 @@ impl StatementThread for AttemptThread {
 }
 
 impl HostedConnection {
-    /// Returns the sleeper of a step, which keeps its `running` permits. The first sleep, or the
+    /// Returns the sleeper of a request, which keeps its `running` permits. The first sleep, or the
     /// end of the first turn, cancels `slot_end`.
     pub(super) fn build_sleeper(
         &self,
-        running: StepPermits,
+        running: RequestPermits,
         cancel: CancellationToken,
         slot_end: CancellationToken,
     ) -> StatementSleeper {
@@ -97,7 +97,7 @@ impl HostedConnection {
         Box::new(AttemptThread {
             host: self.context.node.consensus.proposer.host().clone(),
             running,
-            role_sleeps: share.map(|share| share.sleeping_steps.clone()),
+            role_sleeps: share.map(|share| share.sleeping_requests.clone()),
             turns: share.map(|share| AttemptTurns::new(share.turns.clone())),
             cancel,
             slot_end,

@@ -137,7 +137,7 @@ impl Epoch<'_> {
             Err(
                 CommandDeferral::Held
                 | CommandDeferral::Conflict(_)
-                | CommandDeferral::Stepping { .. }
+                | CommandDeferral::WritingBatches { .. }
                 | CommandDeferral::Reserved { .. },
             ) => {
                 self.blocked.push(task);

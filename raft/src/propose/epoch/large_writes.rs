@@ -7,7 +7,7 @@ use aerodb_engine::decide::WorkGrant;
 use tokio::time::Instant;
 
 use super::Epoch;
-use crate::propose::worker::{RunHistory, RunSteps};
+use crate::propose::worker::{RunBatches, RunHistory};
 
 /// A large write whose commit is decided and not applied yet.
 pub(super) struct LargeWrite {
@@ -15,8 +15,8 @@ pub(super) struct LargeWrite {
     seq: u64,
     began: Instant,
     bytes: usize,
-    /// Set if its rows were logged in hidden steps before that entry.
-    steps: Option<RunSteps>,
+    /// Set if its rows were logged in hidden batches before that entry.
+    batches: Option<RunBatches>,
     /// The number of detached runs that it needed.
     runs: u32,
     /// How long those runs blocked other writes.
@@ -27,7 +27,7 @@ pub(super) struct LargeWrite {
 pub(super) fn is_large(grant: &WorkGrant) -> bool {
     match grant {
         WorkGrant::Detached(run) => run.is_large(),
-        WorkGrant::Stepped => true,
+        WorkGrant::AfterBatches => true,
         _ => false,
     }
 }
@@ -41,7 +41,7 @@ impl Epoch<'_> {
             seq: self.decider.next_seq(),
             began,
             bytes,
-            steps: runs.and_then(|it| it.steps),
+            batches: runs.and_then(|it| it.batches),
             runs: runs.map_or(1, |it| it.count),
             held_for: runs.map_or(Duration::ZERO, |it| it.held_for),
         });
@@ -53,10 +53,10 @@ impl Epoch<'_> {
         while self.large_writes.front().is_some_and(|it| it.seq <= self.applied_seq) {
             let Some(write) = self.large_writes.pop_front() else { break };
             self.callers.charge_exclusive(write.began);
-            let began = write.steps.map_or(write.began, |it| it.began);
+            let began = write.batches.map_or(write.began, |it| it.began);
             tracing::info!(
                 event = "large_write_applied",
-                bytes = write.steps.map_or(write.bytes, |it| it.effect_bytes),
+                bytes = write.batches.map_or(write.bytes, |it| it.effect_bytes),
                 runs = write.runs,
                 held_ms = write.held_for.as_millis() as u64,
                 pause_ms = began.elapsed().as_millis() as u64,

@@ -79,9 +79,9 @@ impl Epoch<'_> {
         queued.task.taken = began;
         let verdict = self.evaluate(&queued.task, grant)?;
         if run_duration.is_some() {
-            // The journal stays open during hidden steps. The blocked writes are decided again even
-            // then, because the steps may block fewer of them than the run did.
-            if !matches!(verdict, Err(CommandDeferral::Stepping { .. })) {
+            // The journal stays open during hidden batches. The blocked writes are decided again
+            // even then, because the batches may block fewer of them than the run did.
+            if !matches!(verdict, Err(CommandDeferral::WritingBatches { .. })) {
                 self.decider.end_journal();
             }
             self.release_blocked();
@@ -116,9 +116,9 @@ impl Epoch<'_> {
                 self.callers.defer(queued);
             }
             // This is not a failure. The run has succeeded, but its rows must first be written to
-            // the log in several entries (hidden steps), for which the command now waits.
-            Err(CommandDeferral::Stepping { effect_bytes }) => {
-                self.callers.wait_for_steps(queued, effect_bytes, self.decider.locks().clone());
+            // the log in several entries (hidden batches), for which the command now waits.
+            Err(CommandDeferral::WritingBatches { effect_bytes }) => {
+                self.callers.wait_for_batches(queued, effect_bytes, self.decider.locks().clone());
             }
             Err(CommandDeferral::Held) => self.blocked.push(queued.task),
             Err(CommandDeferral::Locked(wait)) => self.wait_for_lock(queued.task, wait)?,

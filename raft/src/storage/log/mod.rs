@@ -148,11 +148,11 @@ fn find_last<T>(
 pub struct LogOptions {
     /// The memory limit for recent entries. Unwritten entries are kept even if they exceed it.
     pub ring_bytes_max: u64,
-    /// Limit of one read for replication or one step of a stream, in bytes. At least one entry is
+    /// Limit of one read for replication or one batch of a stream, in bytes. At least one entry is
     /// returned.
     pub replication_read_bytes_max: u64,
-    /// The maximum number of entries read in one step of a stream.
-    pub stream_step_entries_max: usize,
+    /// The maximum number of entries read in one batch of a stream.
+    pub stream_batch_entries_max: usize,
     /// The writer stops adding to a batch at this size. The last job may exceed it.
     pub write_batch_bytes_max: u64,
     /// The maximum number of jobs in one batch.
@@ -164,7 +164,7 @@ impl Default for LogOptions {
         Self {
             ring_bytes_max: 8 << 20,
             replication_read_bytes_max: 4 << 20,
-            stream_step_entries_max: 1024,
+            stream_batch_entries_max: 1024,
             write_batch_bytes_max: 16 << 20,
             write_batch_jobs_max: 4096,
         }

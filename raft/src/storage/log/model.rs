@@ -101,7 +101,7 @@ impl LogModelRun {
         let options = LogOptions {
             ring_bytes_max,
             replication_read_bytes_max: 400,
-            stream_step_entries_max: 5,
+            stream_batch_entries_max: 5,
             write_batch_bytes_max: 2000,
             write_batch_jobs_max: 6,
         };

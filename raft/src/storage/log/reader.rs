@@ -68,7 +68,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         Ok(self.shared.read(request).await?)
     }
 
-    /// Reads in steps, so that replaying a long log takes the memory of one step.
+    /// Reads in batches, so that replaying a long log takes the memory of one batch.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -79,16 +79,16 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let Range { start, end } = to_index_range(&range);
         // Entries appended from now on are not part of the result.
         let to = end.min(self.shared.state.lock().next_index());
-        let steps = EntryStream {
+        let batches = EntryStream {
             shared: self.shared.clone(),
             next: start,
             to,
             begun: false,
-            step: Vec::new().into_iter(),
+            batch: Vec::new().into_iter(),
         };
-        stream::try_unfold(steps, |mut steps| async move {
-            let entry = steps.next().await.map_err(io::Error::from)?;
-            Ok(entry.map(|entry| (entry, steps)))
+        stream::try_unfold(batches, |mut batches| async move {
+            let entry = batches.next().await.map_err(io::Error::from)?;
+            Ok(entry.map(|entry| (entry, batches)))
         })
     }
 }
@@ -96,17 +96,17 @@ impl RaftLogReader<TypeConfig> for LogReader {
 /// A stream in progress.
 struct EntryStream {
     shared: Arc<LogCore>,
-    /// The first index of the next step.
+    /// The first index of the next batch.
     next: u64,
     to: u64,
     /// True once an entry has been read. After that, a missing entry is an error.
     begun: bool,
-    step: std::vec::IntoIter<ReplicatedEntry>,
+    batch: std::vec::IntoIter<ReplicatedEntry>,
 }
 
 impl EntryStream {
     async fn next(&mut self) -> Result<Option<ReplicatedEntry>, Error> {
-        if let Some(entry) = self.step.next() {
+        if let Some(entry) = self.batch.next() {
             return Ok(Some(entry));
         }
         let options = &self.shared.options;
@@ -115,10 +115,10 @@ impl EntryStream {
             to: self.to,
             skip_purged: !self.begun,
             bytes_max: options.replication_read_bytes_max,
-            entries_max: options.stream_step_entries_max,
+            entries_max: options.stream_batch_entries_max,
         };
-        let step = self.shared.read(request).await?;
-        match step.last() {
+        let batch = self.shared.read(request).await?;
+        match batch.last() {
             Some(last) => self.next = last.log_id.index() + 1,
             None if self.begun && self.next < self.to => {
                 return Err(Error::Damaged(format!(
@@ -129,8 +129,8 @@ impl EntryStream {
             None => return Ok(None),
         }
         self.begun = true;
-        self.step = step.into_iter();
-        Ok(self.step.next())
+        self.batch = batch.into_iter();
+        Ok(self.batch.next())
     }
 }
 

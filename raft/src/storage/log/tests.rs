@@ -508,14 +508,14 @@ async fn read_all(rig: &LogFixture, from: u64, limited: bool) -> Vec<ReplicatedE
 }
 
 #[tokio::test]
-async fn log_stream_reads_in_steps_across_disk_and_memory() {
+async fn log_stream_reads_in_batches_across_disk_and_memory() {
     for (ring_bytes_max, read_bytes_max, step) in
         [(0, 1 << 20, 7), (2000, 200, 1024), (1 << 20, 1 << 20, 7)]
     {
         let options = LogOptions {
             ring_bytes_max,
             replication_read_bytes_max: read_bytes_max,
-            stream_step_entries_max: step,
+            stream_batch_entries_max: step,
             ..LogOptions::default()
         };
         let mut rig = LogFixture::with(options);
@@ -537,7 +537,7 @@ async fn log_stream_reads_in_steps_across_disk_and_memory() {
 
 #[tokio::test]
 async fn log_stream_fails_when_its_entries_are_purged() {
-    let options = LogOptions { stream_step_entries_max: 2, ..LogOptions::default() };
+    let options = LogOptions { stream_batch_entries_max: 2, ..LogOptions::default() };
     let mut rig = LogFixture::with(options).filled(10).await;
     let mut reader = rig.log.reader();
     let mut stream = Box::pin(reader.entries_stream(0..10).await);

@@ -350,7 +350,7 @@ pub fn system_access_may_change(
 
 /// The work limit for compiling one subscription's pattern. It is low because a channel can have
 /// many subscriptions.
-const CONDITION_COMPILE_STEPS_MAX: u64 = 1_500_000;
+const CONDITION_COMPILE_UNITS_MAX: u64 = 1_500_000;
 
 fn compile_condition(condition: &RowCondition, types: &TableSchema) -> Result<Filter, Problem> {
     let malformed = |QuerySyntaxError { at, message, .. }| {
@@ -358,7 +358,7 @@ fn compile_condition(condition: &RowCondition, types: &TableSchema) -> Result<Fi
     };
     let filter = condition.filter(types, false).map_err(malformed)?;
     let invalid = |detail: String| Problem::new(Code::InvalidFilter, detail);
-    Filter::parse_metered(&filter, &WorkMeter::with_limit(CONDITION_COMPILE_STEPS_MAX))
+    Filter::parse_metered(&filter, &WorkMeter::with_limit(CONDITION_COMPILE_UNITS_MAX))
         .map_err(|_| invalid("the pattern is too expensive to compile: simplify it".to_owned()))?
         .map_err(|error| invalid(error.to_string()))
 }

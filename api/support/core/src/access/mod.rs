@@ -269,7 +269,7 @@ impl<'a> DocumentReader<'a> {
     /// The revision to report with `page`. A client that polls for a higher `_revision` gets the
     /// rows of a large write that is still open, although those are older than this snapshot.
     pub fn find_poll_revision(&self, page: &DocumentPage) -> u64 {
-        self.reading.view.exclude_hidden_steps(&self.reading.collection, page.revision)
+        self.reading.view.exclude_hidden_batches(&self.reading.collection, page.revision)
     }
 
     /// Returns the document `id`, if it exists.

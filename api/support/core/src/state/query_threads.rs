@@ -88,7 +88,7 @@ pub(crate) fn keep_priority() {
     TURNS.set(QueryTurns { priority: LongQueryPriority::Normal, ..TURNS.get() });
 }
 
-/// Lets this thread's SQL read keep most of its priority, if its caller has no step limit.
+/// Lets this thread's SQL read keep most of its priority, if its caller has no work limit.
 pub fn choose_read_priority(limits: &SqlLimits) {
     if limits.is_timed {
         TURNS.set(QueryTurns { priority: LongQueryPriority::Report, ..TURNS.get() });

@@ -21,13 +21,13 @@ const VIOLATIONS: [(&str, &str); 4] =
 async fn begin_load(fixture: &SpillFixture, first_row: &str) -> Result<Client> {
     let owner = fixture.connect().await?;
     expect(&owner, "begin; create table loaded (id int, code int, item int)", OK).await?;
-    let earlier = fixture.count_steps().await?;
+    let earlier = fixture.count_batches().await?;
     let rows: Vec<String> = (2..=20).map(|id| format!("{id},{id},{id}\n")).collect();
     let copy = "copy loaded from stdin (format csv, null 'null')";
     let mut sink = pin!(owner.copy_in::<_, Cursor<String>>(copy).await?);
     sink.send(Cursor::new(format!("{first_row}\n{}", rows.concat()))).await?;
     assert_eq!(sink.finish().await?, 20);
-    fixture.wait_for_steps_above(earlier).await?;
+    fixture.wait_for_batches_above(earlier).await?;
     Ok(owner)
 }
 
@@ -82,7 +82,7 @@ async fn column_changes_apply_to_rows_spilled_before_and_after_them() -> Result<
 }
 
 #[tokio::test]
-async fn users_commit_in_steps_with_a_new_trigger_and_foreign_key() -> Result<()> {
+async fn users_commit_in_batches_with_a_new_trigger_and_foreign_key() -> Result<()> {
     let fixture = SpillFixture::start(1).await?;
     let owner = fixture.connect().await?;
     let reader = fixture.connect().await?;

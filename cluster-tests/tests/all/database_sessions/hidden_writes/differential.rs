@@ -205,12 +205,12 @@ async fn spilling_changes_no_result_of_random_transactions() -> Result<()> {
             commits: 0,
         };
         transactions.require(include_str!("schema.sql")).await.context("schema.sql")?;
-        let earlier = spilling.count_steps().await?;
+        let earlier = spilling.count_batches().await?;
         let result = transactions.run().await;
         result.with_context(|| {
             format!("AERODB_SPILL_SEED={seed}\n{}", transactions.scripts.join("\n"))
         })?;
-        steps += spilling.count_steps().await? - earlier;
+        steps += spilling.count_batches().await? - earlier;
         commits += transactions.commits;
     }
     ensure!(steps >= seeds.len() as f64, "only {steps} hidden steps");

@@ -1,8 +1,9 @@
 //! Tests transactions whose rows *spill* to the log before they commit ("Hidden writes" in
 //! docs/design/replication.md). A threshold of three rows makes even small transactions spill.
 //!
-//! Each spill is a *hidden step*. Before the first one, the transaction *marks* the table, which
-//! hides its steps from other readers until it commits. The tests call its connection the *owner*.
+//! Each spill is a *hidden batch*. Before the first one, the transaction *marks* the table, which
+//! hides its batches from other readers until it commits. The tests call its connection the
+//! *owner*.
 
 mod definitions;
 mod differential;
@@ -75,20 +76,20 @@ impl SpillFixture {
         Ok(self.cluster.client(self.choose_node().await?))
     }
 
-    async fn count_steps(&self) -> Result<f64> {
-        self.count_steps_of(self.cluster.wait_leader(SOON).await?.id).await
+    async fn count_batches(&self) -> Result<f64> {
+        self.count_batches_of(self.cluster.wait_leader(SOON).await?.id).await
     }
 
-    /// Counts the hidden steps and reverts that `node` has proposed since it started.
-    async fn count_steps_of(&self, node: u64) -> Result<f64> {
+    /// Counts the hidden batches and reverts that `node` has proposed since it started.
+    async fn count_batches_of(&self, node: u64) -> Result<f64> {
         let response = self.cluster.client(node).get("/metrics").await?.ok()?;
         let metrics = Exposition::parse(response.body.as_str().context("no metrics")?)?;
         Ok(metrics.all("aerodb_hidden_steps_total").iter().map(|(_, value)| *value).sum())
     }
 
-    async fn wait_for_steps_above(&self, earlier: f64) -> Result<()> {
+    async fn wait_for_batches_above(&self, earlier: f64) -> Result<()> {
         let has_risen = || async {
-            ensure!(self.count_steps().await? > earlier, "no rows have spilled");
+            ensure!(self.count_batches().await? > earlier, "no rows have spilled");
             Ok(())
         };
         self.cluster.wait_until(SOON, "a hidden step", has_risen).await
@@ -96,9 +97,9 @@ impl SpillFixture {
 
     /// Runs a script that must succeed and spill.
     async fn spill(&self, client: &Client, script: &str) -> Result<()> {
-        let earlier = self.count_steps().await?;
+        let earlier = self.count_batches().await?;
         expect(client, script, OK).await?;
-        self.wait_for_steps_above(earlier).await.with_context(|| script.to_owned())
+        self.wait_for_batches_above(earlier).await.with_context(|| script.to_owned())
     }
 
     /// Returns a new connection whose open transaction has spilled in each of `statements`.

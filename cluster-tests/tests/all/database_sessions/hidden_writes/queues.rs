@@ -81,7 +81,7 @@ async fn copy_to_after_a_write_exceeds_one_response() -> Result<()> {
 }
 
 #[tokio::test]
-async fn notifications_arrive_in_order_after_a_commit_in_steps() -> Result<()> {
+async fn notifications_arrive_in_order_after_a_commit_in_batches() -> Result<()> {
     let fixture = SpillFixture::start(1).await?;
     let (_listener, mut payloads) = listen(&fixture.login.url(fixture.cluster.node(1))).await?;
     let client = fixture.connect().await?;
@@ -100,7 +100,7 @@ async fn notifications_arrive_in_order_after_a_commit_in_steps() -> Result<()> {
 }
 
 #[tokio::test]
-async fn requests_are_delivered_only_after_a_commit_in_steps() -> Result<()> {
+async fn requests_are_delivered_only_after_a_commit_in_batches() -> Result<()> {
     let fixture = SpillFixture::start_empty(1, &["--private-networks=127.0.0.1/32"]).await?;
     let (sender, mut numbers) = tokio::sync::mpsc::unbounded_channel::<u64>();
     let url = start_server(move |mut connection| {

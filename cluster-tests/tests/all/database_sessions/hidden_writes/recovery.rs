@@ -19,7 +19,7 @@ use crate::backup_target::{NEW_YEAR, restore, wait_for_archive, whole_backup};
 use crate::backups::check;
 use crate::mock_http::{MockConnection, read_request, start_server};
 
-/// With the default `padding`, a single row is large enough to spill as its own hidden step.
+/// With the default `padding`, a single row is large enough to spill as its own hidden batch.
 const SCHEMA: &str = "
     create extension if not exists vector;
     create table items (
@@ -165,25 +165,25 @@ impl ObservedCluster {
         let owner = self.fixture.connect().await?;
         expect(&owner, NO_TIMEOUTS, OK).await?;
         expect(&owner, "begin", OK).await?;
-        let mut step_count = self.fixture.count_steps().await? as usize;
+        let mut batch_count = self.fixture.count_batches().await? as usize;
         for statements in ENTRIES.into_iter().take(round) {
             for statement in statements {
                 expect(&owner, &statement.replace(":round", &round.to_string()), OK).await?;
             }
-            step_count += 1;
-            assert_eq!(self.fixture.count_steps().await? as usize, step_count, "{statements:?}");
+            batch_count += 1;
+            assert_eq!(self.fixture.count_batches().await? as usize, batch_count, "{statements:?}");
         }
         if round == COMMIT_ROUND {
             expect(&owner, "commit", OK).await?;
-            assert_eq!(self.fixture.count_steps().await? as usize, step_count, "the commit");
+            assert_eq!(self.fixture.count_batches().await? as usize, batch_count, "the commit");
         }
         Ok(owner)
     }
 
-    async fn count_steps_except(&self, excluded: u64) -> Result<usize> {
+    async fn count_batches_except(&self, excluded: u64) -> Result<usize> {
         let mut count = 0;
         for node in self.fixture.cluster.ids().filter(|node| *node != excluded) {
-            count += self.fixture.count_steps_of(node).await? as usize;
+            count += self.fixture.count_batches_of(node).await? as usize;
         }
         Ok(count)
     }
@@ -203,7 +203,7 @@ impl ObservedCluster {
         };
 
         let leader = cluster.wait_leader(SOON).await?;
-        let earlier = self.count_steps_except(leader.id).await?;
+        let earlier = self.count_batches_except(leader.id).await?;
         cluster.node(leader.id).kill()?;
         cluster.wait_leader_after(leader.term, SOON).await?;
         self.check_observers(visible).await.context("after the failover")?;
@@ -212,7 +212,7 @@ impl ObservedCluster {
             // Wait for the new leader to revert every entry. The digest excludes hidden writes, so
             // comparing it proves nothing while the table is still marked.
             let has_reverted = || async {
-                let count = self.count_steps_except(leader.id).await? - earlier;
+                let count = self.count_batches_except(leader.id).await? - earlier;
                 ensure!(count >= round, "{count} reverts");
                 Ok(())
             };
@@ -256,7 +256,7 @@ async fn a_leader_killed_after_any_entry_leaves_all_rows_or_none() -> Result<()>
     let archive = tempfile::tempdir()?;
     let target = archive.path().to_str().context("an invalid path")?;
     let observed = ObservedCluster::start(target).await?;
-    // These reads fill the search caches, which must then survive the hidden steps.
+    // These reads fill the search caches, which must then survive the hidden batches.
     observed.check_observers(VisibleChanges::None).await?;
     let mut points = Vec::new();
     for round in 1..=COMMIT_ROUND {

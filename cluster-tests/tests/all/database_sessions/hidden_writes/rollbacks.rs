@@ -74,10 +74,10 @@ async fn a_cancel_reverts_spilled_rows() -> Result<()> {
     for (count, change) in CHANGES.into_iter().enumerate() {
         let owner = fixture.begin_with(&CHANGES[..count]).await?;
         let pid: i32 = owner.query_one("select pg_backend_pid()", &[]).await?.get(0);
-        let earlier = fixture.count_steps().await?;
+        let earlier = fixture.count_batches().await?;
         let block = format!("do $$ begin {change}; perform pg_advisory_xact_lock(1); end $$");
         let cancel = async {
-            fixture.wait_for_steps_above(earlier).await?;
+            fixture.wait_for_batches_above(earlier).await?;
             wait_for_waiter(&fixture.cluster, &blocker).await?;
             expect(&blocker, &format!("select pg_cancel_backend({pid})"), "t").await
         };

@@ -1,5 +1,5 @@
 //! Tests `TRUNCATE`, which deletes rows in log entries that stay hidden until the commit (hidden
-//! steps, see the parent module).
+//! batches, see the parent module).
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::SERVICE_KEY;
@@ -20,7 +20,7 @@ async fn a_truncation_is_hidden_until_it_commits() -> Result<()> {
     expect(&owner, "select count(*) from items", "0").await?;
     check_readers(&fixture, VisibleChanges::None).await?;
     expect(&owner, "rollback", OK).await?;
-    // This waits until the steps are reverted.
+    // This waits until the batches are reverted.
     expect(&owner, "insert into items values (31); delete from items where id = 31", OK).await?;
     check_readers(&fixture, VisibleChanges::None).await?;
 

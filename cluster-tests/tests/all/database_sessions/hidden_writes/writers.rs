@@ -59,7 +59,7 @@ async fn concurrent_transactions_larger_than_a_log_entry_both_commit() -> Result
     fixture.cluster.define_sql("create table pages (id int primary key, body text)").await?;
     let first = fixture.connect().await?;
     let second = fixture.connect().await?;
-    let earlier = fixture.count_steps().await?;
+    let earlier = fixture.count_batches().await?;
     // Each has 96 rows of 64 KiB, and neither may lock the table before its commit.
     for (client, offset) in [(&first, 0), (&second, 100)] {
         let script = format!(
@@ -69,7 +69,7 @@ async fn concurrent_transactions_larger_than_a_log_entry_both_commit() -> Result
         expect(client, &script, OK).await?;
     }
     tokio::try_join!(expect(&first, "commit", OK), expect(&second, "commit", OK))?;
-    fixture.wait_for_steps_above(earlier).await?;
+    fixture.wait_for_batches_above(earlier).await?;
     expect(&first, "select count(*), min(length(body)) from pages", "192,65536").await?;
     fixture.cluster.wait_converged(SOON).await.map(drop)
 }

@@ -42,10 +42,10 @@ use crate::system_catalog::{CatalogSnapshot, uses_buckets, uses_catalog, uses_pr
 /// The limits for a block's control flow, and separately for each of its queries.
 const BLOCK_LIMITS: SqlLimits =
     SqlLimits { steps_max: 20_000_000, written_rows_max: 1_000, ..SqlLimits::READING };
-/// The steps of the interpreter that count as one step of the planner.
-const STEPS_PER_PLANNER_STEP: u64 = 64;
-/// The planner's steps for parsing one query.
-const QUERY_STEPS: usize = 16;
+/// The work units of the interpreter that count as one unit of the planner.
+const UNITS_PER_PLANNER_UNIT: u64 = 64;
+/// The planner's work units for parsing one query.
+const QUERY_UNITS: usize = 16;
 /// The maximum number of scans in a query that are verified with their conditions. Further ones
 /// verify their whole table.
 const NARROWED_SCANS_MAX: usize = 16;
@@ -297,9 +297,9 @@ impl<'h> BlockHost<'h> {
     ) -> SqlResult<QueryResult> {
         let mut session = self.open_session(catalog);
         let result = query.run(&mut session, source);
-        let steps = usize::try_from(session.meter().steps() / STEPS_PER_PLANNER_STEP);
+        let units = usize::try_from(session.meter().units() / UNITS_PER_PLANNER_UNIT);
         drop(session);
-        self.reader.spend(steps.unwrap_or(usize::MAX / 2))?;
+        self.reader.spend(units.unwrap_or(usize::MAX / 2))?;
         result.map_err(|mut error| {
             // The position is one in the query, and not in the block.
             error.position = None;
@@ -522,7 +522,7 @@ impl DefinitionHost for BlockHost<'_> {
     fn run_block_query(&mut self, query: &BlockQuery<'_>) -> SqlResult<QueryResult> {
         let source = query.source();
         let tokens = tokenize(query.source());
-        self.reader.spend(QUERY_STEPS + tokens.len() / 8)?;
+        self.reader.spend(QUERY_UNITS + tokens.len() / 8)?;
         // A marker, `select aerodb_deferred(index)`, stands for statements that must run later.
         if let [_, marker, _, index, _] = &tokens[..]
             && marker.is(MARKER)

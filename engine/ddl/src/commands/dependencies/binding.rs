@@ -15,8 +15,8 @@ use crate::rendering::render_type;
 use crate::syntax::cursor::advise;
 use crate::syntax::tokens::{TokenKind, tokenize};
 
-/// How many bytes of a dependent's source cost one step of the planner's budget.
-const BOUND_BYTES_PER_STEP: usize = 64;
+/// How many bytes of a dependent's source cost one unit of the planner's budget.
+const BOUND_BYTES_PER_UNIT: usize = 64;
 
 impl Definition {
     pub(crate) fn find_function<'c>(&self, catalog: &'c SqlCatalog) -> Option<&'c SqlFunction> {
@@ -147,7 +147,7 @@ impl DefinitionReader {
     ) -> SqlResult<Vec<BoundDefinition>> {
         let affected = self.read_dependencies(|graph| graph.list_affected(objects))?;
         let bytes: usize = affected.iter().map(|it| it.definition.source.len()).sum();
-        self.spend(bytes / BOUND_BYTES_PER_STEP)?;
+        self.spend(bytes / BOUND_BYTES_PER_UNIT)?;
         Ok(affected)
     }
 

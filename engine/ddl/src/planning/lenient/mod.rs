@@ -131,7 +131,7 @@ impl LenientReader {
     }
 
     fn expand(&mut self, statement: &ScriptStatement<'_>) -> SqlResult<Vec<String>> {
-        self.reader.steps = 0;
+        self.reader.units = 0;
         self.context.row_assumptions = 0;
         let effects = contain_panics(|| self.reader.expand_statement(statement, &mut self.context));
         let effects = effects?.unwrap_or_else(|| vec![statement.text.to_owned()]);

@@ -235,7 +235,7 @@ impl LenientReader {
     /// Whether a definition would be accepted.
     fn probe(&self, text: &str) -> SqlResult<()> {
         let mut reader = self.reader.clone();
-        reader.steps = 0;
+        reader.units = 0;
         reader.apply(text)
     }
 

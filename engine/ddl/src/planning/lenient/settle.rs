@@ -97,7 +97,7 @@ impl LenientReader {
         loop {
             let skipped_before = self.skipped.len();
             self.reader.collect_routines();
-            self.reader.steps = 0;
+            self.reader.units = 0;
             self.reader.is_stale = true;
             let compiled = self.reader.compile()?.clone();
             self.remove_broken_code(&compiled);

@@ -93,7 +93,7 @@ fn print_statistics(
         Some(print(printer, &entry))
     });
     // The search has visited every relation.
-    call.printer_steps.set(call.printer_steps.get() + call.catalog.relations().iter().len());
+    call.printer_units.set(call.printer_units.get() + call.catalog.relations().iter().len());
     printed
 }
 

@@ -3,14 +3,14 @@
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult, SqlValue};
 
-use super::{CALL_STEPS, FunctionCall, FunctionTable};
+use super::{CALL_UNITS, FunctionCall, FunctionTable};
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{RelationEntry, RelationKind, find_extension_version};
 use crate::system_catalog::row_set::CatalogCell;
 
-/// The bytes of a temporary table that cost one step of the work budget. Measuring such a table
+/// The bytes of a temporary table that cost one unit of the work budget. Measuring such a table
 /// reads all its rows.
-const MEASURED_BYTES_PER_STEP: u64 = 32;
+const MEASURED_BYTES_PER_UNIT: u64 = 32;
 /// PostgreSQL's page size, which is reported as the size of a sequence and of an empty index.
 const PAGE_BYTES: u64 = 8_192;
 
@@ -27,8 +27,8 @@ fn list_available_extensions(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> 
 fn measure_rows(call: &FunctionCall<'_>, relation: &RelationEntry) -> SqlResult<u64> {
     if relation.is_temporary() {
         let bytes = (call.measure_table)(relation.oid)?;
-        // Charge the work budget. Despite its name, `printer_steps` also counts this work.
-        call.printer_steps.set((bytes / MEASURED_BYTES_PER_STEP) as usize);
+        // Charge the work budget. Despite its name, `printer_units` also counts this work.
+        call.printer_units.set((bytes / MEASURED_BYTES_PER_UNIT) as usize);
         return Ok(bytes);
     }
     let root = call.catalog.find_root(relation);
@@ -95,7 +95,7 @@ fn measure_database(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     for relation in call.catalog.relations().iter().filter(|it| !it.is_system && !it.is_temporary())
     {
         bytes += measure_relation(call, relation)?;
-        call.printer_steps.set(call.printer_steps.get() + CALL_STEPS);
+        call.printer_units.set(call.printer_units.get() + CALL_UNITS);
     }
     Ok(bytes.cast_signed().into())
 }

@@ -33,7 +33,7 @@ pub(crate) struct DatabaseFacts<'s> {
     pub(crate) user_roles: BTreeSet<String>,
     pub(crate) unknown_functions: Vec<UnknownFunction>,
     /// The remaining work budget. It is limited because inlining can take exponential time.
-    pub(crate) steps_left: Cell<usize>,
+    pub(crate) units_left: Cell<usize>,
     pub(crate) cache: TranslationCache,
 }
 
@@ -73,9 +73,9 @@ impl DatabaseFacts<'_> {
     }
 
     /// Counts work, and fails once none remains.
-    pub(super) fn spend(&self, steps: usize) -> Result<(), FilterObstacle> {
-        self.steps_left.set(self.steps_left.get().saturating_sub(steps));
-        if self.steps_left.get() == 0 {
+    pub(super) fn spend(&self, units: usize) -> Result<(), FilterObstacle> {
+        self.units_left.set(self.units_left.get().saturating_sub(units));
+        if self.units_left.get() == 0 {
             return Err(FilterObstacle::new("the policies are too complex"));
         }
         Ok(())

@@ -27,8 +27,8 @@ use crate::translation::sql::{bare, chain};
 const PREDICATE: &str = "$sql";
 /// PostgREST exposes cookies in this setting. AeroDB does not, because they can be credentials.
 const COOKIES_SETTING: &str = "request.cookies";
-/// The length of SQL that costs one step of the translation's work budget.
-const SOURCE_BYTES_PER_STEP: usize = 64;
+/// The length of SQL that costs one unit of the translation's work budget.
+const SOURCE_BYTES_PER_UNIT: usize = 64;
 /// What a refusal quotes if it is not about a particular clause.
 const WHOLE_POLICY: &str = "policy";
 
@@ -86,8 +86,8 @@ impl PolicyTranslation<'_> {
 
     /// Charges the translation's work budget for processing `source`.
     fn charge_for(&self, source: &str) -> Result<(), Refusal> {
-        let steps = 1 + source.len() / SOURCE_BYTES_PER_STEP;
-        self.facts.spend(steps).map_err(|obstacle| obstacle.locate(WHOLE_POLICY))
+        let units = 1 + source.len() / SOURCE_BYTES_PER_UNIT;
+        self.facts.spend(units).map_err(|obstacle| obstacle.locate(WHOLE_POLICY))
     }
 
     /// The cache key of the condition `text`.

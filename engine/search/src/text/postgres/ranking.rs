@@ -2,7 +2,7 @@
 //! PostgreSQL's results to the last digit, and so its order of rows.
 //!
 //! Positions are pairs of a word position and an index into [`RankOptions::weights`]. The `charge`
-//! callbacks count estimated work against the statement's limit, in steps of a few operations each.
+//! callbacks count estimated work against the statement's limit, in units of a few operations each.
 
 use super::WorkCharge;
 use super::lexemes::{DEFAULT_WEIGHT, POSITION_MAX};

@@ -18,14 +18,14 @@ fn compute_variance(
     if count <= lost_degrees {
         return Ok(Null);
     }
-    let count_steps = |value: &SqlValue| 8 + SqlValue::count_bytes(std::slice::from_ref(value)) / 4;
+    let count_units = |value: &SqlValue| 8 + SqlValue::count_bytes(std::slice::from_ref(value)) / 4;
     if let Float(_) = values.get(0)? {
         // The Youngs-Cramer algorithm, which gives PostgreSQL's rounding errors.
         let mut sum = 0.0;
         let mut squares = 0.0;
         for before in 0..count {
             let value = values.get(before)?;
-            context.spend(count_steps(&value))?;
+            context.spend(count_units(&value))?;
             sum += value.float();
             let deviation = value.float() * (before + 1) as f64 - sum;
             squares += deviation * deviation / (before * (before + 1)).max(1) as f64;
@@ -36,7 +36,7 @@ fn compute_variance(
     let (mut sum, mut squares) = (ExactDecimal::from(0), ExactDecimal::from(0));
     for at in 0..count {
         let value = values.get(at)?;
-        context.spend(count_steps(&value))?;
+        context.spend(count_units(&value))?;
         let value = value.cast(&SqlType::Unknown, &SqlType::NUMERIC, context.meter())?;
         let number = value.decimal();
         (sum, squares) = (sum.add(number)?, squares.add(&number.multiply(number)?)?);

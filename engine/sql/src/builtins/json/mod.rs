@@ -6,7 +6,7 @@ pub(super) mod read;
 pub(super) mod sql_json;
 
 use super::{CallContext, FunctionRegistry};
-use crate::base::limits::BYTES_PER_STEP;
+use crate::base::limits::BYTES_PER_UNIT;
 use crate::base::{SqlResult, sqlstate};
 use crate::value::JsonValue;
 use crate::value::SqlValue::{self, Bool, Json, Null, Text};
@@ -35,7 +35,7 @@ fn has_key(json: &JsonValue, key: &SqlValue) -> bool {
 fn charge_pairs(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<()> {
     context
         .meter()
-        .spend(arguments[0].measure().0 / (2 * BYTES_PER_STEP) * arguments[1].items().len())
+        .spend(arguments[0].measure().0 / (2 * BYTES_PER_UNIT) * arguments[1].items().len())
 }
 
 /// The recursive part of `outer @> inner`.
@@ -46,7 +46,7 @@ fn contains(
 ) -> SqlResult<bool> {
     context
         .meter()
-        .spend(1 + if inner.is_scalar() { inner.measure().0 / BYTES_PER_STEP } else { 0 })?;
+        .spend(1 + if inner.is_scalar() { inner.measure().0 / BYTES_PER_UNIT } else { 0 })?;
     match (outer, inner) {
         (JsonValue::Object(_), JsonValue::Object(wanted)) => {
             for (key, value) in wanted.iter() {

@@ -9,8 +9,8 @@ use crate::builtins::{CallContext, FunctionRegistry};
 use crate::value::SqlValue::{self, Int, Json, JsonText, Null, Text};
 use crate::value::{JsonValue, SqlType};
 
-/// The keys of a `json` object that are compared in one step.
-const KEYS_PER_STEP: usize = 8;
+/// The keys of a `json` object that are compared in one work unit.
+const KEYS_PER_UNIT: usize = 8;
 /// The setting in which the HTTP APIs pass the rows of a request to the SQL that they generate.
 const WRITTEN_ROWS_SETTING: &str = "request.written_rows";
 
@@ -31,7 +31,7 @@ fn find_child(
             resolve_index(json.count_json_entries(), *index).and_then(|at| text.find_entry(at))
         }
         (JsonText(text), Text(key)) if text.type_name() == "object" => {
-            context.meter().spend(json.count_json_entries() / KEYS_PER_STEP)?;
+            context.meter().spend(json.count_json_entries() / KEYS_PER_UNIT)?;
             text.find_member(key)
         }
         _ => None,

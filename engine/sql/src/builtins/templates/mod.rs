@@ -17,13 +17,13 @@ use crate::base::SqlResult;
 use crate::value::SqlValue::{self, Date, Null, Numeric, TimestampTz};
 
 // The work and the memory that are charged for each byte of a template.
-const TEMPLATE_STEPS_PER_BYTE: usize = 8;
+const TEMPLATE_UNITS_PER_BYTE: usize = 8;
 const TEMPLATE_EXPANSION: usize = 32;
 
 /// Charges for the template, which is the second argument, and returns it.
 fn charge_template<'a>(context: &mut CallContext<'_, '_>, a: &'a [SqlValue]) -> SqlResult<&'a str> {
     let template = a[1].str();
-    context.meter().spend(template.len() * TEMPLATE_STEPS_PER_BYTE)?;
+    context.meter().spend(template.len() * TEMPLATE_UNITS_PER_BYTE)?;
     context.meter().check_memory(template.len() * TEMPLATE_EXPANSION)?;
     Ok(template)
 }

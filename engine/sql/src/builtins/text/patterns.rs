@@ -7,8 +7,8 @@ use crate::base::sqlstate::INVALID_ESCAPE_SEQUENCE;
 use crate::builtins::{CallContext, FunctionRegistry};
 use crate::value::SqlValue::{self, Bool, Bytes};
 
-/// How many skipped characters count as one step.
-const SKIPPED_CHARS_PER_STEP: usize = 8;
+/// How many skipped characters count as one work unit.
+const SKIPPED_CHARS_PER_UNIT: usize = 8;
 
 fn match_like(
     context: &mut CallContext<'_, '_>,
@@ -60,7 +60,7 @@ fn match_like(
                 let rest = later.as_str();
                 let is_other = |it: &u8| it.is_ascii() && !it.eq_ignore_ascii_case(&first);
                 let skipped = rest.bytes().take_while(is_other).count();
-                context.meter().spend(skipped / SKIPPED_CHARS_PER_STEP)?;
+                context.meter().spend(skipped / SKIPPED_CHARS_PER_UNIT)?;
                 *later = rest[skipped..].chars();
             }
             (text, pattern) = (later.clone(), after_wildcard.clone());

@@ -10,11 +10,11 @@ use crate::builtins::CallContext;
 use crate::value::regex::{ActiveRegex, CompiledRegex, MatchGroups, RegexBudget, RegexOptions};
 use crate::value::{SqlMeter, SqlValue};
 
-// The work that is charged for each stage of a call, in steps.
-const CALL_STEPS: usize = 16;
-const COMPILE_STEPS: usize = 256;
-const COMPILE_STEPS_PER_BYTE: usize = 16;
-const SEARCH_STEPS: usize = 8;
+// The work units that are charged for each stage of a call.
+const CALL_UNITS: usize = 16;
+const COMPILE_UNITS: usize = 256;
+const COMPILE_UNITS_PER_BYTE: usize = 16;
+const SEARCH_UNITS: usize = 8;
 /// The memory that is charged for a match, and for each of its groups.
 const GROUP_BYTES: usize = 32;
 
@@ -23,8 +23,8 @@ const GROUP_BYTES: usize = 32;
 pub(crate) struct RegexCache(Mutex<BTreeMap<String, Arc<CompiledRegex>>>);
 
 impl RegexBudget for CallContext<'_, '_> {
-    fn spend_steps(&mut self, steps: usize) -> SqlResult<()> {
-        self.spend(steps)
+    fn spend_units(&mut self, units: usize) -> SqlResult<()> {
+        self.spend(units)
     }
 
     fn memory(&mut self) -> &mut SqlMeter {
@@ -113,13 +113,13 @@ impl<'a> RegexCall<'a> {
         let collation = if context.has_ascii_rules { "C" } else { "" };
         // The length prefix keeps the flags apart from the pattern.
         let key = format!("{collation}{}:{}{}", self.flags.len(), self.flags, self.pattern);
-        context.spend(CALL_STEPS)?;
+        context.spend(CALL_UNITS)?;
         // Charge for compiling at a session's first use of the pattern, even if the catalog has
         // cached it. The cost of a call then does not depend on the state of that cache.
         let mut active = match context.session.active_regexes().remove(&key) {
             Some(active) => active,
             None => {
-                context.spend(COMPILE_STEPS + COMPILE_STEPS_PER_BYTE * self.pattern.len())?;
+                context.spend(COMPILE_UNITS + COMPILE_UNITS_PER_BYTE * self.pattern.len())?;
                 let regex = self.compile(context, &key)?;
                 context.meter().hold_for_call(regex.bytes + key.len())?;
                 ActiveRegex::new(regex)
@@ -149,7 +149,7 @@ impl<'a> RegexCall<'a> {
             while matches.len() < self.matches_max
                 && let Some(from) = next
             {
-                context.spend(SEARCH_STEPS)?;
+                context.spend(SEARCH_UNITS)?;
                 let mut search = regex.search(self.text, &mut *context);
                 let found = if self.needs_groups {
                     search.find_groups(from)

@@ -17,7 +17,7 @@ use crate::value::{SqlType, SqlValue};
 /// PostgreSQL breaks base64 into lines of this length.
 const BASE64_LINE_CHARS: usize = 76;
 /// The cost of checking whether a name is a keyword.
-const KEYWORD_STEPS: usize = 32;
+const KEYWORD_UNITS: usize = 32;
 
 fn text(text: impl Into<std::sync::Arc<str>>) -> SqlResult<SqlValue> {
     Ok(Text(text.into()))
@@ -196,7 +196,7 @@ impl<'t> TemplateReader<'t> {
                 "null values cannot be formatted as an SQL identifier"
             ),
             ('I', value) => {
-                context.spend(KEYWORD_STEPS)?;
+                context.spend(KEYWORD_UNITS)?;
                 quote_ident(&context.format(value)?)
             }
             (_, value) => context.format(value)?,
@@ -486,7 +486,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         split_text,
     );
     r.add("quote_ident", "text -> text", |c, a| {
-        c.meter().spend(KEYWORD_STEPS)?;
+        c.meter().spend(KEYWORD_UNITS)?;
         text(quote_ident(a[0].str()))
     });
     r.add_non_strict("quote_nullable", "any -> text", |c, a| {

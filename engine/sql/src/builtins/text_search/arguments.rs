@@ -9,12 +9,12 @@ use crate::value::SqlValue;
 use crate::value::structured::LEXEME_EXPANSION;
 use crate::value::text_query::DEFAULT_LANGUAGE;
 
-/// The bytes that are tokenized and stemmed in one step.
-pub(super) const ANALYZED_BYTES_PER_STEP: usize = 2;
+/// The bytes that are tokenized and stemmed in one work unit.
+pub(super) const ANALYZED_BYTES_PER_UNIT: usize = 2;
 
 /// Charges for analyzing or parsing `bytes` of text.
 pub(super) fn charge_lexemes(context: &mut CallContext<'_, '_>, bytes: usize) -> SqlResult<()> {
-    context.spend(bytes / ANALYZED_BYTES_PER_STEP)?;
+    context.spend(bytes / ANALYZED_BYTES_PER_UNIT)?;
     context.meter().check_memory(bytes * LEXEME_EXPANSION)
 }
 

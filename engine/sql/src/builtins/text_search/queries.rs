@@ -3,7 +3,7 @@
 use aerodb_search::text::{Connective, SearchError, SearchSyntax, TextAnalysis, TextQuery};
 
 use super::arguments::{
-    ANALYZED_BYTES_PER_STEP, charge_lexemes, read_stored_form, split_arguments,
+    ANALYZED_BYTES_PER_UNIT, charge_lexemes, read_stored_form, split_arguments,
 };
 use crate::base::SqlResult;
 use crate::builtins::{CallContext, FunctionRegistry};
@@ -59,7 +59,7 @@ fn test_match(
     let stored = read_stored_form(document);
     charge_lexemes(context, stored.len())?;
     // Tokenizing is charged above. Add the further work that a complex query takes.
-    context.spend((value.query.work_factor() - 1) * stored.len() / ANALYZED_BYTES_PER_STEP)?;
+    context.spend((value.query.work_factor() - 1) * stored.len() / ANALYZED_BYTES_PER_UNIT)?;
     Ok(Bool(match document {
         // PostgreSQL converts text with the default configuration, not with that of the query.
         Text(text) => value.query.matches(&TextAnalysis::load(DEFAULT_LANGUAGE, true), text),

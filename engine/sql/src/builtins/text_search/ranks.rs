@@ -56,12 +56,12 @@ fn read_arguments(context: &mut CallContext<'_, '_>, all: &[SqlValue]) -> SqlRes
 
 fn rank(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let RankArguments { options, vector, query } = read_arguments(context, arguments)?;
-    options.rank(&vector, &query, &mut |steps| context.spend(steps)).map(SqlValue::Real)
+    options.rank(&vector, &query, &mut |units| context.spend(units)).map(SqlValue::Real)
 }
 
 fn rank_covers(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let RankArguments { options, vector, query } = read_arguments(context, arguments)?;
-    options.rank_covers(&vector, &query, &mut |steps| context.spend(steps)).map(SqlValue::Real)
+    options.rank_covers(&vector, &query, &mut |units| context.spend(units)).map(SqlValue::Real)
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {

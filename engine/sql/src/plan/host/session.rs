@@ -9,7 +9,7 @@ use crate::value::SessionZone;
 /// Connects a call to its request: settings, cancellation, notifications and sleeps.
 pub trait SessionHost {
     /// Reads the monotonic clock that advances `clock_timestamp()`. If this returns `None`, the
-    /// elapsed time is estimated from the steps of work so far.
+    /// elapsed time is estimated from the work units so far.
     fn read_clock(&self) -> Option<std::time::Instant>;
 
     /// The value of `txid_current()`, which no two transactions share.

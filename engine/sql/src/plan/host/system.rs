@@ -90,7 +90,7 @@ pub trait SystemContext {
 
     /// Charges for building something that the catalog then caches. A call pays once for each
     /// `key`, which the catalog chooses to identify the cached part.
-    fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()>;
+    fn charge_build(&mut self, key: (u32, u32), units: usize) -> SqlResult<()>;
 
     /// If the session has temporary tables, returns the catalog that `extend` builds by adding them
     /// to `base`. The session keeps it until either changes.

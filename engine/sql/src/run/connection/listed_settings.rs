@@ -11,8 +11,8 @@ use crate::value::SqlValue;
 /// as `app.tenant`.
 const UNLISTED_SETTINGS: [&str; 4] =
     ["default_with_oids", "is_superuser", "role", "session_authorization"];
-/// The steps for looking up one parameter.
-const SETTING_STEPS: usize = 16;
+/// The work units for looking up one parameter.
+const SETTING_UNITS: usize = 16;
 
 impl ListedSetting {
     /// Builds the row for the parameter `name`. `shown` is its value as `current_setting` returns
@@ -72,7 +72,7 @@ impl SqlSession<'_> {
                 listed.push(ListedSetting::new(name, &shown));
             }
         }
-        self.meter.spend(listed.iter().map(|it| SETTING_STEPS + it.value.len()).sum())?;
+        self.meter.spend(listed.iter().map(|it| SETTING_UNITS + it.value.len()).sum())?;
         Ok(listed)
     }
 }

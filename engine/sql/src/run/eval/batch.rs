@@ -2,13 +2,13 @@
 //!
 //! Comparisons, arithmetic, casts and subquery probes loop over the columns of their operands. For
 //! any other expression, such as a `CASE`, each row is loaded into the slots and passed to `eval`.
-//! Both ways use the same operations, and cost the same number of steps.
+//! Both ways use the same operations, and cost the same number of work units.
 
 use std::slice::from_ref;
 
-use super::{count_call_steps, count_comparison_steps, from_truth};
+use super::{count_call_units, count_comparison_units, from_truth};
 use crate::base::SqlResult;
-use crate::base::limits::{BYTES_PER_STEP, with_stack};
+use crate::base::limits::{BYTES_PER_UNIT, with_stack};
 use crate::builtins::BuiltInFunction;
 use crate::plan::patterns::is_call_of;
 use crate::plan::{BoundExpr, ExprKind};
@@ -17,7 +17,7 @@ use crate::run::{QueryFrame, SqlSession};
 use crate::value::{ExactDecimal, SqlType, SqlValue};
 
 /// A loop over large values is charged early once it has done this much work.
-const UNPAID_STEPS_MAX: usize = 16_384;
+const UNPAID_UNITS_MAX: usize = 16_384;
 
 type DecimalOperator = fn(&ExactDecimal, &ExactDecimal) -> SqlResult<ExactDecimal>;
 
@@ -125,28 +125,28 @@ fn find_decimal_operator(expr: &BoundExpr) -> Option<DecimalOperator> {
 
 impl SqlSession<'_> {
     /// Calls `visit` with the position of each selected row, until a row fails. `visit` returns the
-    /// steps that it has not charged itself, and their sum is charged for the batch.
+    /// work units that it has not charged itself, and their sum is charged for the batch.
     #[inline]
     pub(in crate::run) fn visit_batch(
         &mut self,
         batch: &mut RowBatch,
         mut visit: impl FnMut(&mut Self, &RowBatch, usize) -> SqlResult<usize>,
     ) -> SqlResult<()> {
-        let mut unpaid_steps = 0;
+        let mut unpaid_units = 0;
         for position in 0..batch.selected.len() {
             match visit(self, batch, position) {
-                Ok(steps) => unpaid_steps += steps,
+                Ok(units) => unpaid_units += units,
                 Err(error) => {
                     batch.defer_error(position, error)?;
                     break;
                 }
             }
-            if unpaid_steps > UNPAID_STEPS_MAX {
-                self.meter.spend(std::mem::take(&mut unpaid_steps))?;
+            if unpaid_units > UNPAID_UNITS_MAX {
+                self.meter.spend(std::mem::take(&mut unpaid_units))?;
                 self.poll_interrupt()?;
             }
         }
-        self.meter.spend(unpaid_steps)?;
+        self.meter.spend(unpaid_units)?;
         self.poll_interrupt()
     }
 
@@ -226,7 +226,7 @@ impl SqlSession<'_> {
     }
 
     /// Computes an expression that is not a column or a constant. As in `eval`, the expression
-    /// costs one step for each row, besides the work of its operation.
+    /// costs one work unit for each row, besides the work of its operation.
     fn compute_batch(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -243,7 +243,7 @@ impl SqlSession<'_> {
                     let a = left.get(batch, position);
                     let b = right.get(batch, position);
                     results.push(from_truth(comparison.test(a, b)));
-                    Ok(1 + count_comparison_steps(*comparison, a, b))
+                    Ok(1 + count_comparison_units(*comparison, a, b))
                 })?;
             }
             (ExprKind::BuiltIn(function), [_] | [_, _]) if has_small_operands => {
@@ -298,9 +298,9 @@ impl SqlSession<'_> {
                 && b.is_compact()
             {
                 let result = operator(a, b)?;
-                let result_steps = result.weight() / BYTES_PER_STEP;
+                let result_units = result.weight() / BYTES_PER_UNIT;
                 results.push(SqlValue::Numeric(result));
-                return Ok(1 + count_call_steps(function, a.weight() + b.weight()) + result_steps);
+                return Ok(1 + count_call_units(function, a.weight() + b.weight()) + result_units);
             }
             let arguments = gather_values(&operands, batch, position, &mut buffer);
             results.push(session.call_built_in(frame.path, function, arguments, &call.result)?);

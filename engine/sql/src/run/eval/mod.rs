@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::QueryFrame;
-use crate::base::limits::{BYTES_PER_STEP, with_stack};
+use crate::base::limits::{BYTES_PER_UNIT, with_stack};
 use crate::base::{SqlResult, sqlstate};
 use crate::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
 use crate::catalog::SearchPath;
@@ -48,27 +48,27 @@ fn fold_truths(
     Ok(from_truth(result))
 }
 
-/// Returns the work, in budget steps, of comparing `a` with `b`.
+/// Returns the work units of comparing `a` with `b`.
 #[inline]
-pub(super) fn count_comparison_steps(
+pub(super) fn count_comparison_units(
     comparison: ValueComparison,
     a: &SqlValue,
     b: &SqlValue,
 ) -> usize {
-    let steps = 1 + a.measure().0.max(b.measure().0) / (4 * BYTES_PER_STEP);
+    let units = 1 + a.measure().0.max(b.measure().0) / (4 * BYTES_PER_UNIT);
     // Only operators that distinguish less from greater use the collation.
     if comparison.accepts[0] == comparison.accepts[2] {
-        steps
+        units
     } else {
-        steps + collation::count_collation_steps(a, b, comparison.json_order)
+        units + collation::count_collation_units(a, b, comparison.json_order)
     }
 }
 
-/// Returns the work, in budget steps, of calling `function` with arguments of this total size.
+/// Returns the work units of calling `function` with arguments of this total size.
 #[inline]
-pub(super) fn count_call_steps(function: &BuiltInFunction, argument_bytes: usize) -> usize {
+pub(super) fn count_call_units(function: &BuiltInFunction, argument_bytes: usize) -> usize {
     let read_bytes = if function.reads_arguments { argument_bytes } else { 0 };
-    function.steps + read_bytes / (BYTES_PER_STEP / 2)
+    function.units + read_bytes / (BYTES_PER_UNIT / 2)
 }
 
 impl QueryFrame<'_> {
@@ -160,7 +160,7 @@ impl SqlSession<'_> {
         a: &SqlValue,
         b: &SqlValue,
     ) -> SqlResult<Option<bool>> {
-        self.meter.spend(count_comparison_steps(comparison, a, b))?;
+        self.meter.spend(count_comparison_units(comparison, a, b))?;
         Ok(comparison.test(a, b))
     }
 
@@ -391,7 +391,7 @@ impl SqlSession<'_> {
                 }),
             ),
             ElementTest::Search => {
-                self.meter.spend(8 + subject.measure().0 / BYTES_PER_STEP)?;
+                self.meter.spend(8 + subject.measure().0 / BYTES_PER_UNIT)?;
                 let is_found = !subject.is_null() && list.contains(subject)?;
                 // A miss is null if either side has a null.
                 let is_certain =
@@ -429,7 +429,7 @@ impl SqlSession<'_> {
         } else {
             0
         };
-        self.meter.spend(count_call_steps(function, bytes))?;
+        self.meter.spend(count_call_units(function, bytes))?;
         self.poll_interrupt()?;
         let value = match function.body {
             FunctionBody::Scalar(body) => {

@@ -58,7 +58,7 @@ impl ScalarExpression {
         })
     }
 
-    /// The result for `input`, within `steps_max` steps.
+    /// The result for `input`, within `steps_max` work units.
     pub fn evaluate(&self, input: &SqlValue, steps_max: u64) -> SqlResult<SqlValue> {
         self.evaluate_row(std::slice::from_ref(input), steps_max)
     }

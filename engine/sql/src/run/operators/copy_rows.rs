@@ -117,7 +117,7 @@ impl<'a> SqlSession<'a> {
         let marker = copy.base + width;
         frame.slots[marker] = SqlValue::Bool(true);
         self.meter.check_memory(SqlValue::count_bytes(&frame.slots[copy.base..marker]))?;
-        // Charge one step for the row, and one for every four columns.
+        // Charge one work unit for the row, and one for every four columns.
         self.meter.spend(1 + width / 4)?;
         self.poll_interrupt()?;
         sink(self, frame)

@@ -23,8 +23,8 @@ struct CopyConsumer<'s, 'a> {
     next: &'s mut dyn RowConsumer<'a>,
 }
 
-/// Returns the work, in budget steps, of copying a row with `width` columns.
-fn count_copy_steps(width: usize) -> usize {
+/// Returns the work units of copying a row with `width` columns.
+fn count_copy_units(width: usize) -> usize {
     1 + width / 4
 }
 
@@ -34,7 +34,7 @@ impl<'a> RowConsumer<'a> for CopyConsumer<'_, 'a> {
         session: &mut SqlSession<'a>,
         frame: &mut QueryFrame<'_>,
     ) -> SqlResult<bool> {
-        session.meter.spend(count_copy_steps(self.sources.len()))?;
+        session.meter.spend(count_copy_units(self.sources.len()))?;
         session.poll_interrupt()?;
         for (source, target) in self.sources.iter().zip(self.base..) {
             frame.slots[target] = frame.slots[*source].clone();
@@ -56,7 +56,7 @@ impl<'a> RowConsumer<'a> for CopyConsumer<'_, 'a> {
         if input_width + self.sources.len() > BATCH_COLUMNS_MAX {
             return session.push_each_row(frame, batch, self);
         }
-        session.meter.spend(batch.selected.len() * count_copy_steps(self.sources.len()))?;
+        session.meter.spend(batch.selected.len() * count_copy_units(self.sources.len()))?;
         for (source, target) in self.sources.iter().zip(self.base..) {
             if frame.is_used(target) {
                 let values = BatchValues::of_slot(*source, batch, frame);
@@ -159,7 +159,7 @@ impl<'a> SqlSession<'a> {
         let mut batch = RowBatch::new((base..base + width).filter(|slot| frame.is_used(*slot)));
         for start in (0..rows.count()).step_by(PAGE_ROWS_MAX) {
             let page = start..rows.count().min(start + PAGE_ROWS_MAX);
-            self.meter.spend(page.len() * count_copy_steps(width))?;
+            self.meter.spend(page.len() * count_copy_units(width))?;
             self.poll_interrupt()?;
             for column in &mut batch.columns {
                 let index = column.slot - base;

@@ -9,7 +9,7 @@ use std::iter::Peekable;
 
 use super::row_batch::{FilterConsumer, ProjectionConsumer, RowConsumer, SinkConsumer};
 use super::set_operations::SetOperationRun;
-use crate::base::limits::{BYTES_PER_STEP, with_stack};
+use crate::base::limits::{BYTES_PER_UNIT, with_stack};
 use crate::base::{SqlResult, SqlState, sqlstate};
 use crate::builtins::{CallContext, SeriesValues, open_series};
 use crate::plan::patterns::is_call_of;
@@ -40,10 +40,10 @@ pub(crate) fn compare_rows(
     keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-/// Returns the work, in budget steps, of finding `key` in a hash table or a sorted list.
+/// Returns the work units of finding `key` in a hash table or a sorted list.
 #[inline]
-pub(in crate::run) fn count_lookup_steps(key: &[SqlValue]) -> usize {
-    4 + SqlValue::count_bytes(key) / BYTES_PER_STEP
+pub(in crate::run) fn count_lookup_units(key: &[SqlValue]) -> usize {
+    4 + SqlValue::count_bytes(key) / BYTES_PER_UNIT
 }
 
 /// The rows of a set-returning call. They must be read in order.
@@ -253,12 +253,12 @@ impl<'a> SqlSession<'a> {
 
     /// Charges for finding `key` in a hash table or a sorted list.
     pub(in crate::run) fn charge_lookup(&mut self, key: &[SqlValue]) -> SqlResult<()> {
-        self.meter.spend(count_lookup_steps(key))
+        self.meter.spend(count_lookup_units(key))
     }
 
     pub(in crate::run) fn charge_sort(&mut self, count: usize, bytes: usize) -> SqlResult<()> {
         self.poll_interrupt()?;
-        self.meter.spend((count + bytes / (16 * BYTES_PER_STEP)) * count.max(1).ilog2() as usize)
+        self.meter.spend((count + bytes / (16 * BYTES_PER_UNIT)) * count.max(1).ilog2() as usize)
     }
 
     /// Sorts `values` as `ORDER BY` does, and charges for it.

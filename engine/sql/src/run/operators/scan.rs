@@ -202,7 +202,7 @@ impl<'a> SqlSession<'a> {
                 fields: Vec::new(),
             }])?;
         }
-        let (rows_read, steps) = (self.meter.read_rows(), self.meter.steps());
+        let (rows_read, units) = (self.meter.read_rows(), self.meter.units());
         self.meter.path = None;
         // In a definer view, switch to the owner's rights for the scan only. The functions that the
         // view calls still run with the caller's rights.
@@ -223,7 +223,7 @@ impl<'a> SqlSession<'a> {
             runs: request.cursor.is_none().into(),
             rows_read: self.meter.read_rows() - rows_read,
             rows_returned: page.as_ref().map_or(0, |page| page.rows.len() as u64),
-            steps: self.meter.steps() - steps,
+            units: self.meter.units() - units,
         };
         let missing_index = self.meter.missing_index.take();
         let path = self.meter.path.take().unwrap_or(ScanPath { access: "not read", index: None });
@@ -267,10 +267,10 @@ impl<'a> SqlSession<'a> {
         outer_bytes: usize,
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
-        let mut steps = 0;
+        let mut units = 0;
         let mut wants_more = Ok(true);
         for row in rows {
-            steps += 1 + row.values.len() / 4;
+            units += 1 + row.values.len() / 4;
             self.poll_interrupt()?;
             let end = scan.base + row.values.len();
             frame.slots[scan.base..end].swap_with_slice(&mut row.values);
@@ -286,7 +286,7 @@ impl<'a> SqlSession<'a> {
             }
             self.recount_computed_bytes(frame, outer_bytes, computed_bytes);
         }
-        self.meter.spend(steps)?;
+        self.meter.spend(units)?;
         wants_more
     }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::row_batch::{RowBatch, RowConsumer, SinkConsumer};
-use super::rows::count_lookup_steps;
+use super::rows::count_lookup_units;
 use super::spill::{KeyCounts, RowStore, SpillOwner};
 use crate::base::SqlResult;
 use crate::plan::PlanNode;
@@ -66,7 +66,7 @@ impl<'a> RowConsumer<'a> for KeyFilterConsumer<'_, 'a> {
             if (self.test)(key, session)? {
                 kept.push(batch.selected[position]);
             }
-            Ok(count_lookup_steps(key))
+            Ok(count_lookup_units(key))
         })?;
         batch.selected = kept;
         Ok(batch.selected.is_empty() || self.next.push_batch(session, frame, batch)?)

@@ -10,10 +10,10 @@ use std::cmp::Ordering;
 
 use super::rows::compare_rows;
 use super::spill::{RowSorter, SpillOwner, write_row_key};
-use crate::base::limits::{BYTES_PER_STEP, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN};
+use crate::base::limits::{BYTES_PER_UNIT, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN};
 use crate::base::{OperatorWork, SqlResult};
 use crate::plan::SortPlan;
-use crate::run::eval::collation::count_collation_steps;
+use crate::run::eval::collation::count_collation_units;
 use crate::run::{QueryFrame, RowList, RowSink, SqlSession, count_row_bytes};
 
 /// The maximum number of items that are sorted without a check for an interrupt.
@@ -187,11 +187,11 @@ impl<'a> SqlSession<'a> {
             frame.restore(sort.list_slots(), current);
         } else if let Some(cutoff) = run.cutoff {
             let last = &run.rows[cutoff];
-            let steps = sort.keys.iter().map(|(at, direction)| {
-                let collation = count_collation_steps(&row[*at], &last[*at], direction.json_order);
-                1 + collation + row[*at].measure().0 / BYTES_PER_STEP
+            let units = sort.keys.iter().map(|(at, direction)| {
+                let collation = count_collation_units(&row[*at], &last[*at], direction.json_order);
+                1 + collation + row[*at].measure().0 / BYTES_PER_UNIT
             });
-            self.meter.spend(steps.sum())?;
+            self.meter.spend(units.sum())?;
             if compare_rows(&sort.keys, row, last).is_ge() {
                 return Ok(true);
             }

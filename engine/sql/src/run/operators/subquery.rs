@@ -26,8 +26,8 @@ use crate::value::SqlValue;
 const UNUSED_RESULTS_MAX: usize = 1_024;
 /// The maximum size of a string in the key of a memoized result.
 const MEMO_KEY_BYTES_MAX: usize = 256;
-/// The steps that count as one row read, for a subquery that reads buffers instead of tables.
-const STEPS_PER_ROW: u64 = 64;
+/// The work units that count as one row read, for a subquery that reads buffers instead of tables.
+const UNITS_PER_ROW: u64 = 64;
 /// Reading this many buffered rows costs as much as reading one from a table.
 const BUFFERED_ROWS_PER_READ: usize = 16;
 
@@ -245,11 +245,11 @@ impl<'a> SqlSession<'a> {
             return self.run_subquery(frame, subquery, &decorrelated.plan);
         }
         let rows_before = self.meter.read_rows();
-        let steps_before = self.meter.steps();
+        let units_before = self.meter.units();
         let value = self.run_subquery(frame, subquery, &subquery.plan)?;
         let rows_read = self.meter.read_rows() - rows_before;
-        let steps = self.meter.steps() - steps_before;
-        state.cost.add_lookup(if rows_read > 0 { rows_read } else { steps / STEPS_PER_ROW });
+        let units = self.meter.units() - units_before;
+        state.cost.add_lookup(if rows_read > 0 { rows_read } else { units / UNITS_PER_ROW });
         Ok(value)
     }
 

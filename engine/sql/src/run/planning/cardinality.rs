@@ -24,10 +24,10 @@ const ASSUMED_GROUP_ROWS: f64 = 8.0;
 /// The maximum number of plan nodes that one estimate visits. CTEs can be reached on exponentially
 /// many paths.
 const VISITED_NODES_MAX: usize = 512;
-/// The steps that are charged for each visited plan node.
-const STEPS_PER_NODE: usize = 4;
-/// The steps that are charged for each sampled value of a key.
-const STEPS_PER_SAMPLED_KEY: usize = 4;
+/// The work units that are charged for each visited plan node.
+const UNITS_PER_NODE: usize = 4;
+/// The work units that are charged for each sampled value of a key.
+const UNITS_PER_SAMPLED_KEY: usize = 4;
 
 /// The state of one estimate of a join.
 #[derive(Default)]
@@ -87,7 +87,7 @@ impl SqlSession<'_> {
         plan: &PlanNode,
         context: &mut EstimateContext,
     ) -> SqlResult<RowEstimate> {
-        self.meter.spend(STEPS_PER_NODE)?;
+        self.meter.spend(UNITS_PER_NODE)?;
         context.visited_nodes += 1;
         context.is_incomplete |= context.visited_nodes > VISITED_NODES_MAX;
         if context.is_incomplete {
@@ -270,7 +270,7 @@ impl SqlSession<'_> {
             context.columns.insert(key, DistinctValues { count: total, is_exact: true });
         }
         for key in other_keys {
-            self.meter.spend(STEPS_PER_SAMPLED_KEY * sample.rows.len())?;
+            self.meter.spend(UNITS_PER_SAMPLED_KEY * sample.rows.len())?;
             context.columns.extend(estimate_distinct(&sample, key - scan.base).map(|it| (key, it)));
         }
 

@@ -23,8 +23,8 @@ pub(in crate::run) const SORTED_ROWS_MAX: usize = 512;
 const REPORT_COST_MIN: usize = 16_000;
 /// The rows that are assumed for a lookup that is not unique, and for a function or CTE.
 const ASSUMED_ROWS: usize = 30;
-/// Limits the work spent on estimates: they examine at most `remaining steps / 256` rows.
-const STEPS_PER_ESTIMATED_ROW: u64 = 256;
+/// Limits the work spent on estimates: they examine at most `remaining units / 256` rows.
+const UNITS_PER_ESTIMATED_ROW: u64 = 256;
 
 /// The expected row count and cost of a plan. The default means that nothing is known.
 #[derive(Clone, Copy, Default)]
@@ -80,7 +80,7 @@ impl LookupCost {
 
     /// Whether the lookups are too few to be worth replacing.
     pub(in crate::run) fn is_small(&self) -> bool {
-        self.total(AccessCosts::STEPS) < SMALL_COST_MAX
+        self.total(AccessCosts::WORK_UNITS) < SMALL_COST_MAX
     }
 
     pub(in crate::run) fn average_rows(&self) -> usize {
@@ -99,7 +99,7 @@ impl SqlSession<'_> {
         if self.meter.limits.is_timed {
             return usize::MAX;
         }
-        (self.meter.remaining_steps() / STEPS_PER_ESTIMATED_ROW) as usize
+        (self.meter.remaining_units() / UNITS_PER_ESTIMATED_ROW) as usize
     }
 
     pub(in crate::run) fn list_estimate_bounds(&self) -> Vec<usize> {
@@ -194,7 +194,8 @@ impl SqlSession<'_> {
                 let matches = if join.is_unique { 1 } else { ASSUMED_ROWS };
                 let rows = left.rows.saturating_mul(matches);
                 if join.is_lateral || join.lookup.is_some() {
-                    let lookups = left.rows.saturating_mul(AccessCosts::STEPS.lookup + matches);
+                    let lookups =
+                        left.rows.saturating_mul(AccessCosts::WORK_UNITS.lookup + matches);
                     return Ok(PlanEstimate {
                         rows,
                         cost: left.cost.saturating_add(lookups),

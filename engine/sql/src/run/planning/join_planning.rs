@@ -26,10 +26,10 @@ const LARGE_COST_MIN: usize = 2_000;
 /// Replaces [`LARGE_COST_MIN`] in a call that can write. Planning costs more there, because the
 /// host has to count the keys of each table.
 const LARGE_WRITING_COST_MIN: usize = 16_000;
-/// The steps that must be left for each input, so that planning cannot exhaust the budget.
-const STEPS_PER_INPUT_MIN: u64 = 500_000;
-/// The steps that are charged for each node of a join that is copied and optimized.
-const STEPS_PER_NODE: usize = 16;
+/// The work units that must be left for each input, so that planning cannot exhaust the budget.
+const UNITS_PER_INPUT_MIN: u64 = 500_000;
+/// The work units that are charged for each node of a join that is copied and optimized.
+const UNITS_PER_NODE: usize = 16;
 /// The cost of a join that justifies sampling one row.
 const COST_PER_SAMPLED_ROW: usize = 64;
 /// The bounds of the size of each table's sample.
@@ -101,7 +101,7 @@ impl<'a> SqlSession<'a> {
         if let Some(group) = group
             && !is_final
             && (wants_many_rows || has_late_filter(group, candidate))
-            && self.meter.remaining_steps() > STEPS_PER_INPUT_MIN * group.inputs.len() as u64
+            && self.meter.remaining_units() > UNITS_PER_INPUT_MIN * group.inputs.len() as u64
             && self.can_be_large(frame, candidate)?
             && let Some(plan) = self.plan_from_data(frame, group, candidate, limit)?
         {
@@ -214,7 +214,7 @@ impl<'a> SqlSession<'a> {
         group: &JoinGroup,
         context: &mut EstimateContext,
     ) -> SqlResult<(JoinGraph, Vec<RowEstimate>)> {
-        self.meter.spend(group.node_count * STEPS_PER_NODE)?;
+        self.meter.spend(group.node_count * UNITS_PER_NODE)?;
         self.poll_interrupt()?;
         let graph = JoinGraph::new(group, |condition, slots| {
             condition

@@ -1,7 +1,7 @@
 //! Prepared statements: parsed and bound once, and shared by all callers of a catalog.
 //!
 //! A plan depends only on the catalog, the source, the parameter types and the search path. Each
-//! run checks the caller's privileges. Preparing reserves memory but counts no steps, so a run
+//! run checks the caller's privileges. Preparing reserves memory but counts no work units, so a run
 //! costs the same whether or not its statement was cached.
 //!
 //! Statements of connections that differ only in their literals can share the plan of a `template`.

@@ -19,7 +19,7 @@ use crate::plan::host::FieldUse;
 use crate::run::SqlSession;
 
 /// The work units that the meter charges for switching to a custom role and back.
-const ROLE_SWITCH_STEPS: usize = 64;
+const ROLE_SWITCH_UNITS: usize = 64;
 
 /// The login role of a session, and the authors of its running code.
 #[derive(Default)]
@@ -122,7 +122,7 @@ impl SqlSession<'_> {
         role: &str,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        self.meter.spend(ROLE_SWITCH_STEPS)?;
+        self.meter.spend(ROLE_SWITCH_UNITS)?;
         let outer_role = self.host.function_owner().map(str::to_owned);
         self.host.set_function_owner(Some(role))?;
         let result = run(self);

@@ -11,10 +11,10 @@ use crate::syntax::commands::definitions::FunctionSyntax;
 use crate::syntax::program::*;
 use crate::syntax::tree::TypeSyntax;
 
-/// The steps for describing a call, and again for each of its parameters.
-const DESCRIPTION_STEPS: usize = 16;
-/// The bytes of a statement's source that are copied into a description in one step.
-const SOURCE_BYTES_PER_STEP: usize = 8;
+/// The work units for describing a call, and again for each of its parameters.
+const DESCRIPTION_UNITS: usize = 16;
+/// The bytes of a statement's source that are copied into a description in one work unit.
+const SOURCE_BYTES_PER_UNIT: usize = 8;
 /// The activity of a declaration.
 const INITIALIZATION: &str = "statement block local variable initialization";
 
@@ -138,7 +138,8 @@ impl SqlSession<'_> {
     /// Records the call stack in a new error, if a running function reads `PG_EXCEPTION_CONTEXT`.
     pub(in crate::run) fn add_error_context(&mut self, mut error: SqlError) -> SqlError {
         if error.context.is_none() && self.call_stack.iter().any(|it| it.reads_error_context) {
-            // If this exceeds the step limit, keep the original error. The next step fails anyway.
+            // If this exceeds the work limit, keep the original error. Any further work fails
+            // anyway.
             error.context = Some(self.describe_calls().unwrap_or_default());
         }
         error
@@ -171,8 +172,8 @@ impl SqlSession<'_> {
         for frame in self.call_stack.iter().rev() {
             let ActiveStatement { line, number, activity, sql } = &frame.statement;
             let parameters = frame.function.as_ref().map_or(0, |it| it.parameters.len());
-            let source_steps = sql.as_deref().map_or(0, str::len) / SOURCE_BYTES_PER_STEP;
-            self.meter.spend(DESCRIPTION_STEPS * (1 + parameters) + source_steps)?;
+            let source_units = sql.as_deref().map_or(0, str::len) / SOURCE_BYTES_PER_UNIT;
+            self.meter.spend(DESCRIPTION_UNITS * (1 + parameters) + source_units)?;
             lines.extend(sql.as_ref().map(|sql| format!("SQL statement \"{sql}\"")));
             let name = match &frame.function {
                 Some(function) if function.options.is_sql => {

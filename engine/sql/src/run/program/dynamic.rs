@@ -22,9 +22,9 @@ use crate::syntax::tokens::{
 };
 use crate::value::{DeclaredType, RowType, SqlType, SqlValue};
 
-/// The work budget, in steps, that is charged for starting the parser and for each parsed byte.
-pub(in crate::run) const PARSE_STEPS: usize = 256;
-pub(in crate::run) const PARSE_STEPS_PER_BYTE: usize = 8;
+/// The work units that are charged for starting the parser and for each parsed byte.
+pub(in crate::run) const PARSE_UNITS: usize = 256;
+pub(in crate::run) const PARSE_UNITS_PER_BYTE: usize = 8;
 
 /// The rows of a statement, whether it returns rows, and whether it writes.
 type CommandOutput = (QueryResult, bool, bool);
@@ -133,7 +133,7 @@ impl SqlSession<'_> {
         if script.len() > DYNAMIC_SOURCE_BYTES_MAX && !is_delegated && !is_client_block {
             return Err(too_complex("dynamic_source_bytes_max", DYNAMIC_SOURCE_BYTES_MAX));
         }
-        self.meter.spend(script.len() * PARSE_STEPS_PER_BYTE)?;
+        self.meter.spend(script.len() * PARSE_UNITS_PER_BYTE)?;
         let (mut values, mut types) = (Vec::new(), Vec::new());
         let mut declared = Vec::new();
         for parameter in parameters {
@@ -149,10 +149,10 @@ impl SqlSession<'_> {
         }
         let mut output = None;
         for source in split_script(&script)? {
-            self.meter.spend(PARSE_STEPS + values.len())?;
+            self.meter.spend(PARSE_UNITS + values.len())?;
             let truncated = self.catalog.truncate_identifiers(source);
             if matches!(truncated, Cow::Owned(_)) {
-                self.meter.spend(self.catalog.count_truncation_steps())?;
+                self.meter.spend(self.catalog.count_truncation_units())?;
             }
             let source = &*truncated;
             let query = BlockQuery {
@@ -235,7 +235,7 @@ impl SqlSession<'_> {
 
     /// Runs a statement that the interpreter has written itself, and discards its rows.
     pub(in crate::run) fn run_generated(&mut self, source: &str) -> SqlResult<()> {
-        self.meter.spend(PARSE_STEPS + source.len() * PARSE_STEPS_PER_BYTE)?;
+        self.meter.spend(PARSE_UNITS + source.len() * PARSE_UNITS_PER_BYTE)?;
         let query = BlockQuery { source, scope: None, values: &[], types: &[], declared: &[] };
         self.descend(|session| session.run_source(&query, 0)).map(drop)
     }

@@ -462,7 +462,7 @@ impl SqlSession<'_> {
             else {
                 return Err(error);
             };
-            self.meter.spend(32 + error.message.len() / crate::base::limits::BYTES_PER_STEP)?;
+            self.meter.spend(32 + error.message.len() / crate::base::limits::BYTES_PER_UNIT)?;
             // `WHEN OTHERS` would hide that a statement which works in PostgreSQL has not run.
             if error.code == sqlstate::FEATURE_NOT_SUPPORTED && codes.iter().any(Option::is_none) {
                 let message = format!("WHEN OTHERS has caught this error: {}", error.message);

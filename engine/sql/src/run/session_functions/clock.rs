@@ -6,21 +6,21 @@ use crate::value::SqlType;
 use crate::value::SqlValue::{self, Text};
 use crate::value::datetime::relative_times::replace_relative_words;
 
-/// The meter's work units (steps) that an optimized build runs in a microsecond. If the host has no
-/// clock, the elapsed time is estimated from them.
-const STEPS_PER_MICROSECOND: u64 = 20;
+/// The meter's work units that an optimized build runs in a microsecond. If the host has no clock,
+/// the elapsed time is estimated from them.
+const UNITS_PER_MICROSECOND: u64 = 20;
 
 impl SqlSession<'_> {
     /// The value of `clock_timestamp()`. Each reading is later than the previous one.
     pub(super) fn read_advancing_clock(&mut self) -> SqlResult<i64> {
-        self.meter.spend(STEPS_PER_MICROSECOND as usize)?;
+        self.meter.spend(UNITS_PER_MICROSECOND as usize)?;
         let connection = self.connection.unwrap_or_default();
         // Measure how long this statement has run. `elapsed_micros` is the time from the start of
         // the transaction to the start of the statement.
         let measured = match self.started.zip(self.host.read_clock()) {
             Some((started, now)) => now.saturating_duration_since(started).as_micros() as i64,
             None => {
-                (self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed() + connection.slept_micros
+                (self.meter.units() / UNITS_PER_MICROSECOND).cast_signed() + connection.slept_micros
             }
         };
         self.running_micros = measured.max(self.running_micros + 1);

@@ -26,7 +26,7 @@ fn read_claim(context: &mut SessionCall<'_, '_>, name: &str) -> SqlResult<SqlVal
 pub(super) fn charge_name(context: &mut SessionCall<'_, '_>, name: &SqlValue) -> SqlResult<()> {
     /// Each byte of the name can become a token of this size.
     const TOKEN_BYTES: usize = 96;
-    // Charge a fixed 32 steps, plus one for each byte.
+    // Charge a fixed 32 work units, plus one for each byte.
     context.meter().spend(32 + name.str().len())?;
     context.meter().check_memory(name.str().len() * TOKEN_BYTES)
 }

@@ -18,8 +18,8 @@ impl CallEnvironment for SqlSession<'_> {
         &self.meter.zone
     }
 
-    fn spend(&mut self, steps: usize) -> SqlResult<()> {
-        self.meter.spend(steps)?;
+    fn spend(&mut self, units: usize) -> SqlResult<()> {
+        self.meter.spend(units)?;
         self.poll_interrupt()
     }
 

@@ -15,8 +15,8 @@ use crate::syntax::keywords::{LockMode, LockPolicy};
 use crate::syntax::tree::QualifiedName;
 use crate::value::SqlValue;
 
-/// The steps that one call of the host costs.
-const LOCK_STEPS: usize = 4;
+/// The work units that one call of the host costs.
+const LOCK_UNITS: usize = 4;
 /// The memory that is counted for an entry of [`RequestLocks`].
 const REQUEST_LOCK_BYTES: usize = 64;
 
@@ -24,7 +24,7 @@ const REQUEST_LOCK_BYTES: usize = 64;
 pub(crate) type RequestLocks = BTreeMap<(AdvisoryKey, LockMode), u64>;
 
 fn call_host(context: &mut SessionCall<'_, '_>, call: LockCall<'_>) -> SqlResult<bool> {
-    context.narrow().spend(LOCK_STEPS)?;
+    context.narrow().spend(LOCK_UNITS)?;
     if matches!(call, LockCall::Advisory(..) | LockCall::Unlock(..)) {
         context.session.effect_count += 1;
     }

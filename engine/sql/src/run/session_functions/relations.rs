@@ -4,8 +4,8 @@
 //! `xmin` is the revision that identifies the row's transaction, in 32 bits.
 //!
 //! `ctid` is `KEY XMIN`, or `KEY TAG.N` for the running transaction's `N`th write of the row. It
-//! therefore changes at the commit, and a comparison with a value from before the commit fails.
-//! If a large transaction has spilled the row, the revision of that step follows.
+//! therefore changes at the commit, and a comparison with a value from before the commit fails. If
+//! a large transaction has spilled the row, the revision of that batch follows.
 
 use super::SessionCall;
 use crate::base::SqlResult;

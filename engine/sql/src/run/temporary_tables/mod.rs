@@ -35,13 +35,13 @@ use crate::value::{SqlMeter, SqlValue};
 
 /// The temporary tables and views that can exist at one time.
 const TEMPORARY_TABLES_MAX: usize = 64;
-/// The steps for writing a row, and for each of its index entries.
-const WRITE_STEPS: usize = 8;
-/// How many invisible versions are skipped in one step.
-const VERSIONS_PER_STEP: usize = 4;
+/// The work units for writing a row, and for each of its index entries.
+const WRITE_UNITS: usize = 8;
+/// How many invisible versions are skipped in one work unit.
+const VERSIONS_PER_UNIT: usize = 4;
 
-/// Copying this many columns of a row costs one step.
-const COLUMNS_PER_STEP: usize = 4;
+/// Copying this many columns of a row costs one work unit.
+const COLUMNS_PER_UNIT: usize = 4;
 /// The end of the lifetime of a version that has not been deleted.
 const STILL_CURRENT: usize = usize::MAX;
 
@@ -193,7 +193,7 @@ impl TableRows {
             self.require_values()?;
         }
         let versions = self.look_up(index, &key);
-        meter.spend(WRITE_STEPS + versions.len() / VERSIONS_PER_STEP)?;
+        meter.spend(WRITE_UNITS + versions.len() / VERSIONS_PER_UNIT)?;
         Ok(versions.into_iter().find_map(|version| self.read(version, time)))
     }
 
@@ -214,7 +214,7 @@ impl TableRows {
         let keys: Vec<_> =
             self.table.definition.indexes.iter().map(|index| read_key(index, &values)).collect();
         for stored in keys.iter().chain([&values]) {
-            meter.spend(WRITE_STEPS)?;
+            meter.spend(WRITE_UNITS)?;
             meter.hold_for_table(size_of::<RowVersion>() + SqlValue::count_bytes(stored))?;
         }
         for (index, key) in self.indexes.iter_mut().zip(keys) {
@@ -299,7 +299,7 @@ impl TemporaryTables {
         self.load(table, meter)?;
         let rows = &self.tables[self.locate(table)?];
         rows.require_values()?;
-        meter.spend(rows.versions.len() * (1 + table.width() / COLUMNS_PER_STEP))?;
+        meter.spend(rows.versions.len() * (1 + table.width() / COLUMNS_PER_UNIT))?;
         Ok(rows.list_current().map(|row| row.values.clone()).collect())
     }
 
@@ -356,10 +356,10 @@ impl TemporaryTables {
             }
             (start..end).collect()
         });
-        meter.spend(versions.len() / VERSIONS_PER_STEP)?;
+        meter.spend(versions.len() / VERSIONS_PER_UNIT)?;
         let time = self.snapshot.unwrap_or(self.now());
         for row in versions.into_iter().filter_map(|version| rows.read(version, time)) {
-            meter.spend(2 + row.values.len() / COLUMNS_PER_STEP)?;
+            meter.spend(2 + row.values.len() / COLUMNS_PER_UNIT)?;
             page.rows.push(row);
         }
         Ok(page)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::packing::{pack_definition, unpack_definition};
 use super::segments::RowSegment;
-use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_STEP};
+use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_UNIT};
 use crate::base::quoting::quote_string;
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::temporary_definitions::is_temporary_schema;
@@ -321,7 +321,7 @@ impl TableRows {
         }
         lost_rows += self.versions.len();
         *self = Self::new(self.table.clone(), self.properties.clone());
-        meter.spend(lost_rows / VERSIONS_PER_STEP)?;
+        meter.spend(lost_rows / VERSIONS_PER_UNIT)?;
         meter.hold_for_call(lost_rows * size_of::<RowVersion>())?;
         let build_lost =
             |number| RowVersion { number, values: Vec::new(), lifetime: 0..STILL_CURRENT };

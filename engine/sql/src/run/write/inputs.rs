@@ -23,8 +23,8 @@ const XMAX_AFTER_CONFLICT: i64 = 1;
 const XMAX_WITHOUT_CONFLICT: i64 = 0;
 /// The `xmax` of a deleted row, which is never zero in PostgreSQL.
 const XMAX_AFTER_DELETE: i64 = 2;
-/// The number of slots that can be copied for one step of the work budget.
-const COPIED_SLOTS_PER_STEP: usize = 4;
+/// The number of slots that can be copied for one unit of the work budget.
+const COPIED_SLOTS_PER_UNIT: usize = 4;
 /// The number of target rows that the host reads together.
 const PREFETCHED_ROWS: usize = 64;
 /// A session's write count before its first write.
@@ -239,7 +239,7 @@ impl<'a> SqlSession<'a> {
             self.recount_computed_bytes(frame, queue.outer_bytes, queue.outer_bytes);
             if plan.is_interleaved || queue.is_slice_full() {
                 // Writing overwrites slots that the input still needs.
-                self.meter.spend(frame.slots.len() / COPIED_SLOTS_PER_STEP)?;
+                self.meter.spend(frame.slots.len() / COPIED_SLOTS_PER_UNIT)?;
                 let slots = frame.slots.clone();
                 self.flush_writes(frame, queue, sink)?;
                 frame.slots = slots;

@@ -12,7 +12,7 @@ use super::schema::DefinitionSchema;
 use super::scopes::QueryLevel;
 use super::signatures::TypedOverload;
 use super::types::TypedField;
-use crate::base::limits::{BYTES_PER_STEP, too_complex};
+use crate::base::limits::{BYTES_PER_UNIT, too_complex};
 use crate::base::quoting::quote_printed;
 use crate::base::{FullName, SqlError, SqlResult};
 use crate::syntax::tokens::{parse_tree, tokenize};
@@ -51,7 +51,7 @@ pub struct DefinitionPrinter<'p> {
     pub(super) known_columns: BTreeMap<FullName, Vec<TypedField>>,
     /// The number of nested views whose column types are being determined.
     pub(super) view_depth: usize,
-    pub(super) steps: usize,
+    pub(super) units: usize,
     /// The first reason why a result differs from PostgreSQL's.
     deviation: Option<SqlError>,
 }
@@ -97,14 +97,14 @@ impl<'p> DefinitionPrinter<'p> {
             parameters: Vec::new(),
             known_columns: BTreeMap::new(),
             view_depth: 0,
-            steps: 0,
+            units: 0,
             deviation: None,
         }
     }
 
     /// The work so far, which the caller charges to its meter.
-    pub fn steps(&self) -> usize {
-        self.steps
+    pub fn units(&self) -> usize {
+        self.units
     }
 
     /// Why a result differs from PostgreSQL's, as the error for a caller that needs exact text.
@@ -137,9 +137,9 @@ impl<'p> DefinitionPrinter<'p> {
         None
     }
 
-    pub(super) fn spend(&mut self, steps: usize) -> SqlResult<()> {
-        self.steps += steps;
-        if self.steps > PRINTER_STEPS_MAX {
+    pub(super) fn spend(&mut self, units: usize) -> SqlResult<()> {
+        self.units += units;
+        if self.units > PRINTER_STEPS_MAX {
             return Err(too_complex("printer_steps_max", PRINTER_STEPS_MAX));
         }
         Ok(())
@@ -147,7 +147,7 @@ impl<'p> DefinitionPrinter<'p> {
 
     /// Charges for having built `printed`, and returns it.
     pub(super) fn charge(&mut self, printed: PrintedExpr) -> SqlResult<PrintedExpr> {
-        self.spend(1 + printed.text.count_bytes() / BYTES_PER_STEP)?;
+        self.spend(1 + printed.text.count_bytes() / BYTES_PER_UNIT)?;
         Ok(printed)
     }
 

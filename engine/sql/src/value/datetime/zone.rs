@@ -25,7 +25,7 @@ use crate::value::structured::build_zoned_time;
 use crate::value::{JsonValue, SqlMeter, SqlType, SqlValue, StructuredType, TimeInterval};
 
 /// The cost of converting one instant to or from a local string.
-const CONVERSION_STEPS: usize = 16;
+const CONVERSION_UNITS: usize = 16;
 
 /// The start of 2100, in seconds since 1970. Later transitions only repeat earlier ones.
 const HISTORY_END_SECONDS: i64 = 4_102_444_800;
@@ -387,7 +387,7 @@ impl SqlValue {
         }
         Ok(match self {
             Self::TimestampTz(micros) => {
-                meter.spend(CONVERSION_STEPS)?;
+                meter.spend(CONVERSION_UNITS)?;
                 // Fall back to UTC if the local time is outside the supported years, because it
                 // could not be parsed again.
                 let local = meter.zone.to_local(*micros).unwrap_or(*micros);
@@ -468,7 +468,7 @@ impl SqlValue {
                 if zone.changes_input_of(target) =>
             {
                 let bytes = self.measure().0;
-                meter.spend(CONVERSION_STEPS + 2 * bytes)?;
+                meter.spend(CONVERSION_UNITS + 2 * bytes)?;
                 // One byte of text can become a whole element.
                 meter.check_memory(bytes * 32)?;
                 match &self {

@@ -57,7 +57,7 @@ impl RegexSearch<'_> {
             }
             let mut expected = self.text[group.clone()].chars();
             let is_copy = expected.all(|it| rest.next().map(fold) == Some(fold(it)));
-            self.budget.spend_steps(1 + (remaining - rest.as_str().len()) / 4)?;
+            self.budget.spend_units(1 + (remaining - rest.as_str().len()) / 4)?;
             if !is_copy {
                 break;
             }
@@ -117,7 +117,7 @@ impl RegexSearch<'_> {
         branches: &[CapturePlan],
         earlier: &[PartialMatch],
     ) -> SqlResult<Option<Vec<PartialMatch>>> {
-        self.budget.spend_steps(1)?;
+        self.budget.spend_units(1)?;
         let mut all = Vec::new();
         for branch in branches {
             for before in earlier {

@@ -27,8 +27,8 @@ const REPETITION_BYTES: usize = 48;
 /// How many end positions a non-greedy repetition lists at first. The first can be that of an empty
 /// match, so two include one that makes progress.
 const FIRST_ENDS: usize = 2;
-/// Searching this many entries of the trail costs one step of the work budget.
-const TRAIL_ENTRIES_PER_STEP: usize = 8;
+/// Searching this many entries of the trail costs one unit of the work budget.
+const TRAIL_ENTRIES_PER_UNIT: usize = 8;
 
 /// A repetition, with the ends that are left to try for it.
 struct OpenRepetition {
@@ -170,7 +170,7 @@ impl RegexSearch<'_> {
         range: Range<usize>,
         trail: &mut CaptureTrail,
     ) -> SqlResult<bool> {
-        self.budget.spend_steps(1)?;
+        self.budget.spend_units(1)?;
         let mark = trail.len();
         let is_match = self.with_scratch_memory(|search| match &plan.step {
             CaptureStep::Opaque => Ok(true),
@@ -179,7 +179,7 @@ impl RegexSearch<'_> {
                 search.assign(body, range, trail)
             }
             CaptureStep::BackReference(number, count) => {
-                search.budget.spend_steps(trail.len() / TRAIL_ENTRIES_PER_STEP)?;
+                search.budget.spend_units(trail.len() / TRAIL_ENTRIES_PER_UNIT)?;
                 let Some(group) = find_group(trail, *number) else { return Ok(false) };
                 Ok(search.list_copy_ends(group, range.clone(), *count)?.last() == Some(&range.end))
             }

@@ -12,15 +12,15 @@ use super::tree::{LengthPreference, RegexAnchor, ScanDirection};
 use crate::base::SqlResult;
 use crate::value::SqlMeter;
 
-/// How many visited edges count as one step.
-const VISITS_PER_STEP: usize = 8;
+/// How many visited edges count as one work unit.
+const VISITS_PER_UNIT: usize = 8;
 /// The cost of starting a scan.
-const SCAN_STEPS: usize = 2;
+const SCAN_UNITS: usize = 2;
 
 /// Where a search counts its work and memory.
 pub(crate) trait RegexBudget {
-    /// Counts steps. Fails at a limit, a timeout or a cancellation.
-    fn spend_steps(&mut self, steps: usize) -> SqlResult<()>;
+    /// Counts work units. Fails at a limit, a timeout or a cancellation.
+    fn spend_units(&mut self, units: usize) -> SqlResult<()>;
     fn memory(&mut self) -> &mut SqlMeter;
 }
 
@@ -162,13 +162,13 @@ impl<'s> RegexSearch<'s> {
                 }
             }
         }
-        self.budget.spend_steps(1 + visits / VISITS_PER_STEP)?;
+        self.budget.spend_units(1 + visits / VISITS_PER_UNIT)?;
         Ok(matched)
     }
 
     /// Whether any path of `scan` reaches its goal. This tests the body of a lookaround.
     fn can_finish(&mut self, mut scan: ScanState<'s>) -> SqlResult<bool> {
-        self.budget.spend_steps(SCAN_STEPS)?;
+        self.budget.spend_units(SCAN_UNITS)?;
         while self.run_round(&mut scan)?.is_none() {
             if !scan.advance(self.text) || scan.pending.is_empty() {
                 return Ok(false);
@@ -196,7 +196,7 @@ impl<'s> RegexSearch<'s> {
         range: Range<usize>,
         count_max: usize,
     ) -> SqlResult<Vec<usize>> {
-        self.budget.spend_steps(SCAN_STEPS)?;
+        self.budget.spend_units(SCAN_UNITS)?;
         let (from, limit) = match direction {
             ScanDirection::Forward => (range.start, range.end),
             ScanDirection::Backward => (range.end, range.start),

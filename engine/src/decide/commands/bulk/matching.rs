@@ -121,10 +121,10 @@ fn recheck_candidates(
     let mut matches_counted = |body: &[u8]| {
         let before = meter.spent();
         let result = matcher.matches_within(body, &meter);
-        // Add these steps to the command's meter too, so that they count against the caller's share
-        // of the leader's time.
-        let steps = meter.spent().min(steps_max + 1).saturating_sub(before);
-        writer.meter.spend(usize::try_from(steps).unwrap_or(usize::MAX))?;
+        // Add these work units to the command's meter too, so that they count against the caller's
+        // share of the leader's time.
+        let units = meter.spent().min(steps_max + 1).saturating_sub(before);
+        writer.meter.spend(usize::try_from(units).unwrap_or(usize::MAX))?;
         Ok::<_, WorkExceeded>(result)
     };
     let mut matches = |body: &[u8]| match matches_counted(body)? {

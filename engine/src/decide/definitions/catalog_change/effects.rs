@@ -24,7 +24,7 @@ struct CollectionEffect {
     /// The indexes whose entries are deleted.
     cleared_indexes: Vec<u32>,
     /// Set if a schema check has ended, to delete its progress record.
-    ended_check: Option<proto::IndexStep>,
+    ended_check: Option<proto::IndexBatch>,
     dropped: Option<proto::DropCollectionEffect>,
 }
 
@@ -46,9 +46,9 @@ impl CatalogEffects {
                 net.record = Some(collection);
                 net.cleared_indexes.extend(change.cleared_indexes);
             }
-            Some(Kind::IndexStep(step)) => {
-                let net = self.collections.entry(step.collection_id).or_default();
-                net.ended_check = Some(step);
+            Some(Kind::IndexBatch(batch)) => {
+                let net = self.collections.entry(batch.collection_id).or_default();
+                net.ended_check = Some(batch);
             }
             Some(Kind::DropCollection(dropped)) => {
                 let net = self.collections.entry(dropped.collection_id).or_default();
@@ -93,7 +93,7 @@ impl CatalogEffects {
                             cleared_indexes,
                         })
                     });
-                    [net.ended_check.map(Kind::IndexStep), change]
+                    [net.ended_check.map(Kind::IndexBatch), change]
                 }
             };
             let kinds = kinds.into_iter().flatten();

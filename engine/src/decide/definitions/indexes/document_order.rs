@@ -1,12 +1,12 @@
-//! Checks one *step* (batch) of an online index build that visits documents in ID order. The parent
-//! module describes builds.
+//! Checks one batch of an online index build that visits documents in ID order. The parent module
+//! describes builds.
 
 use std::collections::HashSet;
 
-use aerodb_proto::{BuildIndex, IndexStep, IndexableDocument, IndexedDocument, WalkProgress};
+use aerodb_proto::{BuildIndex, IndexBatch, IndexableDocument, IndexedDocument, WalkProgress};
 use bytes::Bytes;
 
-use super::{StepCheck, describe_duplicate, describe_unindexable};
+use super::{BatchCheck, describe_duplicate, describe_unindexable};
 use crate::base::limits::Limits;
 use crate::decide::base::error::DecideError;
 use crate::decide::overlay::Overlay;
@@ -14,28 +14,28 @@ use crate::decide::write::references;
 use crate::document::index::CompiledIndex;
 use crate::storage::state::keys;
 
-/// Checks the documents of `step` against the index's constraints, adds their entries to `effect`,
+/// Checks the documents of `batch` against the index's constraints, adds their entries to `effect`,
 /// and advances the build's progress. It skips the `rewritten` documents, which have changed since
-/// the step was read, because those writes have already indexed them.
-pub(super) fn check_step(
+/// the batch was read, because those writes have already indexed them.
+pub(super) fn check_batch(
     overlay: &mut Overlay,
     index: &CompiledIndex,
-    step: &BuildIndex,
+    batch: &BuildIndex,
     rewritten: &HashSet<String>,
     limits: &Limits,
-    effect: &mut IndexStep,
-) -> Result<StepCheck, DecideError> {
-    let collection = step.collection_id;
+    effect: &mut IndexBatch,
+) -> Result<BatchCheck, DecideError> {
+    let collection = batch.collection_id;
     let progress: &mut WalkProgress = effect.progress.get_or_insert_default();
     let mut lookups = 0;
-    for document in &step.documents {
+    for document in &batch.documents {
         if !rewritten.contains(&document.id) {
             if lookups > limits.reference_lookups_max {
-                return Ok(StepCheck::Partial);
+                return Ok(BatchCheck::Partial);
             }
             if let Err(reason) = stage_document(overlay, collection, index, document, &mut lookups)?
             {
-                return Ok(StepCheck::Violation(reason));
+                return Ok(BatchCheck::Violation(reason));
             }
             progress.documents += 1;
             if !document.entries.is_empty() {
@@ -45,8 +45,8 @@ pub(super) fn check_step(
         }
         progress.after.clone_from(&document.id);
     }
-    progress.after.clone_from(&step.up_to);
-    Ok(StepCheck::Complete)
+    progress.after.clone_from(&batch.up_to);
+    Ok(BatchCheck::Complete)
 }
 
 /// Checks a document that is unchanged since it was read, and records its unique values and foreign

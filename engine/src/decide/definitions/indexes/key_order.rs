@@ -1,15 +1,15 @@
-//! Checks one *step* (batch) of an online index build that adds entries in key order. The parent
-//! module describes builds.
+//! Checks one batch of an online index build that adds entries in key order. The parent module
+//! describes builds.
 //!
-//! A step carries a *run*: a sorted, prefix-compressed block of entries. A *reference* is a foreign
-//! key, and the *owner* of a unique value is the row that has it.
+//! A batch carries a *run*: a sorted, prefix-compressed block of entries. A *reference* is a
+//! foreign key, and the *owner* of a unique value is the row that has it.
 
 use std::collections::HashSet;
 
-use aerodb_proto::{BuildIndex, IndexStep, SortedRange, WalkProgress};
+use aerodb_proto::{BuildIndex, IndexBatch, SortedRange, WalkProgress};
 use aerodb_sql::PrefixEncoder;
 
-use super::{StepCheck, describe_duplicate, describe_unindexable};
+use super::{BatchCheck, describe_duplicate, describe_unindexable};
 use crate::base::limits::Limits;
 use crate::decide::base::error::DecideError;
 use crate::decide::overlay::Overlay;
@@ -53,11 +53,11 @@ impl SortedReferenceCheck {
     }
 }
 
-/// Finds the owners of unique values, which must be requested in ascending order. Within a step's
+/// Finds the owners of unique values, which must be requested in ascending order. Within a batch's
 /// range, the stored index has only the entries of concurrent writes, so one seek usually rules out
 /// many values.
 struct OwnerSearch {
-    /// The key of the step's last value.
+    /// The key of the batch's last value.
     last: Vec<u8>,
     /// The next stored key, or `last` if there is none. Values before it need no further seek.
     gap_end: Vec<u8>,
@@ -80,20 +80,20 @@ impl OwnerSearch {
 }
 
 /// Checks the entries of `range` against the index's constraints, adds them to `effect`, and
-/// advances the build's progress. It skips the `rewritten` rows, which have changed since the step
+/// advances the build's progress. It skips the `rewritten` rows, which have changed since the batch
 /// was read, because those writes have already indexed them.
-pub(super) fn check_step(
+pub(super) fn check_batch(
     overlay: &mut Overlay,
     index: &CompiledIndex,
-    step: &BuildIndex,
+    batch: &BuildIndex,
     range: &SortedRange,
     rewritten: &HashSet<String>,
     limits: &Limits,
-    effect: &mut IndexStep,
-) -> Result<StepCheck, DecideError> {
-    // In key order, `step.documents` lists only the rows that could not be indexed.
-    if let Some(row) = step.documents.iter().find(|row| !rewritten.contains(&row.id)) {
-        return Ok(StepCheck::Violation(describe_unindexable(row)));
+    effect: &mut IndexBatch,
+) -> Result<BatchCheck, DecideError> {
+    // In key order, `batch.documents` lists only the rows that could not be indexed.
+    if let Some(row) = batch.documents.iter().find(|row| !rewritten.contains(&row.id)) {
+        return Ok(BatchCheck::Violation(describe_unindexable(row)));
     }
     let progress: &mut WalkProgress = effect.progress.get_or_insert_default();
     // Progress has two halves: scanning a row counts as half a document, and adding its entries as
@@ -104,39 +104,39 @@ pub(super) fn check_step(
     // There is nothing to check or to leave out, so pass the run on without decoding it.
     if range.run.is_empty() || (!has_constraint && rewritten.is_empty()) {
         effect.run = range.run.clone();
-        return Ok(StepCheck::Complete);
+        return Ok(BatchCheck::Complete);
     }
 
-    let table = step.collection_id;
-    let prefix = keys::index_prefix(table, step.index_id);
+    let table = batch.collection_id;
+    let prefix = keys::index_prefix(table, batch.index_id);
     let build_key = |values: &[u8]| [prefix.as_slice(), values].concat();
     let last = build_key(RunEntry::decode(&range.up_to)?.values);
     let mut owners = OwnerSearch { last, gap_end: Vec::new() };
     let mut reference = SortedReferenceCheck::default();
     let mut kept = PrefixEncoder::default();
-    let mut check = StepCheck::Complete;
+    let mut check = BatchCheck::Complete;
     let mut entries = RunEntries::new(&range.run);
     while let Some(entry) = entries.read_next()? {
         if rewritten.contains(entry.id) {
             continue;
         }
-        // The step has used up its lookups. End it here, and let the next one resume after the last
-        // entry that was kept.
+        // The batch has used up its lookups. End it here, and let the next one resume after the
+        // last entry that was kept.
         if reference.lookups > limits.reference_lookups_max {
             progress.after_entry = kept.last_record().to_vec().into();
-            check = StepCheck::Partial;
+            check = BatchCheck::Partial;
             break;
         }
         if let Some(violation) = reference.find_violation(overlay, table, index, entry)? {
-            return Ok(StepCheck::Violation(violation));
+            return Ok(BatchCheck::Violation(violation));
         }
         if index.definition.unique && index.claims(entry.values) {
-            // Staging each owner detects duplicates within this step, and lets later writes find
-            // the value before the step is applied.
+            // Staging each owner detects duplicates within this batch, and lets later writes find
+            // the value before the batch is applied.
             let key = build_key(entry.values);
             match owners.find_owner(overlay, &key)? {
                 Some(owner) if owner != entry.id => {
-                    return Ok(StepCheck::Violation(describe_duplicate(&owner, entry.id)));
+                    return Ok(BatchCheck::Violation(describe_duplicate(&owner, entry.id)));
                 }
                 _ => overlay.stage_owner(key, Some(entry.id.to_owned())),
             }

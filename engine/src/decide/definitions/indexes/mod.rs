@@ -1,10 +1,10 @@
-//! Creates and drops indexes, and decides the steps of online index builds.
+//! Creates and drops indexes, and decides the batches of online index builds.
 //!
 //! An index is built while writes continue. Every write maintains it from its creation on, and the
-//! leader proposes steps that add the older documents, in key order or in ID order. A step has the
-//! entries of documents as of some revision. Documents that have changed since are skipped, because
-//! their writes have updated the index. Progress is part of the replicated state, so a new leader
-//! resumes the build.
+//! leader proposes batches that add the older documents, in key order or in ID order. A batch has
+//! the entries of documents as of some revision. Documents that have changed since are skipped,
+//! because their writes have updated the index. Progress is part of the replicated state, so a new
+//! leader resumes the build.
 
 mod document_order;
 mod key_order;
@@ -28,7 +28,7 @@ use crate::storage::state::keys;
 pub(in crate::decide) use key_order::SortedReferenceCheck;
 
 /// The maximum number of change events that are scanned to find the documents written after a build
-/// step was prepared. If there are more, the step is refused and prepared again.
+/// batch was prepared. If there are more, the batch is refused and prepared again.
 const EVENTS_MAX: usize = 50_000;
 
 /// Creates an index and starts its build, or adopts a staged index with the same definition.
@@ -118,10 +118,10 @@ pub(in crate::decide) fn drop(
     replace_collection(overlay, collection, stamp, vec![index.id], Vec::new())
 }
 
-/// Decides a build step, which adds documents that predate the index.
+/// Decides a build batch, which adds documents that predate the index.
 pub(in crate::decide) fn build(
     overlay: &mut Overlay,
-    step: &proto::BuildIndex,
+    batch: &proto::BuildIndex,
     stamp: CommitStamp,
     limits: &Limits,
 ) -> Result<OperationDecision, DecideError> {
@@ -129,33 +129,33 @@ pub(in crate::decide) fn build(
         revision: stamp.revision - 1,
         result: outcome::Result::Done(proto::Done::default()),
     };
-    let Some(collection) = overlay.catalog().by_id(step.collection_id).cloned() else {
+    let Some(collection) = overlay.catalog().by_id(batch.collection_id).cloned() else {
         return Ok(noop);
     };
     let indexes = overlay.catalog().indexes(collection.id);
     let found = indexes
         .iter()
-        .find(|index| index.definition.id == step.index_id && index.is_building())
+        .find(|index| index.definition.id == batch.index_id && index.is_building())
         .cloned();
     let Some(index) = found else { return Ok(noop) };
     let progress = overlay.walk_progress(collection.id, index.definition.id)?;
-    let after_entry = step.sorted.as_ref().map(|range| range.after.clone()).unwrap_or_default();
-    if progress.after != step.after || progress.after_entry != after_entry {
-        // The step is out of date: its leader did not know how far the build had progressed.
+    let after_entry = batch.sorted.as_ref().map(|range| range.after.clone()).unwrap_or_default();
+    if progress.after != batch.after || progress.after_entry != after_entry {
+        // The batch is out of date: its leader did not know how far the build had progressed.
         return Ok(noop);
     }
-    // Skip documents that were written after the step was read: their writes have indexed them.
+    // Skip documents that were written after the batch was read: their writes have indexed them.
     let mut rewritten: HashSet<String> = overlay
-        .pending_since(collection.id, step.read_revision)
+        .pending_since(collection.id, batch.read_revision)
         .map(|(id, _)| id.to_owned())
         .collect();
     rewritten.extend(recent_changes::changed_since(
         overlay,
         collection.id,
-        step.read_revision,
+        batch.read_revision,
         EVENTS_MAX,
     )?);
-    let mut effect = proto::IndexStep {
+    let mut effect = proto::IndexBatch {
         collection_id: collection.id,
         index_id: index.definition.id,
         documents: Vec::new(),
@@ -163,15 +163,15 @@ pub(in crate::decide) fn build(
         id_form: index.id_form().into(),
         progress: Some(progress),
     };
-    let check = if let Some(range) = &step.sorted {
-        key_order::check_step(overlay, &index, step, range, &rewritten, limits, &mut effect)?
+    let check = if let Some(range) = &batch.sorted {
+        key_order::check_batch(overlay, &index, batch, range, &rewritten, limits, &mut effect)?
     } else {
-        document_order::check_step(overlay, &index, step, &rewritten, limits, &mut effect)?
+        document_order::check_batch(overlay, &index, batch, &rewritten, limits, &mut effect)?
     };
     let ready = match check {
-        StepCheck::Complete => step.last,
-        StepCheck::Partial => false,
-        StepCheck::Violation(failure) => {
+        BatchCheck::Complete => batch.last,
+        BatchCheck::Partial => false,
+        BatchCheck::Violation(failure) => {
             return fail_build(overlay, &collection, &index, stamp, failure);
         }
     };
@@ -180,7 +180,7 @@ pub(in crate::decide) fn build(
     }
     let progress = effect.progress.clone().unwrap_or_default();
     overlay.stage_progress(collection.id, index.definition.id, progress);
-    let effect = Effect { kind: Some(Kind::IndexStep(effect)) };
+    let effect = Effect { kind: Some(Kind::IndexBatch(effect)) };
     if !ready {
         return Ok(OperationDecision::Internal {
             effects: vec![effect],
@@ -200,10 +200,10 @@ pub(in crate::decide) fn build(
     )
 }
 
-/// The result of checking a build step against the constraints of its index.
-enum StepCheck {
+/// The result of checking a build batch against the constraints of its index.
+enum BatchCheck {
     Complete,
-    /// The step has reached the limit of reference lookups, and the next one resumes there.
+    /// The batch has reached the limit of reference lookups, and the next one resumes there.
     Partial,
     /// Why the index cannot be built.
     Violation(String),

@@ -24,7 +24,7 @@ pub(in crate::decide) struct RunSequence {
     floor: Option<i64>,
 }
 
-/// The sequences that a run must store after its hidden steps.
+/// The sequences that a run must store after its hidden batches.
 pub(in crate::decide) struct ClaimedSequences {
     used: UsedSequences,
     contended: Vec<(DocKey, StoredSequence)>,

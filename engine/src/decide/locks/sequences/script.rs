@@ -13,8 +13,8 @@ use crate::decide::base::error::DecideError;
 use crate::decide::locks::admission::may_be_retried;
 use crate::decide::locks::{CommandLocks, LockTable};
 
-/// The values that the finished steps (requests) of a script have drawn. No client has seen them
-/// yet, so they can be issued again.
+/// The values that the finished requests of a script have drawn. No client has seen them yet, so
+/// they can be issued again.
 pub(in crate::decide) struct ScriptDraws {
     table: LockTable,
     drawn: Vec<DrawnValue>,
@@ -25,7 +25,7 @@ impl ScriptDraws {
         Self { table: locks.table.clone(), drawn: Vec::new() }
     }
 
-    /// Takes over the values that the current step has drawn in all its attempts, when it ends.
+    /// Takes over the values that the current request has drawn in all its attempts, when it ends.
     pub(in crate::decide) fn take_from(&mut self, locks: &mut CommandLocks) {
         self.drawn.append(&mut locks.sequences.drawn);
         self.drawn.extend(std::mem::take(&mut locks.sequences.reserved).into_values().flatten());

@@ -24,7 +24,7 @@ use crate::decide::base::refusal;
 use crate::decide::overlay::CursorSnapshot;
 use crate::decide::sql::auth_role::AUTH_CALLER;
 use crate::decide::sql::is_script;
-use crate::decide::sql::shares::ACCESS_STEPS_MAX;
+use crate::decide::sql::shares::ACCESS_UNITS_MAX;
 use crate::decide::write::target::TargetCollection;
 use crate::query::sql::{self, population};
 
@@ -102,7 +102,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         if !is_kept {
             let undone =
                 self.writer.overlay.roll_back_block(savepoint.overlay, &savepoint.sequences);
-            if let Err(failure) = undone.and_then(|()| self.read_own_steps()) {
+            if let Err(failure) = undone.and_then(|()| self.read_own_batches()) {
                 self.fail(failure);
             }
             if let Some(guard) = self.guard()
@@ -416,7 +416,7 @@ impl WriteHost for OverlayHost<'_, '_> {
         }
         // The rows of a native request have their own allowance.
         if !self.statement.constraints.is_native {
-            self.extend_budget(ACCESS_STEPS_MAX, meter);
+            self.extend_budget(ACCESS_UNITS_MAX, meter);
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ impl OverlayHost<'_, '_> {
         if self.writer.overlay.locks.has_fixed_snapshot() {
             return Ok(());
         }
-        self.read_own_steps()?;
+        self.read_own_batches()?;
         self.pin_statement_views();
         self.applied.take();
         self.renewed_revision = Some(self.writer.overlay.move_to_latest()?);

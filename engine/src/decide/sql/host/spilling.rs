@@ -9,12 +9,12 @@ impl OverlayHost<'_, '_> {
     /// Whether the transaction has outgrown memory, and rows can leave it now.
     #[inline]
     pub(super) fn may_spill(&self) -> bool {
-        self.writer.overlay.is_spilling() && self.can_queue_steps()
+        self.writer.overlay.is_spilling() && self.can_queue_batches()
     }
 
     /// Whether the stored rows can change now. A row that is being written holds on to its old
     /// version.
-    pub(super) fn can_queue_steps(&self) -> bool {
+    pub(super) fn can_queue_batches(&self) -> bool {
         let statement = &self.statement;
         self.request.is_some()
             && self.failure.is_none()
@@ -44,11 +44,11 @@ impl OverlayHost<'_, '_> {
         self.finish_spill();
     }
 
-    /// Waits for the steps that the current statement has run ahead of.
+    /// Waits for the batches that the current statement has run ahead of.
     #[inline]
     pub(super) fn finish_spill(&mut self) {
         if self.writer.overlay.spill.is_view_outdated
-            && let Err(failure) = self.read_own_steps()
+            && let Err(failure) = self.read_own_batches()
         {
             self.fail(failure);
         }
@@ -67,15 +67,15 @@ impl OverlayHost<'_, '_> {
             if overlay.locks.must_stop() {
                 return Err(overlay.locks.stop().into());
             }
-            // Only one spill is in flight, which bounds the memory of its steps.
-            self.read_own_steps()?;
+            // Only one spill is in flight, which bounds the memory of its batches.
+            self.read_own_batches()?;
             self.pin_statement_views();
         }
         let spilled = self.writer.overlay.spill_after(protected);
         if self.outer_statements.is_empty() {
-            return self.read_own_steps();
+            return self.read_own_batches();
         }
-        self.writer.overlay.await_own_steps(spilled)
+        self.writer.overlay.await_own_batches(spilled)
     }
 
     /// Keeps the running statements on the current snapshot, which lacks the rows to be spilled.
@@ -93,11 +93,11 @@ impl OverlayHost<'_, '_> {
         overlay.replace_earlier_view(Some(pinned));
     }
 
-    /// Continues on a snapshot that has exactly the steps in force.
-    pub(super) fn read_own_steps(&mut self) -> Result<(), DecideError> {
+    /// Continues on a snapshot that has exactly the batches in force.
+    pub(super) fn read_own_batches(&mut self) -> Result<(), DecideError> {
         if self.writer.overlay.spill.last_revision.is_some() {
             self.applied.take();
         }
-        self.writer.overlay.read_own_steps()
+        self.writer.overlay.read_own_batches()
     }
 }

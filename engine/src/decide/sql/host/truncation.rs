@@ -1,6 +1,6 @@
 //! Empties tables for `TRUNCATE`, without firing triggers.
 //!
-//! A large table is cleared by hidden steps, which log ranges instead of rows
+//! A large table is cleared by hidden batches, which log ranges instead of rows
 //! (`overlay/truncation.rs`). For any other table, the deletion of each row is staged, within the
 //! caller's limits. Partitions are always deleted row by row, because their rows and index entries
 //! are interleaved with those of the table's other partitions.
@@ -26,8 +26,8 @@ use crate::catalog::sql::{MappedTable, SqlSchema};
 use crate::decide::locks::LockTarget;
 use crate::decide::sql::keys::changes::DocumentVersion;
 use crate::decide::sql::rows::check_operation;
-use crate::decide::sql::shares::ACCESS_STEPS_MAX;
-use crate::decide::sql::staging::{INDEX_STEPS, WRITE_STEPS};
+use crate::decide::sql::shares::ACCESS_UNITS_MAX;
+use crate::decide::sql::staging::{INDEX_UNITS, WRITE_UNITS};
 use crate::query::sql::check_service_scan;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
@@ -35,7 +35,7 @@ use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, keys};
 
 /// Searching the staged rows costs one unit of the work budget for every this many rows.
-const STAGED_ROWS_PER_STEP: usize = 64;
+const STAGED_ROWS_PER_UNIT: usize = 64;
 /// Rows are compared with the partition bounds in batches of this size, each in one SQL session.
 const PARTITION_BATCH_BYTES: usize = 256 << 10;
 
@@ -110,7 +110,7 @@ impl OverlayHost<'_, '_> {
         let result = queued.and_then(|()| {
             let mut session = SqlSession::new(schema.catalog(), &mut *self, limits);
             session.finish_rows(&mut OpenStatement::default())?;
-            meter.spend(session.meter().steps() as usize)
+            meter.spend(session.meter().units() as usize)
         });
         self.end_statement();
         result
@@ -177,7 +177,7 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         let in_memory = self.begin_truncation(table, meter)?;
         let collection = table.id();
-        if self.can_queue_steps() && self.writer.overlay.should_clear(collection)? {
+        if self.can_queue_batches() && self.writer.overlay.should_clear(collection)? {
             meter.count_write(0)?;
             self.pin_statement_views();
             self.applied.take();
@@ -249,7 +249,7 @@ impl OverlayHost<'_, '_> {
             .map(|row| table.read_body_within(row.record.body.view(), &mut limit_conversion()));
         let mut session = SqlSession::new(schema.catalog(), &mut *self, limits);
         let matches = session.match_partitions(&table.table, &partitions.positions, values)?;
-        meter.spend(session.meter().steps() as usize)?;
+        meter.spend(session.meter().units() as usize)?;
         drop(session);
 
         let is_referenced = !self.writer.overlay.catalog().referrers(table.id()).is_empty();
@@ -279,7 +279,7 @@ impl OverlayHost<'_, '_> {
             // Exclude other writers, because the snapshot lacks their uncommitted rows.
             overlay.request_lock(LockTarget::Table(collection), LockMode::ShareRowExclusive);
         }
-        meter.spend(WRITE_STEPS + overlay.staged_count() / STAGED_ROWS_PER_STEP)?;
+        meter.spend(WRITE_UNITS + overlay.staged_count() / STAGED_ROWS_PER_UNIT)?;
         let pending = overlay.pending_since(collection, 0).map(|(id, _)| id);
         let mut in_memory: Vec<String> =
             pending.chain(overlay.list_staged_ids(collection)).map(str::to_owned).collect();
@@ -323,13 +323,13 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         }
         meter.count_write(0)?;
-        meter.spend(WRITE_STEPS + overlay.catalog().indexes(collection).len() * INDEX_STEPS)?;
+        meter.spend(WRITE_UNITS + overlay.catalog().indexes(collection).len() * INDEX_UNITS)?;
         overlay.stage_document(collection, id, row, None);
         self.check_staged_size()?;
         if self.may_spill() {
             self.release_written_rows(meter)?;
         }
-        self.extend_budget(ACCESS_STEPS_MAX, meter);
+        self.extend_budget(ACCESS_UNITS_MAX, meter);
         Ok(())
     }
 }

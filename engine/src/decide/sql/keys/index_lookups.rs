@@ -2,8 +2,7 @@
 //! bypass policies.
 //!
 //! The leader's *overlay* holds the writes that are not in the store yet. Each lookup searches it
-//! first, and then ignores the stored entries of the documents that it has changed. *Steps* are the
-//! unit of a statement's work budget.
+//! first, and then ignores the stored entries of the documents that it has changed.
 
 use std::sync::Arc;
 
@@ -17,12 +16,12 @@ use crate::storage::error::Error;
 use crate::storage::state::entry_id::decode_id;
 use crate::storage::state::keys;
 
-/// SQL steps for one lookup in the store.
-pub(in crate::decide::sql) const LOOKUP_STEPS: usize = 48;
-/// SQL steps for each index entry that a lookup passes.
-const ENTRY_STEPS: usize = 4;
-/// Bytes of a document that count as one SQL step when its indexed fields are read.
-pub(in crate::decide::sql) const READ_BYTES_PER_STEP: usize = 64;
+/// SQL work units for one lookup in the store.
+pub(in crate::decide::sql) const LOOKUP_UNITS: usize = 48;
+/// SQL work units for each index entry that a lookup passes.
+const ENTRY_UNITS: usize = 4;
+/// Bytes of a document that count as one SQL work unit when its indexed fields are read.
+pub(in crate::decide::sql) const READ_BYTES_PER_UNIT: usize = 64;
 
 impl OverlayHost<'_, '_> {
     /// Lists the IDs of up to `limit` unapplied documents that have an index entry starting with
@@ -54,7 +53,7 @@ impl OverlayHost<'_, '_> {
         except: &str,
         meter: &mut SqlMeter,
     ) -> Result<Option<String>, HostError> {
-        meter.spend(LOOKUP_STEPS)?;
+        meter.spend(LOOKUP_UNITS)?;
         let key = keys::index_position(collection, index.definition.id, values);
 
         // Two IDs are enough, because at most one of them is `except`.
@@ -65,7 +64,7 @@ impl OverlayHost<'_, '_> {
         let overlay = &*self.writer.overlay;
 
         let owner = overlay.owner(&key)?;
-        // Hidden steps can store a value several times before it is checked.
+        // Hidden batches can store a value several times before it is checked.
         if owner.is_some() && overlay.hidden.has_marked(collection) {
             let ids = self.list_indexed_ids((collection, index), &key, 2, meter)?;
             return Ok(ids.into_iter().find(|id| id != except));
@@ -120,13 +119,13 @@ impl OverlayHost<'_, '_> {
         let unapplied = self.list_unapplied_ids((collection, index), key, limit)?;
         let mut count = unapplied.len();
         let mut unapplied = unapplied.into_iter().peekable();
-        meter.spend(LOOKUP_STEPS + count * ENTRY_STEPS)?;
+        meter.spend(LOOKUP_UNITS + count * ENTRY_UNITS)?;
         let (_, snapshot) = self.source().applied();
         let mut others = overlay.referrers(&*snapshot, key);
         while count < limit
             && let Some(id) = others.next()?
         {
-            meter.spend(ENTRY_STEPS)?;
+            meter.spend(ENTRY_UNITS)?;
             if !overlay.is_changed(collection, &id) {
                 // The order must not depend on how far the log is applied.
                 while let Some(earlier) = unapplied.next_if(|it| *it < id) {

@@ -12,7 +12,7 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::{IndexKind, LockMode, SqlError, SqlMeter, SqlValue, StoredRow, TableField};
 
 use super::changes::{ChangeOrigin, DocumentChange};
-use super::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
+use super::index_lookups::{LOOKUP_UNITS, READ_BYTES_PER_UNIT};
 use crate::catalog::sql::MappedTable;
 use crate::catalog::sql::row_formats::has_same_cells;
 use crate::decide::base::stored::parse_members;
@@ -79,7 +79,7 @@ impl OverlayHost<'_, '_> {
         let key = keys::index_position(collection, index.definition.id, values);
         for id in self.list_indexed_ids((collection, index), &key, usize::MAX, meter)? {
             let Some(other) = self.writer.overlay.document(collection, &id)? else { continue };
-            meter.spend(LOOKUP_STEPS + other.body.len() / READ_BYTES_PER_STEP)?;
+            meter.spend(LOOKUP_UNITS + other.body.len() / READ_BYTES_PER_UNIT)?;
             if id != except && has_json_null_key(index, &parse_members(&other, &index.members)?) {
                 return Ok(Some(id));
             }
@@ -143,7 +143,7 @@ impl OverlayHost<'_, '_> {
         values: &[SqlValue],
         meter: &mut SqlMeter,
     ) -> Result<Option<StoredRow>, HostError> {
-        meter.spend(LOOKUP_STEPS)?;
+        meter.spend(LOOKUP_UNITS)?;
         if table.kind == crate::catalog::sql::TableKind::AuthIdentities {
             return self.find_duplicate_identity((table, position), values, meter);
         }
@@ -284,7 +284,7 @@ impl OverlayHost<'_, '_> {
             && !overlay.is_new_index(collection, index)
             && overlay.owner(&keys::index_position(collection, index_id, values))?.is_none()
         {
-            meter.spend(LOOKUP_STEPS)?;
+            meter.spend(LOOKUP_UNITS)?;
             return Ok(true);
         }
         Ok(self.find_conflicting_id((collection, index), values, id, meter)?.is_none())
@@ -305,7 +305,7 @@ impl OverlayHost<'_, '_> {
         let Some(current_row) = self.writer.overlay.document(collection, id)? else {
             return Ok(());
         };
-        meter.spend(current_row.body.len() / READ_BYTES_PER_STEP)?;
+        meter.spend(current_row.body.len() / READ_BYTES_PER_UNIT)?;
         if change.old.is_none()
             && let Some(value) = read_unique_value(index, &current_row)
             && self.is_inserted_key_free((collection, index), &value, id, meter)?

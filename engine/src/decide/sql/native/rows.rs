@@ -17,7 +17,7 @@ use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::{OverlayWriter, WrittenDocument};
-use crate::document::body::estimate_parse_steps;
+use crate::document::body::estimate_parse_units;
 use crate::document::ids::parse_integer_id;
 use crate::document::input::report_oversized_row;
 use crate::document::json::{self, Value};
@@ -53,7 +53,7 @@ impl OverlayWriter<'_> {
                 return self.write_service_document((target, table), sent, existing, origin);
             }
             let old = self.read_old_row(table, existing.as_ref())?;
-            self.meter.spend(estimate_parse_steps(&sent.fields))?;
+            self.meter.spend(estimate_parse_units(&sent.fields))?;
             let mut fields = parse_fields(sent)?;
             if let Some(zone) = self.find_request_zone()? {
                 let is_new_key = old.is_none() && !origin.insert_options().is_id_generated;
@@ -109,7 +109,7 @@ impl OverlayWriter<'_> {
             self.meter.reset();
         }
         let Some(existing) = existing else { return Ok(None) };
-        self.meter.spend(estimate_parse_steps(&existing.body))?;
+        self.meter.spend(estimate_parse_units(&existing.body))?;
         self.convert_row(|charge| table.read_body_within(existing.body.view(), charge)).map(Some)
     }
 
@@ -118,10 +118,10 @@ impl OverlayWriter<'_> {
         &self,
         convert: impl FnOnce(ConversionCharge<'_>) -> SqlResult<T>,
     ) -> Result<T, DecideError> {
-        /// The bytes of SQL values that are built in one step.
-        const BUILT_BYTES_PER_STEP: usize = 2;
+        /// The bytes of SQL values that are built in one work unit.
+        const BUILT_BYTES_PER_UNIT: usize = 2;
         let mut charge = |bytes: usize| {
-            let spent = self.meter.spend(bytes / BUILT_BYTES_PER_STEP);
+            let spent = self.meter.spend(bytes / BUILT_BYTES_PER_UNIT);
             spent.map_err(|_| {
                 SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "the write exceeds its work limit")
             })

@@ -7,7 +7,7 @@ use crate::decide::base::error::DecideError;
 use crate::decide::sql::with_host;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
-use crate::query::sql::{PARSE_STEPS_PER_BYTE, trace_session};
+use crate::query::sql::{PARSE_UNITS_PER_BYTE, trace_session};
 
 impl OverlayWriter<'_> {
     /// Runs `query`, a `SELECT ... FOR UPDATE`, and returns the document IDs that it selects. If it
@@ -27,14 +27,14 @@ impl OverlayWriter<'_> {
             session.set_zone(zone.unwrap_or_default());
             let ids = run_query(&mut session, query);
             trace_session(session.meter());
-            // `with_host` charges the steps to the caller, even if the query has failed.
-            (ids, session.meter().steps())
+            // `with_host` charges the work units to the caller, even if the query has failed.
+            (ids, session.meter().units())
         })
     }
 }
 
 fn run_query(session: &mut SqlSession<'_>, query: &str) -> SqlResult<Vec<String>> {
-    session.meter().spend(query.len() * PARSE_STEPS_PER_BYTE as usize)?;
+    session.meter().spend(query.len() * PARSE_UNITS_PER_BYTE as usize)?;
     let result = session.execute(&SqlStatement::parse(query)?, &[])?;
     Ok(result.rows.iter().flatten().map(ToString::to_string).collect())
 }

@@ -164,7 +164,7 @@ impl OverlayWriter<'_> {
         former: Option<&DocumentRecord>,
     ) -> Result<RowWrite, DecideError> {
         let old = self.read_old_row(table, former)?;
-        self.meter.spend(body::estimate_parse_steps(&sent.fields))?;
+        self.meter.spend(body::estimate_parse_units(&sent.fields))?;
         let new = self.convert_row(|charge| table.read_row_within(body, charge))?.values;
         let assigned = match old.as_ref().zip(former) {
             Some((old, former)) => {

@@ -13,7 +13,7 @@ use crate::decide::base::error::DecideError;
 use crate::decide::sql::host::{HostError, OverlayHost, RunningStatement};
 use crate::decide::sql::keys::changes::DocumentVersion;
 use crate::decide::sql::keys::constraints::ConstraintScope;
-use crate::decide::sql::{WORK_STEPS_PER_SQL_STEP, with_host};
+use crate::decide::sql::{WORK_UNITS_PER_SQL_UNIT, with_host};
 use crate::decide::write::references::refuse_too_many;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
@@ -71,8 +71,8 @@ impl OverlayHost<'_, '_> {
         let budget = &mut overlay.sql.budget;
         let earlier_budget = budget.steps_max();
         budget.rows += 1;
-        let ceiling = self.writer.meter.remaining() / WORK_STEPS_PER_SQL_STEP;
-        meter.raise_step_limit(budget.steps_max() - earlier_budget, ceiling);
+        let ceiling = self.writer.meter.remaining() / WORK_UNITS_PER_SQL_UNIT;
+        meter.raise_work_limit(budget.steps_max() - earlier_budget, ceiling);
         raise_row_limits(meter, 1);
         Ok(())
     }
@@ -184,7 +184,7 @@ impl OverlayWriter<'_> {
         }
 
         // The host lasts only for this call, so the suspended state is swapped in and back out.
-        let mut steps = 0;
+        let mut units = 0;
         let result = with_host(&mut writer, None, |schema, host, limits| {
             if let Err(error) = host.attempt(|host| host.stage_policy_messages()) {
                 return (Err(error), 0);
@@ -196,16 +196,16 @@ impl OverlayWriter<'_> {
             }
             let result = run(&mut session, &mut statement.interpreter);
             trace_session(session.meter());
-            steps = session.meter().steps();
+            units = session.meter().units();
             drop(session);
             std::mem::swap(&mut host.statement, &mut statement.host);
-            (result, steps)
+            (result, units)
         });
 
         let native = &mut self.overlay.sql.native;
         native.statement = Some(statement);
         native.has_run = true;
-        native.steps += steps;
+        native.units += units;
         result.map_err(|error| match error {
             // Report a conflict inside a trigger as a generic SQL error. Otherwise the calling
             // service would retry it, or mistake it for a conflict of its own write, such as a

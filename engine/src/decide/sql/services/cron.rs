@@ -20,9 +20,9 @@ use crate::storage::error::Error;
 const COMMAND_BYTES_MAX: usize = 8 << 10;
 /// The maximum size of a job's name, and of its schedule.
 const NAME_BYTES_MAX: usize = 255;
-/// SQL steps for finding the first due time, and for parsing a byte of a command.
-const SCHEDULE_STEPS: usize = 2_000;
-const PARSE_STEPS_PER_BYTE: usize = 3;
+/// SQL work units for finding the first due time, and for parsing a byte of a command.
+const SCHEDULE_UNITS: usize = 2_000;
+const PARSE_UNITS_PER_BYTE: usize = 3;
 /// The sequence of job IDs, which are never reused.
 const JOB_IDS: &str = "cron.jobid_seq";
 const SEQUENCES: SystemCollection =
@@ -110,7 +110,7 @@ impl OverlayHost<'_, '_> {
             schedule.clone_into(&mut job.schedule);
         }
         if existing.is_none() || (&timing.0, timing.1) != (&job.schedule, job.active) {
-            meter.spend(SCHEDULE_STEPS)?;
+            meter.spend(SCHEDULE_UNITS)?;
             let parsed = JobSchedule::parse(&job.schedule).map_err(|reason| {
                 SqlError::new(
                     sqlstate::INVALID_PARAMETER_VALUE,
@@ -168,7 +168,7 @@ impl OverlayHost<'_, '_> {
     /// accepts any command.
     fn check_command(&mut self, command: &str, meter: &mut SqlMeter) -> Result<(), SqlError> {
         check_size("command", command, COMMAND_BYTES_MAX)?;
-        meter.spend(command.len() * PARSE_STEPS_PER_BYTE)?;
+        meter.spend(command.len() * PARSE_UNITS_PER_BYTE)?;
         let parsed = split_job_command(command).and_then(|statements| {
             statements.iter().try_for_each(|statement| SqlStatement::parse(statement).map(drop))
         });

@@ -14,9 +14,10 @@ use crate::storage::error::Error;
 use crate::storage::state;
 use crate::storage::state::record::DocumentRecord;
 
-/// A lookup costs `LOOKUP_STEPS` SQL steps, plus one for each `BYTES_PER_STEP` of the document.
-const LOOKUP_STEPS: usize = 16;
-const BYTES_PER_STEP: usize = 256;
+/// A lookup costs `LOOKUP_UNITS` SQL work units, plus one for each `BYTES_PER_UNIT` of the
+/// document.
+const LOOKUP_UNITS: usize = 16;
+const BYTES_PER_UNIT: usize = 256;
 
 fn refuse_argument(InvalidJob { argument, message }: InvalidJob) -> SqlError {
     SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid job: {argument}: {message}"))
@@ -75,7 +76,7 @@ impl OverlayHost<'_, '_> {
         let Some(collection) = overlay.catalog().get(collection) else { return Ok(None) };
         let found = overlay.document(collection.id, id)?;
         meter
-            .spend(LOOKUP_STEPS + found.as_ref().map_or(0, |it| it.body.len()) / BYTES_PER_STEP)?;
+            .spend(LOOKUP_UNITS + found.as_ref().map_or(0, |it| it.body.len()) / BYTES_PER_UNIT)?;
         Ok(found)
     }
 

@@ -22,10 +22,10 @@ use crate::storage::state::record::DocumentRecord;
 const USER_COLLECTIONS: [&str; 2] = [USER_SECRETS.name, SIGN_IN_NETWORKS];
 /// The bcrypt costs that the auth service verifies.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=15;
-/// Reading and staging a document costs `DOCUMENT_STEPS` SQL steps, plus one for each
-/// `DOCUMENT_BYTES_PER_STEP`.
-const DOCUMENT_STEPS: usize = 96;
-const DOCUMENT_BYTES_PER_STEP: usize = 4;
+/// Reading and staging a document costs `DOCUMENT_UNITS` SQL work units, plus one for each
+/// `DOCUMENT_BYTES_PER_UNIT`.
+const DOCUMENT_UNITS: usize = 96;
+const DOCUMENT_BYTES_PER_UNIT: usize = 4;
 
 fn is_bcrypt_hash(hash: &str) -> bool {
     let ["", "2a" | "2b" | "2y", cost, digest] = hash.splitn(4, '$').collect::<Vec<_>>()[..] else {
@@ -85,7 +85,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<Option<(DocumentRecord, Value)>, HostError> {
         let Some(record) = self.find_system_document(collection, id)? else { return Ok(None) };
-        meter.spend(DOCUMENT_STEPS + record.body.len() / DOCUMENT_BYTES_PER_STEP)?;
+        meter.spend(DOCUMENT_UNITS + record.body.len() / DOCUMENT_BYTES_PER_UNIT)?;
         let parsed = parse_stored(&record)?;
         Ok(Some((record, parsed)))
     }
@@ -157,7 +157,7 @@ impl OverlayHost<'_, '_> {
         if let Some(hash) = hash.filter(|hash| !hash.is_empty()) {
             members.push(("password_hash".to_owned(), Value::from(hash)));
         }
-        meter.spend(DOCUMENT_STEPS)?;
+        meter.spend(DOCUMENT_UNITS)?;
         let target = self.ensure_collection(&USER_SECRETS)?;
         let fields = Value::Object(members).to_bytes();
         Ok(stage_system_document(self.writer, &target, (id, fields), existing)?)
@@ -194,7 +194,7 @@ impl OverlayHost<'_, '_> {
             documents.extend(found.into_iter().map(|session| (sessions, session)));
         }
         for (collection, id) in documents {
-            meter.spend(DOCUMENT_STEPS)?;
+            meter.spend(DOCUMENT_UNITS)?;
             if let Some(existing) = self.writer.overlay.document(collection, &id)? {
                 self.writer.overlay.stage_document(collection, &id, Some(existing), None);
             }

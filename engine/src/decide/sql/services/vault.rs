@@ -16,9 +16,9 @@ use crate::query::sql;
 const SECRET_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of a secret's name, which must fit an index entry.
 const NAME_BYTES_MAX: usize = 512;
-/// Storing a secret costs `SECRET_STEPS` SQL steps, plus one for each `SECRET_BYTES_PER_STEP`.
-const SECRET_STEPS: usize = 300;
-const SECRET_BYTES_PER_STEP: usize = 8;
+/// Storing a secret costs `SECRET_UNITS` SQL work units, plus one for each `SECRET_BYTES_PER_UNIT`.
+const SECRET_UNITS: usize = 300;
+const SECRET_BYTES_PER_UNIT: usize = 8;
 
 fn check_change(change: &SecretChange<'_>) -> Result<(), SqlError> {
     if change.id.is_none() && (change.value.is_none() || change.description.is_none()) {
@@ -73,7 +73,7 @@ impl OverlayHost<'_, '_> {
             Some((name.to_owned(), value))
         });
         let fields = Value::Object(members.collect()).to_bytes();
-        meter.spend(SECRET_STEPS + fields.len() / SECRET_BYTES_PER_STEP)?;
+        meter.spend(SECRET_UNITS + fields.len() / SECRET_BYTES_PER_UNIT)?;
         if self.writer.overlay.catalog().get(VAULT_SECRETS.name).is_none() {
             let advice = "backups do not contain the Vault key: keep a copy of it";
             self.report_notice("warning", advice);

@@ -471,9 +471,9 @@ fn ttl_splits_large_cascades() {
     );
 }
 
-/// Results of a build step count before it is applied.
+/// Results of a build batch count before it is applied.
 #[test]
-fn reference_build_steps_count_before_they_are_applied() {
+fn reference_build_batches_count_before_they_are_applied() {
     let mut leader = check(
         r#"
         create p                                => changed 3 collection 3
@@ -484,7 +484,7 @@ fn reference_build_steps_count_before_they_are_applied() {
         "#,
     );
     leader.submit(&relate("p", r#"[{"field":"by","collection":"c"}]"#));
-    let step = leader.builder.prepare_next(&leader.node.view(), 10).unwrap().unwrap();
-    leader.decide(&command(Op::BuildIndex(step)));
+    let batch = leader.builder.prepare_next(&leader.node.view(), 10).unwrap().unwrap();
+    leader.decide(&command(Op::BuildIndex(batch)));
     assert_eq!(show(&leader.decide(&delete("c", "a"))), "reference_violation a after 5");
 }

@@ -210,7 +210,7 @@ fn references_match_the_model() {
         leader.submit(&create_with("e", &json_of(&references, "e")));
         // Only now, as it may refer to itself.
         leader.submit(&relate("d", &json_of(&references, "d")));
-        while leader.build_step(10).is_some() {
+        while leader.build_batch(10).is_some() {
             leader.append();
             leader.apply();
         }
@@ -316,7 +316,7 @@ fn ready_references_hold_at_every_revision() {
             if dice.once_in(3) {
                 leader.append();
                 leader.apply();
-                drop(leader.build_step(1 + dice.below(3) as usize));
+                drop(leader.build_batch(1 + dice.below(3) as usize));
             }
             if dice.once_in(25) {
                 leader.append();

@@ -77,7 +77,7 @@ fn upsert_respects_schemas_indexes_and_references() {
         "#,
     );
     leader.build(10);
-    while leader.schema_step(10).is_some() {
+    while leader.schema_batch(10).is_some() {
         leader.append();
         leader.apply();
     }

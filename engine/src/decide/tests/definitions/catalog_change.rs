@@ -48,7 +48,7 @@ fn refused(outcome: &Outcome) -> Option<(String, Option<u32>)> {
 fn settle(leader: &mut TestLeader) {
     loop {
         leader.build(10);
-        let Some(verdict) = leader.schema_step(10) else { return };
+        let Some(verdict) = leader.schema_batch(10) else { return };
         outcome(verdict);
         leader.append();
         leader.apply();
@@ -183,7 +183,7 @@ fn refused_changes_leave_nothing_with_the_leader() {
         leader.build(10);
         let schema = r#"{"properties":{"n":{"minimum":1}}}"#;
         leader.submit(&set_schema("c", schema, proto::Validation::Strict));
-        leader.schema_step(1);
+        leader.schema_batch(1);
         leader.append();
         leader.apply();
         leader.decide(&put("c", "e", r#"{"n":9}"#));

@@ -49,7 +49,7 @@ fn get(leader: &TestLeader, collection: &str, id: &str) -> Value {
     read_fields(&found.unwrap().body).into()
 }
 
-/// The step of a vacuum that rewrites the rows `ids`.
+/// The batch of a vacuum that rewrites the rows `ids`.
 fn erase(leader: &TestLeader, ids: &[&str]) -> Command {
     command(Op::EraseDroppedValues(proto::EraseDroppedValues {
         collection_id: leader.node.view().collection("c").unwrap().id,
@@ -150,7 +150,7 @@ fn a_renamed_field_keeps_its_unique_index() {
     leader.build(10);
     leader.submit(&put("c", "1", r#"{"a":1}"#));
     leader.submit(&alter(&[("a", "b", "")]));
-    assert!(leader.build_step(10).is_none());
+    assert!(leader.build_batch(10).is_none());
     assert_eq!(find_code(&leader.submit(&put("c", "2", r#"{"b":1}"#))), Some("unique_violation"));
 }
 

@@ -12,7 +12,7 @@ fn check(script: &str) {
 }
 
 #[test]
-fn index_build_runs_in_steps_while_writes_go_on() {
+fn index_build_runs_in_batches_while_writes_go_on() {
     check(
         r#"
         insert c [{"id":"a","n":3},{"id":"b","n":1},{"id":"d","n":2}] => changed 3 a@3 b@3 d@3 created

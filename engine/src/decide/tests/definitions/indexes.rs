@@ -4,7 +4,7 @@ use crate::decide::tests::*;
 use crate::testing::{create_index, delete};
 
 #[test]
-fn index_build_runs_in_steps_while_writes_go_on() {
+fn index_build_runs_in_batches_while_writes_go_on() {
     view::CHEAP.set(view::TestCosts::Fetches);
     check(
         r#"
@@ -44,10 +44,10 @@ fn index_build_runs_in_steps_while_writes_go_on() {
     );
 }
 
-/// Documents that changed since a step was read are skipped, whether applied
+/// Documents that changed since a batch was read are skipped, whether applied
 /// (`recent_changes::changed_since`) or still in the overlay.
 #[test]
-fn index_build_step_skips_changed_documents() {
+fn index_build_batch_skips_changed_documents() {
     let mut leader = check(
         r#"
         insert c [{"id":"a","n":1},{"id":"b","n":2},{"id":"d","n":3},{"id":"e","n":4},{"id":"f","n":5}] => changed 3 a@3 b@3 d@3 e@3 f@3 created
@@ -56,7 +56,7 @@ fn index_build_step_skips_changed_documents() {
         apply                                   => [Effective]
         "#,
     );
-    let step = leader
+    let batch = leader
         .builder
         .prepare_next(&leader.node.view(), 10)
         .unwrap()
@@ -69,12 +69,12 @@ fn index_build_step_skips_changed_documents() {
         }
     }
     let build =
-        |step: proto::BuildIndex| crate::testing::command(proto::command::Op::BuildIndex(step));
+        |batch: proto::BuildIndex| crate::testing::command(proto::command::Op::BuildIndex(batch));
     assert!(
-        matches!(leader.decide(&build(step.clone())), CommandVerdict::Proposed(outcome) if outcome.changed)
+        matches!(leader.decide(&build(batch.clone())), CommandVerdict::Proposed(outcome) if outcome.changed)
     );
-    // A resent or outdated step has no effect.
-    assert!(matches!(leader.decide(&build(step)), CommandVerdict::Read { .. }));
+    // A resent or outdated batch has no effect.
+    assert!(matches!(leader.decide(&build(batch)), CommandVerdict::Read { .. }));
     leader.append();
     leader.apply();
     let view = leader.node.view();

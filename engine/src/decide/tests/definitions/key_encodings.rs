@@ -94,7 +94,7 @@ fn start_with_index(sql_type: &str) -> TestLeader {
     if sql_type.starts_with("timestamptz") {
         let schema = r#"{"properties":{"a":{"format":"date-time"}}}"#;
         commit(&mut leader, &set_schema("c", schema, proto::Validation::Strict));
-        while leader.schema_step(10).is_some() {
+        while leader.schema_batch(10).is_some() {
             leader.append();
             leader.apply();
         }

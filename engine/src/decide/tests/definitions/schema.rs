@@ -124,7 +124,7 @@ fn schema_in_warn_mode_checks_documents_changed_meanwhile() {
     );
 }
 
-/// A new schema is checked before the active `warn` schema, and a late step of one check does not
+/// A new schema is checked before the active `warn` schema, and a late batch of one check does not
 /// count for the other.
 #[test]
 fn a_new_schema_is_checked_before_the_one_that_warns() {
@@ -137,14 +137,14 @@ fn a_new_schema_is_checked_before_the_one_that_warns() {
         apply                                   => [Effective]
         "#,
     );
-    let step = leader.node.view().schema_step(u64::MAX, usize::MAX).unwrap().unwrap();
-    let step = crate::testing::command(proto::command::Op::CheckSchema(step));
-    assert_eq!(show(&leader.decide(&step)), "changed 6 collection 2");
-    assert_eq!(show(&leader.decide(&step)), "unchanged 6 after 4", "it was decided");
+    let batch = leader.node.view().schema_batch(u64::MAX, usize::MAX).unwrap().unwrap();
+    let batch = crate::testing::command(proto::command::Op::CheckSchema(batch));
+    assert_eq!(show(&leader.decide(&batch)), "changed 6 collection 2");
+    assert_eq!(show(&leader.decide(&batch)), "unchanged 6 after 4", "it was decided");
     leader.append();
     leader.apply();
     assert_eq!(
-        leader.schema_step(u64::MAX).map(|verdict| show(&verdict)).as_deref(),
+        leader.schema_batch(u64::MAX).map(|verdict| show(&verdict)).as_deref(),
         Some("changed 7 collection 2")
     );
     leader.append();
@@ -155,9 +155,9 @@ fn a_new_schema_is_checked_before_the_one_that_warns() {
     assert_eq!((found(&collection.schema), found(&collection.next_schema)), (Some(1), Some(2)));
 }
 
-/// Setting a new schema during a check makes the steps for the old one no-ops.
+/// Setting a new schema during a check makes the batches for the old one no-ops.
 #[test]
-fn schema_check_steps_belong_to_one_schema() {
+fn schema_check_batches_belong_to_one_schema() {
     let mut leader = check(
         r#"
         insert c [{"id":"a","n":1},{"id":"b","n":"x"}] => changed 3 a@3 b@3 created
@@ -166,13 +166,13 @@ fn schema_check_steps_belong_to_one_schema() {
         apply                                   => [Effective]
         "#,
     );
-    let step = leader.node.view().schema_step(1, usize::MAX).unwrap().unwrap();
+    let batch = leader.node.view().schema_batch(1, usize::MAX).unwrap().unwrap();
     leader.decide(&set_schema("c", r#"{"required":["n"]}"#, Validation::Strict));
-    let late = leader.decide(&crate::testing::command(proto::command::Op::CheckSchema(step)));
+    let late = leader.decide(&crate::testing::command(proto::command::Op::CheckSchema(batch)));
     assert!(matches!(late, CommandVerdict::Read { .. }), "{late:?}");
     leader.append();
     leader.apply();
-    while leader.schema_step(1).is_some() {
+    while leader.schema_batch(1).is_some() {
         leader.append();
         leader.apply();
     }
@@ -204,7 +204,7 @@ fn schema_version_mismatch_repeats_the_check() {
 }
 
 /// At every revision with an active strict schema, every document satisfies it, for any
-/// interleaving of writes, steps, entries and leader changes.
+/// interleaving of writes, batches, entries and leader changes.
 #[test]
 fn schema_in_force_fits_all_documents() {
     let schemas = [
@@ -248,7 +248,7 @@ fn schema_in_force_fits_all_documents() {
             if dice.once_in(3) {
                 leader.append();
                 leader.apply();
-                drop(leader.schema_step(1 + dice.below(4)));
+                drop(leader.schema_batch(1 + dice.below(4)));
             }
             if dice.once_in(25) {
                 leader.append();

@@ -1,7 +1,7 @@
 //! Tests that the column cache stays correct when a `TRUNCATE` or a Raft snapshot replaces all rows
 //! of a table. `interactive.rs` describes the syntax of the scripts.
 
-use super::hidden::apply_hidden_steps;
+use super::hidden::apply_hidden_batches;
 use super::*;
 use crate::catalog::credential::Principal;
 use crate::query::view::{SqlReadContext, StateView};
@@ -45,7 +45,7 @@ fn assert_cached_sum(node: &TestEngine, expected: &str) {
 #[test]
 fn cached_columns_follow_a_truncation_and_its_rollback() {
     // With the first limits, `TRUNCATE` deletes the rows in memory. With the second, it uses hidden
-    // steps.
+    // batches.
     for limits in [build_limits(), Limits { transaction_memory_rows_max: 3, ..build_limits() }] {
         let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
         let old_view = clients.leader.node.view();
@@ -56,7 +56,7 @@ fn cached_columns_follow_a_truncation_and_its_rollback() {
             let concurrent_view = clients.leader.node.view();
             assert_eq!(read_sum(&concurrent_view), "[[30]]");
             clients.play(end);
-            apply_hidden_steps(&mut clients.leader);
+            apply_hidden_batches(&mut clients.leader);
             assert_cached_sum(&clients.leader.node, expected);
             assert_eq!(read_sum(&concurrent_view), "[[30]]");
         }

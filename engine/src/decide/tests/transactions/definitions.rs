@@ -13,7 +13,7 @@ use crate::testing::{create, create_index, relate, together};
 const UNIQUE: &str = r#"{"name":"u","fields":["n"],"unique":true}"#;
 
 impl TestClients {
-    /// Runs `commands` as one DDL step of the connection whose letter is `owner`.
+    /// Runs `commands` as one DDL request of the connection whose letter is `owner`.
     pub(super) fn define(&mut self, owner: u8, commands: &[Command]) -> String {
         let Some(Op::SqlTransaction(steps)) = join(&self.leader, commands).op else { panic!() };
         self.run(owner.into(), Action::Define(steps))
@@ -76,13 +76,13 @@ fn random_transactions_with_savepoints_equal_their_surviving_steps() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.leader = open_tables(Limits::default());
 
-    // The reference runs each step that is not rolled back as a command of its own.
+    // The reference runs each request that is not rolled back as a command of its own.
     let mut reference = open_tables(Limits::default());
     let read = "select id, a, b, r from c order by id";
     for round in 0..60 {
         let mut kept = Vec::new();
         for position in 0..6 {
-            // Every step gets a newer snapshot.
+            // Every request gets a newer snapshot.
             clients.leader.submit(&put("other", &format!("{round}-{position}"), "{}"));
             clients.play("a savepoint");
             let steps = draw_step(&mut random);

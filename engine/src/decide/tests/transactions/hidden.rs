@@ -1,7 +1,7 @@
-//! Transactions that spill their rows as hidden steps.
+//! Transactions that spill their rows as hidden batches.
 
 use super::*;
-use crate::decide::StepPacing;
+use crate::decide::BatchPacing;
 
 const LOAD: &str =
     "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 12) n";
@@ -12,11 +12,11 @@ impl TestClients {
     }
 
     /// Runs `work` on another thread, while this one acts as the decide task.
-    pub(super) fn serve_hidden_steps<T: Send>(&mut self, work: impl FnOnce() -> T + Send) -> T {
+    pub(super) fn serve_hidden_batches<T: Send>(&mut self, work: impl FnOnce() -> T + Send) -> T {
         std::thread::scope(|scope| {
             let worker = scope.spawn(work);
             while !worker.is_finished() {
-                apply_hidden_steps(&mut self.leader);
+                apply_hidden_batches(&mut self.leader);
                 std::thread::park_timeout(std::time::Duration::from_micros(200));
             }
             worker.join().unwrap()
@@ -24,10 +24,10 @@ impl TestClients {
     }
 }
 
-pub(in crate::decide::tests) fn apply_hidden_steps(leader: &mut TestLeader) {
-    while leader.decider.locks().has_hidden_step() {
+pub(in crate::decide::tests) fn apply_hidden_batches(leader: &mut TestLeader) {
+    while leader.decider.locks().has_hidden_batch() {
         leader.append();
-        leader.decider.decide_hidden_step(leader.clock_ms).unwrap();
+        leader.decider.decide_hidden_batch(leader.clock_ms).unwrap();
         leader.append();
         leader.apply();
     }
@@ -82,7 +82,7 @@ fn a_failover_after_any_entry_restores_the_digest() {
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
         check_readers(&mut leader, since, 2, 0);
         leader.set_headroom(0, 0);
-        apply_hidden_steps(&mut leader);
+        apply_hidden_batches(&mut leader);
         assert!(!leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
         check_readers(&mut leader, since, 2, 0);
@@ -100,7 +100,7 @@ fn a_full_disk_rolls_the_transaction_back() {
     clients.play(LOAD);
     clients.leader.set_headroom(0, 0);
     clients.play("a update c set n = 0 => error 53100");
-    apply_hidden_steps(&mut clients.leader);
+    apply_hidden_batches(&mut clients.leader);
     assert!(!clients.leader.node.engine().has_hidden_writes());
     assert_eq!(clients.leader.node.view().collections_digest().unwrap(), digest);
     clients.finish();
@@ -115,7 +115,7 @@ fn load_with_duplicate(count: usize) -> String {
 }
 
 #[test]
-fn a_load_finds_the_keys_of_steps_in_flight() {
+fn a_load_finds_the_keys_of_batches_in_flight() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play(LOAD);
     clients.play("a savepoint");
@@ -128,7 +128,7 @@ fn a_load_finds_the_keys_of_steps_in_flight() {
 }
 
 #[test]
-fn a_load_finds_the_unique_values_of_steps_in_flight() {
+fn a_load_finds_the_unique_values_of_batches_in_flight() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play(LOAD);
     clients.play("a savepoint");
@@ -147,16 +147,16 @@ fn a_load_finds_the_unique_values_of_steps_in_flight() {
 }
 
 #[test]
-fn a_read_that_waits_for_a_refused_step_reports_the_refusal() {
+fn a_read_that_waits_for_a_refused_batch_reports_the_refusal() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play(LOAD);
     clients.leader.set_headroom(0, 0);
-    // Each unique value occurs twice, so its second check can need the steps in flight.
+    // Each unique value occurs twice, so its second check can need the batches in flight.
     clients.play(
         "a insert into c select 'x' || g, g, g / 2 from generate_series(202, 241) g \
          on conflict do nothing => error 53100",
     );
-    apply_hidden_steps(&mut clients.leader);
+    apply_hidden_batches(&mut clients.leader);
     assert!(!clients.leader.node.engine().has_hidden_writes());
     clients.finish();
 }
@@ -170,7 +170,7 @@ fn a_write_waits_until_a_rollback_is_complete() {
          a rollback
          http insert into c (id, n, code) values ('3', 0, 3) => waits",
     );
-    apply_hidden_steps(&mut clients.leader);
+    apply_hidden_batches(&mut clients.leader);
     clients.play("http resume \n b select count(*) from c => [[3]]");
     clients.finish();
 }
@@ -215,21 +215,21 @@ fn a_serializable_reader_conflicts_with_the_commit() {
 }
 
 #[test]
-fn a_detached_run_keeps_its_locks_and_sequence_values_during_its_steps() {
+fn a_detached_run_keeps_its_locks_and_sequence_values_during_its_batches() {
     let limits = Limits { bulk_documents_max: 1, entry_documents_max: 1, ..Limits::default() };
     let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
     let update = script(&["update c set n = nextval('tickets')"]);
     let leader = &mut clients.leader;
     let grant = WorkGrant::Detached(leader.run_detached(&update, WriteHold::Nothing));
     let decided = leader.decider.decide_within(None, &update, leader.clock_ms, grant).unwrap();
-    assert!(matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })));
-    apply_hidden_steps(leader);
+    assert!(matches!(decided.verdict, Err(CommandDeferral::WritingBatches { .. })));
+    apply_hidden_batches(leader);
     clients.play(
         "b select nextval('tickets') => [[3]]
          b commit
          a update c set n = n + 100 where id = '1' returning n => waits",
     );
-    assert_eq!(clients.submit(update, WorkGrant::Stepped), "ok");
+    assert_eq!(clients.submit(update, WorkGrant::AfterBatches), "ok");
     clients.play("a resume => [[101]] \n a commit");
     clients.finish();
 }
@@ -242,18 +242,20 @@ fn a_held_commit_waits_for_the_revert_of_a_detached_run() {
     let mut transaction = clients.transactions.remove(&u64::from(b'a')).unwrap();
     let leader = &mut clients.leader;
     let progress = transaction.prepare_commit(None, leader.clock_ms, Arc::default()).unwrap();
-    let StepProgress::Done(Ok(prepared)) = progress else { panic!("the commit is not prepared") };
+    let RequestProgress::Done(Ok(prepared)) = progress else {
+        panic!("the commit is not prepared")
+    };
 
     let update = script(&["update c set n = 0"]);
     let grant = WorkGrant::Detached(leader.run_detached(&update, WriteHold::Nothing));
     let decided = leader.decider.decide_within(None, &update, leader.clock_ms, grant).unwrap();
-    assert!(matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })));
-    apply_hidden_steps(leader);
+    assert!(matches!(decided.verdict, Err(CommandDeferral::WritingBatches { .. })));
+    apply_hidden_batches(leader);
     leader.decider.end_journal();
     assert!(leader.decider.holds_commit(&prepared));
     assert!(leader.decider.may_hold_writes());
 
-    apply_hidden_steps(leader);
+    apply_hidden_batches(leader);
     assert!(!leader.decider.holds_commit(&prepared));
     assert!(!leader.decider.may_hold_writes());
     let commit = command(Op::CommitTransaction(0));
@@ -262,12 +264,12 @@ fn a_held_commit_waits_for_the_revert_of_a_detached_run() {
     clients.finish();
 }
 
-/// Decides all steps that can be in flight together, applies them, and returns their number.
-fn apply_overlapping_steps(leader: &mut TestLeader) -> usize {
+/// Decides all batches that can be in flight together, applies them, and returns their number.
+fn apply_overlapping_batches(leader: &mut TestLeader) -> usize {
     let mut count = 0;
     leader.append();
-    while leader.decider.locks().has_hidden_step() {
-        leader.decider.decide_hidden_step(leader.clock_ms).unwrap();
+    while leader.decider.locks().has_hidden_batch() {
+        leader.decider.decide_hidden_batch(leader.clock_ms).unwrap();
         count += usize::from(leader.append().is_some());
     }
     leader.apply();
@@ -281,17 +283,17 @@ fn pipelined_writes_overlap_but_marks_and_reverts_do_not() {
     let insert = script(&["insert into c select g::text, g, g from generate_series(3, 4100) g"]);
     let leader = &mut clients.leader;
     let digest = leader.node.view().collections_digest().unwrap();
-    leader.decider.locks().pace_hidden_steps(StepPacing::Pipelined);
+    leader.decider.locks().pace_hidden_batches(BatchPacing::Pipelined);
     let grant = WorkGrant::Detached(leader.run_detached(&insert, WriteHold::Nothing));
     let decided = leader.decider.decide_within(None, &insert, leader.clock_ms, grant).unwrap();
-    assert!(matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })));
+    assert!(matches!(decided.verdict, Err(CommandDeferral::WritingBatches { .. })));
     for expected in [1, 2, 1, 0] {
-        assert_eq!(apply_overlapping_steps(leader), expected);
+        assert_eq!(apply_overlapping_batches(leader), expected);
     }
 
     leader.decider.end_journal();
     for expected in [1, 1, 1, 1, 0] {
-        assert_eq!(apply_overlapping_steps(leader), expected);
+        assert_eq!(apply_overlapping_batches(leader), expected);
     }
     assert!(!leader.node.engine().has_hidden_writes());
     assert_eq!(leader.node.view().collections_digest().unwrap(), digest);

@@ -1,12 +1,12 @@
-//! Tests which writes of a large transaction move to hidden steps, and which constraints and limits
-//! its commit checks.
+//! Tests which writes of a large transaction move to hidden batches, and which constraints and
+//! limits its commit checks.
 //!
-//! A *hidden step* logs rows before the commit, in a collection that the transaction has *marked*
-//! (`decide/hidden.rs`). Rows that *spill* or *leave memory* have moved to such steps. *Beyond a
+//! A *hidden batch* logs rows before the commit, in a collection that the transaction has *marked*
+//! (`decide/hidden.rs`). Rows that *spill* or *leave memory* have moved to such batches. *Beyond a
 //! large write* means larger than `large_bytes_max`. `interactive.rs` describes the syntax of the
 //! scripts.
 
-use super::hidden::apply_hidden_steps;
+use super::hidden::apply_hidden_batches;
 use super::*;
 use crate::catalog::sql::SQL_NOTIFICATIONS;
 use crate::decide::tests::audit::checked_entries;
@@ -44,7 +44,7 @@ impl TestClients {
         catalog.marks().find_open(catalog.get(table).unwrap().id).is_some()
     }
 
-    /// How many transactions have committed hidden steps in `table`.
+    /// How many transactions have committed hidden batches in `table`.
     fn count_hidden_commits(&self, table: &str) -> usize {
         let catalog = self.leader.decider.overlay.catalog();
         catalog.marks().list_committed(catalog.get(table).unwrap().id).len()
@@ -64,7 +64,7 @@ fn a_commit_checks_a_unique_index_that_was_built_meanwhile() {
 }
 
 #[test]
-fn a_commit_of_many_rows_uses_steps() {
+fn a_commit_of_many_rows_uses_batches() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play(
         "a insert into c select g::text, g, g from generate_series(3, 17000) g
@@ -93,7 +93,7 @@ fn hidden_rows_count_toward_a_quota() {
          a insert into c select g::text, g, g from generate_series(16, 27) g
          a commit => error quota_exceeded",
     );
-    apply_hidden_steps(&mut clients.leader);
+    apply_hidden_batches(&mut clients.leader);
     // A table above its quota accepts writes that do not grow it.
     clients.leader.submit(&set_quota("c", 1));
     clients.play("a update c set n = 0 \n a commit \n b select count(*) from c => [[15]]");
@@ -102,7 +102,7 @@ fn hidden_rows_count_toward_a_quota() {
 }
 
 #[test]
-fn an_audit_entry_has_the_net_changes_of_hidden_steps() {
+fn an_audit_entry_has_the_net_changes_of_hidden_batches() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.leader.submit(&command(Op::ChangeSettings(proto::ChangeSettings {
         collection: "c".into(),
@@ -160,7 +160,7 @@ fn spilled_users_are_hidden_unique_indexed_and_audited() {
     let view = clients.leader.node.view();
     let users = view.system_collection("_users").unwrap();
     assert_eq!(view.stats(&users).unwrap().documents, 1);
-    // Advance the clock, so that later steps get a different time than the transaction assumed.
+    // Advance the clock, so that later batches get a different time than the transaction assumed.
     clients.leader.clock_ms += 1_000;
     clients.play(
         "http select count(*) from auth.users where email = 'u1@example.com' => [[0]]
@@ -203,7 +203,7 @@ fn thousands_of_small_rows_commit_at_one_revision() {
 }
 
 #[test]
-fn many_messages_commit_in_steps_and_do_not_block_other_senders_until_then() {
+fn many_messages_commit_in_batches_and_do_not_block_other_senders_until_then() {
     for (queue, send) in [
         (&crate::decide::SQL_OUTBOX, "net.http_post('https://example.invalid')"),
         (&SQL_NOTIFICATIONS, "pg_notify('changes', g::text)"),
@@ -287,7 +287,7 @@ fn a_sign_in_waits_while_the_users_are_marked() {
 }
 
 #[test]
-fn system_collections_that_the_transaction_creates_get_steps() {
+fn system_collections_that_the_transaction_creates_get_batches() {
     let mut clients = TestClients::without_users();
     clients.play("a select net.http_post('https://example.invalid') from generate_series(1, 200)");
     clients.leader.clock_ms += 1_000;
@@ -327,15 +327,15 @@ fn a_marked_table_with_an_indexed_system_field_can_be_redefined() {
 }
 
 #[test]
-fn a_commit_needs_hidden_steps_for_many_messages_but_not_for_one() {
+fn a_commit_needs_hidden_batches_for_many_messages_but_not_for_one() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     let creation = crate::prepare::SystemWrite::new().create(&SQL_NOTIFICATIONS).unwrap();
     clients.leader.submit(&creation.command(None));
     let owner = u64::from(b'a');
     clients.play("a update c set n = 0 \n a select pg_notify('changes', 'c')");
-    assert!(!clients.transactions[&owner].needs_hidden_steps());
+    assert!(!clients.transactions[&owner].needs_hidden_batches());
     clients.play("a select pg_notify('changes', g::text) from generate_series(1, 600) g");
-    assert!(clients.transactions[&owner].needs_hidden_steps());
+    assert!(clients.transactions[&owner].needs_hidden_batches());
     assert!(!clients.transactions[&owner].is_small());
     clients.play("a commit");
     clients.finish();

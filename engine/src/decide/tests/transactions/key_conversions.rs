@@ -2,7 +2,7 @@
 //! transactions and other builds run. The index of the table `c` was created before its columns had
 //! types, so it starts with plain keys. `interactive.rs` describes the syntax of the scripts.
 
-use super::hidden::apply_hidden_steps;
+use super::hidden::apply_hidden_batches;
 use super::*;
 use crate::query::view::BuildPosition;
 use crate::testing::{create_index, index_upkeep, set_schema};
@@ -10,7 +10,8 @@ use crate::testing::{create_index, index_upkeep, set_schema};
 const LARGE_UPDATE: &str = "a update c set code = code + 100";
 const OTHER_INDEX: &str = r#"{"name":"by_n","fields":["n"]}"#;
 
-/// Creates a database whose table `c` has 30 rows, so that updating all of them needs hidden steps.
+/// Creates a database whose table `c` has 30 rows, so that updating all of them needs hidden
+/// batches.
 fn start_with_rows() -> TestClients {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     clients.play("a insert into c select g::text, g, g from generate_series(3, 30) g \n a commit");
@@ -40,7 +41,7 @@ impl TestClients {
     /// second batch without submitting it.
     fn convert_partly(&mut self) -> proto::BuildIndex {
         assert_eq!(self.advance_conversion(), "ok");
-        self.leader.build_step(1);
+        self.leader.build_batch(1);
         self.apply();
         self.leader.builder.prepare_next(&self.leader.node.view(), 1).unwrap().unwrap()
     }
@@ -63,14 +64,14 @@ fn a_conversion_resumes_after_a_large_transaction() {
     for write in [LARGE_UPDATE, "a do $$ begin execute 'truncate c cascade'; end $$"] {
         for (end, expected) in [("a commit", "error prepared_too_early"), ("a rollback", "ok")] {
             let mut clients = start_with_rows();
-            let step = clients.convert_partly();
+            let batch = clients.convert_partly();
             clients.play(write);
-            assert!(clients.leader.build_step(1).is_none(), "{write}");
+            assert!(clients.leader.build_batch(1).is_none(), "{write}");
             let paused_version = clients.leader.node.engine().meta().catalog_version();
             clients.play(end);
-            apply_hidden_steps(&mut clients.leader);
+            apply_hidden_batches(&mut clients.leader);
             assert!(clients.leader.node.engine().meta().catalog_version() > paused_version);
-            assert_eq!(clients.submit(command(Op::BuildIndex(step)), WorkGrant::Whole), expected);
+            assert_eq!(clients.submit(command(Op::BuildIndex(batch)), WorkGrant::Whole), expected);
             clients.complete_conversion();
             clients.finish();
         }

@@ -183,7 +183,7 @@ fn session_locks_are_counted_and_outlast_transactions() {
 }
 
 #[test]
-fn a_failed_step_releases_the_locks_since_its_savepoint() {
+fn a_failed_request_releases_the_locks_since_its_savepoint() {
     play(
         "
         a update c set n = 1 where id = '1'

@@ -1,15 +1,15 @@
 //! Tests index builds that sort their entries and add them in key order, both online and inside a
 //! transaction.
 //!
-//! An online build consists of *steps*, each of which is one `BuildIndex` command. The first steps
-//! scan the table, and each later one adds a *run*, a batch of sorted entries. `interactive.rs`
+//! An online build consists of batches, each of which is one `BuildIndex` command. The first
+//! batches scan the table, and each later one adds a *run* of sorted entries. `interactive.rs`
 //! describes the syntax of the scripts.
 
 use aerodb_sql::testing::{FullDisk, MemoryDisk};
 use aerodb_sql::{SortSpace, SpoolDisk};
 use proto::IndexState;
 
-use super::hidden::apply_hidden_steps;
+use super::hidden::apply_hidden_batches;
 use super::*;
 use crate::query::view::{BuildPosition, IndexBuilder};
 use crate::testing::{create_index, delete, drop_index, relate};
@@ -35,7 +35,7 @@ impl TestClients {
         self.leader.builder = IndexBuilder::with_space(SortSpace { disk, memory_bytes: 256 });
     }
 
-    fn prepare_build_step(&mut self) -> Option<proto::BuildIndex> {
+    fn prepare_build_batch(&mut self) -> Option<proto::BuildIndex> {
         let view = self.leader.node.view();
         self.leader.builder.prepare_next(&view, 1).unwrap()
     }
@@ -43,9 +43,9 @@ impl TestClients {
     /// Builds until the table is sorted and the first run is applied.
     fn add_first_run(&mut self) {
         loop {
-            let step = self.prepare_build_step().unwrap();
-            let entry_count = step.sorted.as_ref().unwrap().entry_count;
-            self.leader.submit(&command(Op::BuildIndex(step)));
+            let batch = self.prepare_build_batch().unwrap();
+            let entry_count = batch.sorted.as_ref().unwrap().entry_count;
+            self.leader.submit(&command(Op::BuildIndex(batch)));
             if entry_count > 0 {
                 return;
             }
@@ -76,8 +76,8 @@ fn an_index_built_during_writes_and_failovers_equals_a_fresh_one() {
         clients.leader.submit(&create_index("c", definition));
         let mut unused_value = 1_000;
         let mut reported = 0;
-        while let Some(step) = clients.prepare_build_step() {
-            assert!(step.sorted.is_some());
+        while let Some(batch) = clients.prepare_build_batch() {
+            assert!(batch.sorted.is_some());
             let view = clients.leader.node.view();
             let table = view.collection("c").unwrap();
             assert_eq!(view.index_problems(&table).unwrap(), [""; 0]);
@@ -85,10 +85,10 @@ fn an_index_built_during_writes_and_failovers_equals_a_fresh_one() {
             assert!(built >= reported);
             reported = built;
 
-            let following = BuildPosition::following(&step).and_then(|position| {
+            let following = BuildPosition::following(&batch).and_then(|position| {
                 clients.leader.builder.prepare_at(&view, position, 1).unwrap()
             });
-            for step in std::iter::once(step).chain(following) {
+            for batch in std::iter::once(batch).chain(following) {
                 unused_value += 1;
                 let id = random.below(90);
                 let write = match random.below(4) {
@@ -101,9 +101,9 @@ fn an_index_built_during_writes_and_failovers_equals_a_fresh_one() {
                 if random.once_in(2) {
                     clients.apply();
                 }
-                // Drop one in six steps, as if its command had been lost.
+                // Drop one in six batches, as if its command had been lost.
                 if !random.once_in(6) {
-                    clients.leader.decide(&command(Op::BuildIndex(step)));
+                    clients.leader.decide(&command(Op::BuildIndex(batch)));
                 }
             }
             clients.apply();
@@ -126,17 +126,17 @@ fn a_build_pauses_for_a_large_transaction() {
             clients.replace_builder(disk);
             clients.leader.submit(&create_index("c", PLAIN));
             for _ in 0..6 {
-                let step = clients.prepare_build_step().unwrap();
-                clients.leader.submit(&command(Op::BuildIndex(step)));
+                let batch = clients.prepare_build_batch().unwrap();
+                clients.leader.submit(&command(Op::BuildIndex(batch)));
             }
-            let prepared = clients.prepare_build_step().unwrap();
+            let prepared = clients.prepare_build_batch().unwrap();
             clients.play("a update c set n = n + 1000 where code % 2 = 0");
             let view = clients.leader.node.view();
             let position = BuildPosition::following(&prepared).unwrap();
             assert!(clients.leader.builder.prepare_at(&view, position, 1).unwrap().is_none());
-            assert!(clients.prepare_build_step().is_none());
+            assert!(clients.prepare_build_batch().is_none());
             clients.play(end);
-            apply_hidden_steps(&mut clients.leader);
+            apply_hidden_batches(&mut clients.leader);
             clients.leader.submit(&command(Op::BuildIndex(prepared)));
             clients.finish_build(IndexState::Ready);
         }
@@ -158,16 +158,16 @@ fn a_build_ends_between_a_snapshot_and_the_first_spill() {
             clients.leader.build(1);
             clients.play(&format!("{update} \n a commit"));
         } else {
-            let mut step = clients.prepare_build_step().unwrap();
-            step.documents.push(proto::IndexableDocument {
+            let mut batch = clients.prepare_build_batch().unwrap();
+            batch.documents.push(proto::IndexableDocument {
                 id: "4".to_owned(),
                 entries: Vec::new(),
                 unfit: "the value is too long".to_owned(),
             });
-            clients.leader.submit(&command(Op::BuildIndex(step)));
+            clients.leader.submit(&command(Op::BuildIndex(batch)));
             clients.play(&format!("{update} => error 40001"));
         }
-        apply_hidden_steps(&mut clients.leader);
+        apply_hidden_batches(&mut clients.leader);
         clients.finish_build(state);
     }
 }
@@ -191,16 +191,16 @@ fn uniqueness_is_decided_by_the_current_rows() {
     }
 }
 
-/// The builder prepares only a limited number of steps ahead of those that have been applied.
+/// The builder prepares only a limited number of batches ahead of those that have been applied.
 #[test]
-fn the_builder_stops_preparing_steps_if_none_is_applied() {
+fn the_builder_stops_preparing_batches_if_none_is_applied() {
     let mut clients = start_with_rows();
     clients.leader.submit(&create_index("c", PLAIN));
     clients.add_first_run();
     let view = clients.leader.node.view();
-    let mut next = clients.prepare_build_step();
-    while let Some(step) = next {
-        let position = BuildPosition::following(&step).expect("the builder stops before the end");
+    let mut next = clients.prepare_build_batch();
+    while let Some(batch) = next {
+        let position = BuildPosition::following(&batch).expect("the builder stops before the end");
         next = clients.leader.builder.prepare_at(&view, position, 1).unwrap();
     }
     drop(view);
@@ -237,12 +237,12 @@ fn an_invalid_row_fails_the_build_unless_it_is_deleted_first() {
         for expected in [IndexState::Failed, IndexState::Ready] {
             let mut leader = start_with_text_column(&value);
             leader.submit(&definition);
-            let step = leader.builder.prepare_next(&leader.node.view(), 10).unwrap().unwrap();
-            assert!(step.sorted.is_some());
+            let batch = leader.builder.prepare_next(&leader.node.view(), 10).unwrap().unwrap();
+            assert!(batch.sorted.is_some());
             if expected == IndexState::Ready {
                 leader.submit(&delete("c", "x"));
             }
-            leader.submit(&command(Op::BuildIndex(step)));
+            leader.submit(&command(Op::BuildIndex(batch)));
             leader.build(10);
             let view = leader.node.view();
             let table = view.collection("c").unwrap();
@@ -257,9 +257,9 @@ fn a_search_index_loses_the_entries_of_a_partly_indexed_row() {
     let mut leader = start_with_text_column("amber birch cedar delta ember fjord grove heath ivy");
     leader.submit(&create_index("c", r#"{"name":"words","text":["r"]}"#));
     for _ in 0..2 {
-        let step = leader.builder.prepare_next(&leader.node.view(), 1).unwrap().unwrap();
-        assert!(step.sorted.is_some() && !step.last);
-        leader.submit(&command(Op::BuildIndex(step)));
+        let batch = leader.builder.prepare_next(&leader.node.view(), 1).unwrap().unwrap();
+        assert!(batch.sorted.is_some() && !batch.last);
+        leader.submit(&command(Op::BuildIndex(batch)));
     }
     leader.submit(&delete("c", "x"));
     leader.build(1);
@@ -279,9 +279,9 @@ fn a_collection_is_indexed_in_key_order_while_its_arrays_change() {
         leader.submit(&put("b", r#"{"n":[2,5,8,11]}"#));
         leader.submit(&put("c", r#"{"n":[3,6,9,12]}"#));
         leader.submit(&create_index("lists", definition));
-        let step = leader.builder.prepare_next(&leader.node.view(), 1).unwrap().unwrap();
-        assert!(step.sorted.as_ref().is_some_and(|range| range.entry_count > 0) && !step.last);
-        leader.submit(&command(Op::BuildIndex(step)));
+        let batch = leader.builder.prepare_next(&leader.node.view(), 1).unwrap().unwrap();
+        assert!(batch.sorted.as_ref().is_some_and(|range| range.entry_count > 0) && !batch.last);
+        leader.submit(&command(Op::BuildIndex(batch)));
 
         // The index has only some entries of each document.
         leader.submit(&put("b", r#"{"n":[2,11,13]}"#));
@@ -303,7 +303,7 @@ fn a_build_skips_changed_rows_whose_events_have_expired() {
     let watermarks =
         clients.leader.node.view().watermarks_due(2 * crate::testing::START_MS).unwrap();
     clients.leader.submit(&command(Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })));
-    while clients.leader.node.engine().collect_step().unwrap() {}
+    while clients.leader.node.engine().collect_batch().unwrap() {}
     clients.finish_build(IndexState::Ready);
 }
 
@@ -331,10 +331,10 @@ fn dropping_the_index_ends_its_sort() {
     // A sort holds a reference to the disk, so the count shows whether it still exists.
     let idle_count = Arc::strong_count(&disk);
     clients.leader.submit(&create_index("c", PLAIN));
-    clients.leader.build_step(1);
+    clients.leader.build_batch(1);
     assert!(Arc::strong_count(&disk) > idle_count);
     clients.leader.submit(&drop_index("c", "by_n"));
-    assert!(clients.prepare_build_step().is_none());
+    assert!(clients.prepare_build_batch().is_none());
     assert_eq!(Arc::strong_count(&disk), idle_count);
     clients.finish();
 }

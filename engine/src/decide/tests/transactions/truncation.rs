@@ -1,11 +1,11 @@
 //! Tests `TRUNCATE` in interactive transactions and in detached runs, which execute one command on
 //! a snapshot.
 //!
-//! A small table is deleted row by row in memory. A large one is cleared by *hidden steps*, which
+//! A small table is deleted row by row in memory. A large one is cleared by *hidden batches*, which
 //! log only ranges of rows (`overlay/truncation.rs`). With `TestClients::with_early_spills`, even a
 //! SQL table with one row counts as large. `interactive.rs` describes the syntax of the scripts.
 
-use super::hidden::{apply_hidden_steps, take_over};
+use super::hidden::{apply_hidden_batches, take_over};
 use super::*;
 use crate::decide::tests::audit::checked_entries;
 use crate::decide::tests::detached::race;
@@ -15,7 +15,7 @@ use crate::storage::state::record::ChangeRecord;
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
 
 const TRUNCATE: &str = "a do $$ begin execute 'truncate c cascade'; end $$";
-/// This exceeds the number of rows in one hidden step, so clearing the table takes two.
+/// This exceeds the number of rows in one hidden batch, so clearing the table takes two.
 const ROW_COUNT: usize = 2_100;
 
 /// Creates a database whose table `c` has `ROW_COUNT` rows.
@@ -35,7 +35,7 @@ fn a_truncation_logs_no_rows_and_survives_a_failover_after_any_entry() {
     let start = clients.leader.log.len();
     clients.play(TRUNCATE);
     clients.play("a commit");
-    // The log has an entry for the mark, one for each of the two steps, and one for the commit.
+    // The log has an entry for the mark, one for each of the two batches, and one for the commit.
     assert!(clients.leader.log.len() >= start + 4);
     for entry in &clients.leader.log[start..] {
         let crate::apply::ApplyPayload::Batch(bytes) = &entry.payload else { panic!() };
@@ -45,7 +45,7 @@ fn a_truncation_logs_no_rows_and_survives_a_failover_after_any_entry() {
         let mut leader = take_over(&clients.leader, length);
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
         leader.set_headroom(0, 0);
-        apply_hidden_steps(&mut leader);
+        apply_hidden_batches(&mut leader);
         assert!(!leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
     }
@@ -65,14 +65,14 @@ fn a_large_deletion_needs_space_for_its_rollback() {
         let spent_before = engine.disk_budget().spent_bytes();
         clients.leader.set_headroom(0, 10 << 20);
         clients.play(statement);
-        apply_hidden_steps(&mut clients.leader);
+        apply_hidden_batches(&mut clients.leader);
         let needed_bytes = engine.disk_budget().spent_bytes() - spent_before;
         clients.play("a rollback");
-        apply_hidden_steps(&mut clients.leader);
+        apply_hidden_batches(&mut clients.leader);
 
         clients.leader.set_headroom(0, needed_bytes);
         clients.play(&format!("{statement} => error 53100"));
-        apply_hidden_steps(&mut clients.leader);
+        apply_hidden_batches(&mut clients.leader);
         assert!(!clients.leader.node.engine().has_hidden_writes());
         assert_eq!(clients.leader.node.view().collections_digest().unwrap(), digest);
 
@@ -120,7 +120,7 @@ fn truncated_rows_stay_in_the_feed_and_in_history_until_they_expire() {
 
     let watermarks = view.watermarks_due(2 * crate::testing::START_MS).unwrap();
     clients.leader.submit(&command(Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })));
-    while clients.leader.node.engine().collect_step().unwrap() {}
+    while clients.leader.node.engine().collect_batch().unwrap() {}
     let stored = clients.leader.node.engine().current().store.snapshot();
     let from = keys::collection_prefix(table.id);
     for cf in [DOC, INDEX, CHANGE, HISTORY, INDEX_HISTORY] {
@@ -180,13 +180,13 @@ fn a_table_above_its_quota_accepts_only_a_reload_that_does_not_grow_it() {
          a insert into c values ('4', 4, 4), ('5', 5, 5)
          a commit => error quota_exceeded"
     ));
-    apply_hidden_steps(&mut clients.leader);
+    apply_hidden_batches(&mut clients.leader);
     clients.play("b select sum(n) from c => [[3]]");
     clients.finish();
 }
 
 #[test]
-fn the_index_entries_of_spilled_rows_are_divided_among_the_steps() {
+fn the_index_entries_of_spilled_rows_are_divided_among_the_batches() {
     let limits = Limits { transaction_memory_rows_max: 100, ..Limits::default() };
     let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
     clients.play(&format!(

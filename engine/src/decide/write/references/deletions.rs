@@ -20,7 +20,7 @@ use crate::decide::base::refusal;
 use crate::decide::base::stored::parse_stored;
 use crate::decide::write::target::TargetCollection;
 use crate::decide::write::writer::OverlayWriter;
-use crate::document::body::estimate_parse_steps;
+use crate::document::body::estimate_parse_units;
 use crate::document::index::CompiledIndex;
 use crate::prepare::fields_of;
 use crate::storage::error::Error;
@@ -156,7 +156,7 @@ fn clear_lost_references(
     losses: &[LostReference],
 ) -> Result<(), DecideError> {
     let Some(existing) = writer.overlay.document(*collection, id)? else { return Ok(()) };
-    writer.meter.spend(estimate_parse_steps(&existing.body))?;
+    writer.meter.spend(estimate_parse_units(&existing.body))?;
     let mut fields = fields_of(parse_stored(&existing)?);
     losses.iter().for_each(|(index, ids)| index.remove_ids(&mut fields, ids));
     let target = find_target(writer, *collection)?;

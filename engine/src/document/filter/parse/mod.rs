@@ -127,11 +127,11 @@ struct FilterParser<'s> {
     /// The size of the operands of `$typed` so far.
     typed_bytes: usize,
     /// The estimated cost of compiling the regular expressions so far, which is limited.
-    compile_steps: usize,
-    /// Like `compile_steps`, plus the cost of the automata built. It decides when compilation moves
+    compile_units: usize,
+    /// Like `compile_units`, plus the cost of the automata built. It decides when compilation moves
     /// to another thread.
-    compiled_steps: usize,
-    /// The filter was accepted earlier, so `compile_steps` is not limited.
+    compiled_units: usize,
+    /// The filter was accepted earlier, so `compile_units` is not limited.
     is_stored: bool,
     /// The meter that is charged for compiling patterns.
     meter: Option<&'s WorkMeter<'s>>,

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::base::work::{WorkExceeded, WorkNeed, offload};
 use crate::document::filter::near::{NearTest, read_area};
-use crate::document::filter::pattern::{ParsedPattern, REGEX_COMPILE_STEPS_MAX};
+use crate::document::filter::pattern::{ParsedPattern, REGEX_COMPILE_UNITS_MAX};
 use crate::document::filter::{
     ElemMatch, FieldTest, FilterRegex, REGEX_PATTERN_BYTES_MAX, REGEXES_PER_FILTER_MAX, TextTest,
     TypedComparison, TypedTest, ValueSet,
@@ -16,13 +16,13 @@ use crate::document::filter::{
 use crate::document::json::{JsonType, Value};
 
 /// The maximum work for compiling a filter's patterns on the request's thread: about 2 ms.
-const INLINE_COMPILE_STEPS_MAX: usize = 1_000_000;
+const INLINE_COMPILE_UNITS_MAX: usize = 1_000_000;
 
 /// The size of all operands of `$typed` in one filter.
 const TYPED_BYTES_MAX: usize = 128 << 10;
-/// The work steps for type-checking one `$typed` operand, and for each of its bytes.
-const TYPED_BIND_STEPS: usize = 10_000;
-const TYPED_BYTE_STEPS: usize = 32;
+/// The work units for type-checking one `$typed` operand, and for each of its bytes.
+const TYPED_BIND_UNITS: usize = 10_000;
+const TYPED_BYTE_UNITS: usize = 32;
 
 /// Operators at the top of a filter or between fields.
 const LOGICAL_OPERATORS: [&str; 4] = ["$and", "$or", "$nor", "$not"];
@@ -124,8 +124,8 @@ impl FilterParser<'_> {
                 format!("a filter can have at most {TYPED_BYTES_MAX} bytes of typed values");
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
-        let steps = TYPED_BIND_STEPS + bytes * TYPED_BYTE_STEPS;
-        if self.meter.is_some_and(|meter| meter.spend(steps).is_err()) {
+        let units = TYPED_BIND_UNITS + bytes * TYPED_BYTE_UNITS;
+        if self.meter.is_some_and(|meter| meter.spend(units).is_err()) {
             return Err(self.error(FilterErrorKind::TooLarge, "the filter exceeds the work limit"));
         }
         let bound =
@@ -282,19 +282,19 @@ impl FilterParser<'_> {
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
         let parsed = ParsedPattern::parse(pattern).map_err(|error| self.invalid_regex(&error))?;
-        let steps = parsed.estimate_steps();
-        self.compile_steps += steps;
-        if self.compile_steps > REGEX_COMPILE_STEPS_MAX && !self.is_stored {
+        let units = parsed.estimate_units();
+        self.compile_units += units;
+        if self.compile_units > REGEX_COMPILE_UNITS_MAX && !self.is_stored {
             let message = "the filter's regular expressions are too expensive to compile: use \
                            fewer large character classes, such as `[\\s\\S]` or `\\p{Any}`, where \
                            case is ignored";
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
-        let Some(meter) = self.meter else { return self.compile(&parsed, steps) };
+        let Some(meter) = self.meter else { return self.compile(&parsed, units) };
         let mut compile = || {
-            meter.spend(steps)?;
-            let regex = self.compile(&parsed, steps);
-            meter.spend(regex.as_ref().map_or(0, FilterRegex::automaton_steps))?;
+            meter.spend(units)?;
+            let regex = self.compile(&parsed, units);
+            meter.spend(regex.as_ref().map_or(0, FilterRegex::automaton_units))?;
             Ok::<_, WorkExceeded>(regex)
         };
         match compile() {
@@ -305,14 +305,14 @@ impl FilterParser<'_> {
         }
     }
 
-    /// Compiles a pattern that is estimated at `steps`.
-    fn compile(&mut self, parsed: &ParsedPattern<'_>, steps: usize) -> FilterResult<FilterRegex> {
+    /// Compiles a pattern that is estimated at `units`.
+    fn compile(&mut self, parsed: &ParsedPattern<'_>, units: usize) -> FilterResult<FilterRegex> {
         let compile = || FilterRegex::compile_parsed(parsed);
-        self.compiled_steps += steps;
+        self.compiled_units += units;
         // Move a request's expensive compilation off its thread, which can be refused under load.
         // Stored filters and policies compile in place, because they must never fail that way.
         let is_of_request = !self.is_stored && self.scope.is_none();
-        let regex = if is_of_request && self.compiled_steps > INLINE_COMPILE_STEPS_MAX {
+        let regex = if is_of_request && self.compiled_units > INLINE_COMPILE_UNITS_MAX {
             let message = "too many expensive patterns are being compiled: retry later";
             offload(WorkNeed::Required, compile)
                 .ok_or_else(|| self.error(FilterErrorKind::TooLarge, message))?
@@ -320,7 +320,7 @@ impl FilterParser<'_> {
             compile()
         };
         let regex = regex.map_err(|error| self.invalid_regex(&error))?;
-        self.compiled_steps += regex.automaton_steps();
+        self.compiled_units += regex.automaton_units();
         Ok(regex)
     }
 

@@ -11,14 +11,14 @@ use regex_syntax::ast::{
 use regex_syntax::hir::translate::Translator;
 use regex_syntax::hir::{Class, HirKind};
 
-/// Steps for each byte of a pattern.
-const PATTERN_BYTE_STEPS: usize = 250;
-/// Steps for case folding one code point.
-const FOLDED_CODE_POINT_STEPS: usize = 2;
-/// Steps for copying and merging the table of `\w` or `\p{Name}`.
-const TABLE_STEPS: usize = 15_000;
-/// Steps for `\p{name=value}`. The `Age` property merges a table for each Unicode version.
-const PROPERTY_VALUE_STEPS: usize = 200_000;
+/// Work units for each byte of a pattern.
+const PATTERN_BYTE_UNITS: usize = 250;
+/// Work units for case folding one code point.
+const FOLDED_CODE_POINT_UNITS: usize = 2;
+/// Work units for copying and merging the table of `\w` or `\p{Name}`.
+const TABLE_UNITS: usize = 15_000;
+/// Work units for `\p{name=value}`. The `Age` property merges a table for each Unicode version.
+const PROPERTY_VALUE_UNITS: usize = 200_000;
 
 /// The number of Unicode code points.
 const ALL_CODE_POINTS: usize = 0x11_0000;
@@ -27,21 +27,21 @@ const WORD_CODE_POINTS: usize = 160_000;
 /// An upper bound of the code points in `\d`, `\s` or an ASCII class.
 const SMALL_CLASS_CODE_POINTS: usize = 1_000;
 
-/// The estimated steps of translating `ast`, the syntax tree of `pattern`.
-pub(super) fn estimate_steps(pattern: &str, ast: &Ast) -> usize {
-    let steps = pattern.len() * PATTERN_BYTE_STEPS;
-    let mut estimate = CostEstimate { pattern, ignores_case: false, steps };
+/// The estimated work units of translating `ast`, the syntax tree of `pattern`.
+pub(super) fn estimate_units(pattern: &str, ast: &Ast) -> usize {
+    let units = pattern.len() * PATTERN_BYTE_UNITS;
+    let mut estimate = CostEstimate { pattern, ignores_case: false, units };
     estimate.add_expression(ast);
-    estimate.steps
+    estimate.units
 }
 
-/// Walks a syntax tree and adds up its cost in `steps`. Each method for a character class also
+/// Walks a syntax tree and adds up its cost in `units`. Each method for a character class also
 /// returns an upper bound on the class's code points, which determines the cost of case folding an
 /// enclosing class. The parser's nesting limit bounds the recursion.
 struct CostEstimate<'a> {
     pattern: &'a str,
     ignores_case: bool,
-    steps: usize,
+    units: usize,
 }
 
 impl CostEstimate<'_> {
@@ -102,7 +102,7 @@ impl CostEstimate<'_> {
     fn add_perl_class(&mut self, class: &ClassPerl) -> usize {
         let code_points = match class.kind {
             ClassPerlKind::Word => {
-                self.steps += TABLE_STEPS;
+                self.units += TABLE_UNITS;
                 WORD_CODE_POINTS
             }
             ClassPerlKind::Digit | ClassPerlKind::Space => SMALL_CLASS_CODE_POINTS,
@@ -111,9 +111,9 @@ impl CostEstimate<'_> {
     }
 
     fn add_unicode_class(&mut self, class: &ClassUnicode) -> usize {
-        self.steps += match class.kind {
-            ClassUnicodeKind::NamedValue { .. } => PROPERTY_VALUE_STEPS,
-            ClassUnicodeKind::OneLetter(_) | ClassUnicodeKind::Named(_) => TABLE_STEPS,
+        self.units += match class.kind {
+            ClassUnicodeKind::NamedValue { .. } => PROPERTY_VALUE_UNITS,
+            ClassUnicodeKind::OneLetter(_) | ClassUnicodeKind::Named(_) => TABLE_UNITS,
         };
         let code_points = if self.ignores_case { self.count_property(class) } else { 0 };
         self.add_folding(code_points, class.is_negated())
@@ -135,7 +135,7 @@ impl CostEstimate<'_> {
     fn add_folding(&mut self, code_points: usize, is_negated: bool) -> usize {
         let code_points = code_points.min(ALL_CODE_POINTS);
         if self.ignores_case {
-            self.steps += code_points * FOLDED_CODE_POINT_STEPS;
+            self.units += code_points * FOLDED_CODE_POINT_UNITS;
         }
         if is_negated { ALL_CODE_POINTS } else { code_points }
     }
@@ -166,11 +166,11 @@ mod tests {
             (r"(?i)[\W&&\D]", 3),
             (r"(?i)[\p{Any}\p{Any}]", 3),
         ] {
-            let steps = ParsedPattern::parse(pattern).unwrap().estimate_steps();
+            let units = ParsedPattern::parse(pattern).unwrap().estimate_units();
             // Rounded up from nine tenths.
             let counted =
-                (steps / FOLDED_CODE_POINT_STEPS + ALL_CODE_POINTS / 10) / ALL_CODE_POINTS;
-            assert_eq!(counted, foldings, "{pattern}: {steps}");
+                (units / FOLDED_CODE_POINT_UNITS + ALL_CODE_POINTS / 10) / ALL_CODE_POINTS;
+            assert_eq!(counted, foldings, "{pattern}: {units}");
         }
     }
 }

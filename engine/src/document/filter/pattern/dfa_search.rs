@@ -7,8 +7,8 @@ use regex_automata::{Input, MatchErrorKind, Span};
 
 use crate::base::work::Metering;
 
-/// Steps that the DFA costs for each byte of states that it builds.
-const CACHED_BYTE_STEPS: usize = 32;
+/// Work units that the DFA costs for each byte of states that it builds.
+const CACHED_BYTE_UNITS: usize = 32;
 /// New states are charged at least once for this many bytes of the string.
 const CHARGE_INTERVAL_BYTES: usize = 128;
 
@@ -103,6 +103,6 @@ impl<M: Metering> DfaSearch<'_, M> {
     fn charge_new_states(&mut self) -> bool {
         let built_bytes = self.cache.memory_usage().saturating_sub(self.charged_bytes);
         self.charged_bytes += built_bytes;
-        self.meter.allows(built_bytes * CACHED_BYTE_STEPS)
+        self.meter.allows(built_bytes * CACHED_BYTE_UNITS)
     }
 }

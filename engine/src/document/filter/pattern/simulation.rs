@@ -6,9 +6,9 @@ use regex_automata::util::primitives::StateID;
 
 use crate::base::work::Metering;
 
-/// Steps that one active state costs at one position. It is set well above the real cost, so that
-/// a pathological pattern uses up a write's budget within a tenth of a second.
-const STATE_STEPS: usize = 32;
+/// Work units that one active state costs at one position. It is set well above the real cost, so
+/// that a pathological pattern uses up a write's budget within a tenth of a second.
+const STATE_UNITS: usize = 32;
 
 /// Whether `nfa` matches anywhere in `text`; false if `meter` stops the search.
 pub(crate) fn is_match(nfa: &NFA, text: &str, meter: impl Metering) -> bool {
@@ -48,10 +48,10 @@ pub(crate) fn is_match(nfa: &NFA, text: &str, meter: impl Metering) -> bool {
                 }
                 State::Capture { next, .. } => active.push(*next),
                 State::Fail => {}
-                State::Match { .. } => return meter.allows(visits * STATE_STEPS),
+                State::Match { .. } => return meter.allows(visits * STATE_UNITS),
             }
         }
-        if !meter.allows(visits * STATE_STEPS) {
+        if !meter.allows(visits * STATE_UNITS) {
             break;
         }
         std::mem::swap(&mut active, &mut following);

@@ -1,7 +1,7 @@
 //! Decodes the columns that a scan needs, from a stored document or from an index entry.
 //!
-//! Decoding counts against the interpreter's budget of *SQL steps*. A `charge` is a callback that
-//! receives the bytes that a conversion builds, and fails if they exceed the budget.
+//! Decoding counts against the interpreter's work budget. A `charge` is a callback that receives
+//! the bytes that a conversion builds, and fails if they exceed the budget.
 
 use aerodb_sql::{
     ConversionCharge, KeyFilter, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
@@ -17,21 +17,21 @@ use crate::document::json::Value;
 use crate::storage::state::body::BodyView;
 use crate::storage::state::row_cell::RowCell;
 
-/// The bytes of a document that are converted to a row in one SQL step.
-pub(super) const DECODED_BYTES_PER_STEP: usize = 8;
+/// The bytes of a document that are converted to a row in one SQL work unit.
+pub(super) const DECODED_BYTES_PER_UNIT: usize = 8;
 /// The number of unused rows that a scan keeps, which is a little more than a page has.
 const SPARE_ROWS_MAX: usize = 320;
 /// A larger unused row is kept for one page only.
 const SPARE_ROW_BYTES_MAX: usize = 2 << 10;
 
-/// Converts a whole document to a row, and counts the work against the step budget in `meter`.
+/// Converts a whole document to a row, and charges the work to `meter`.
 pub(crate) fn decode_row(
     table: &MappedTable,
     body: BodyView<'_>,
     meter: &mut SqlMeter,
 ) -> SqlResult<StoredRow> {
-    let steps_min = table.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
-    meter.convert(steps_min, |charge| table.read_body_within(body, charge))
+    let units_min = table.columns.len() + body.len() / DECODED_BYTES_PER_UNIT;
+    meter.convert(units_min, |charge| table.read_body_within(body, charge))
 }
 
 /// Whether the column types of `index` let every SQL value be recovered from an entry's key. A key
@@ -180,8 +180,8 @@ impl ColumnDecoder {
         meter: &mut SqlMeter,
     ) -> SqlResult<StoredRow> {
         let bytes = body.len() * self.columns.len() / table.columns.len().max(1);
-        let steps_min = 1 + self.columns.len() + bytes / DECODED_BYTES_PER_STEP;
-        let row = meter.convert(steps_min, |charge| {
+        let units_min = 1 + self.columns.len() + bytes / DECODED_BYTES_PER_UNIT;
+        let row = meter.convert(units_min, |charge| {
             SqlResult::Ok(self.read_members(table, id, body, charge))
         })?;
         // If the fast path gave up, decode the whole document. That handles escaped names and IDs,

@@ -9,7 +9,7 @@ use aerodb_sql::{ErrorKind, MemoryLease, ScanPage, ScanPath, ScanRequest, SqlErr
 use super::ScanError;
 use super::column_cache::{CacheFill, CachedScan};
 use super::column_tests::ColumnCondition;
-use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP};
+use super::columns::{ColumnDecoder, DECODED_BYTES_PER_UNIT};
 use super::gather::IdCollector;
 use super::key_walk::KeyWalk;
 use super::page::{PageReader, RowSelection};
@@ -111,7 +111,7 @@ impl TableScan {
         if matches!(policies, DocumentAccess::Open)
             && let Some(id) = scanned.find_single_id(request)
         {
-            meter.spend(request.conditions[0].count_bytes() / DECODED_BYTES_PER_STEP)?;
+            meter.spend(request.conditions[0].count_bytes() / DECODED_BYTES_PER_UNIT)?;
             return Ok(Self::look_up(
                 RemainingKeys::Ids(vec![id.into_bytes()]),
                 ID_LOOKUP,
@@ -159,7 +159,7 @@ impl TableScan {
             match &access {
                 PlannedAccess::Index(scan) => {
                     let walk = KeyWalk::over_index(collection.id, scan);
-                    // Sorting saves time but costs steps, so only timed reads gain from it.
+                    // Sorting saves time but costs work units, so only timed reads gain from it.
                     let is_report = meter.is_timed() && source.as_view().is_some();
                     // Pages by `LIMIT` and `OFFSET` keep the index order, so that they agree.
                     let needs_order = scan.sequence.sorted_keys > 0 || query.limit < ALL;

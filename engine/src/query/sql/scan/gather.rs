@@ -5,17 +5,17 @@
 use aerodb_sql::{MemoryLease, SqlMeter};
 
 use super::key_walk::KeyWalk;
-use super::{KEY_STEPS, ScanError, ScanSource};
+use super::{KEY_UNITS, ScanError, ScanSource};
 use crate::query::view::plan::{MergeKind, PlannedAccess};
 
 /// The memory limit for the IDs that one scan collects.
 const GATHERED_BYTES_MAX: usize = 32 << 20;
 /// The memory of an ID without its bytes.
 const ID_BYTES: usize = 32;
-/// The steps for reading an ID and sorting it.
-const ID_STEPS: usize = 2 * KEY_STEPS;
+/// The work units for reading an ID and sorting it.
+const ID_UNITS: usize = 2 * KEY_UNITS;
 
-/// Collects IDs within a quarter of the call's remaining steps.
+/// Collects IDs within a quarter of the call's remaining work units.
 pub(super) struct IdCollector<'a> {
     source: &'a dyn ScanSource,
     collection: u32,
@@ -32,7 +32,7 @@ impl<'a> IdCollector<'a> {
         meter: &'a mut SqlMeter,
         lease: &'a MemoryLease,
     ) -> Self {
-        let ids_left = meter.remaining_steps() / 4 / ID_STEPS as u64;
+        let ids_left = meter.remaining_units() / 4 / ID_UNITS as u64;
         Self { source, collection, meter, lease, ids_left, bytes: 0 }
     }
 
@@ -97,14 +97,14 @@ impl<'a> IdCollector<'a> {
     ) -> Result<bool, ScanError> {
         let source = self.source;
         let is_complete = walk.visit_keys::<ScanError>(source, |key| {
-            self.meter.spend(ID_STEPS)?;
+            self.meter.spend(ID_UNITS)?;
             self.bytes += ID_BYTES + key.id.len();
             self.lease.cover(self.bytes)?;
             self.ids_left = self.ids_left.saturating_sub(1);
             ids.push(key.id.as_bytes().to_vec());
             Ok(self.ids_left > 0 && self.bytes < GATHERED_BYTES_MAX)
         })?;
-        self.meter.spend(std::mem::take(&mut walk.steps))?;
+        self.meter.spend(std::mem::take(&mut walk.units))?;
         Ok(is_complete)
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use self_cell::self_cell;
 
-use super::{KEY_STEPS, SEEK_STEPS, ScanSource};
+use super::{KEY_UNITS, SEEK_UNITS, ScanSource};
 use crate::document::index::{CompiledIndex, EntryRange, IndexScan};
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, KeyRange, KvScan, KvSnapshot};
@@ -59,8 +59,9 @@ pub(super) struct KeyWalk {
     ranges: Vec<EntryRange>,
     /// Kept while the walk is paused, if the source has no changed documents.
     open: Option<OpenRanges>,
-    /// The SQL steps spent on seeks and skipped keys. The caller must deduct them from its budget.
-    pub(super) steps: usize,
+    /// The SQL work units spent on seeks and skipped keys. The caller must deduct them from its
+    /// budget.
+    pub(super) units: usize,
 }
 
 impl KeyWalk {
@@ -75,7 +76,7 @@ impl KeyWalk {
             reverse,
             ranges,
             open: None,
-            steps: 0,
+            units: 0,
         }
     }
 
@@ -141,7 +142,7 @@ impl KeyWalk {
     fn advance_ranges(&mut self, count: usize, stopped_at: Option<&[u8]>) {
         for _ in 0..count {
             let Some(mut range) = self.ranges.pop() else { return };
-            self.steps += SEEK_STEPS;
+            self.units += SEEK_UNITS;
             if let Some(last) = stopped_at
                 && last < &range.1[..]
             {
@@ -235,7 +236,7 @@ impl KeyWalk {
             let id = self.read_id(position)?;
             let id = id.as_str()?;
             if source.is_changed(collection, id) {
-                self.steps += KEY_STEPS;
+                self.units += KEY_UNITS;
             } else if !visit(WalkedKey { position, id, applied: Some(value) })? {
                 return Ok(Some(position.to_vec()));
             }

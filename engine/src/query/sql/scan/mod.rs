@@ -53,12 +53,12 @@ use crate::storage::kv::KvSnapshot;
 use crate::storage::state::body::RecordBody;
 use crate::storage::state::{self, META, keys};
 
-/// The SQL steps for seeking to a key or reading a document by its ID.
-const SEEK_STEPS: usize = 40;
-/// The SQL steps for advancing by one key.
-const KEY_STEPS: usize = 2;
-/// The SQL steps for decrypting a secret, whose bytes are charged when they are read.
-const DECRYPTION_STEPS: usize = 100;
+/// The SQL work units for seeking to a key or reading a document by its ID.
+const SEEK_UNITS: usize = 40;
+/// The SQL work units for advancing by one key.
+const KEY_UNITS: usize = 2;
+/// The SQL work units for decrypting a secret, whose bytes are charged when they are read.
+const DECRYPTION_UNITS: usize = 100;
 
 /// The documents that a scan reads: applied state, and what has changed since.
 pub(crate) trait ScanSource {
@@ -227,7 +227,7 @@ pub(crate) fn scan_page(
     {
         page.bytes = None;
         for row in &mut page.rows {
-            meter.spend(DECRYPTION_STEPS)?;
+            meter.spend(DECRYPTION_UNITS)?;
             row.values[vault::PLAINTEXT_COLUMN] = vault::decrypt_secret(source.vault_key(), row)?;
         }
     }
@@ -278,6 +278,6 @@ pub(crate) fn estimate_rows(
     }
     let statistics = MeteredStatistics::new(source, scanned.collection);
     let rows = statistics.estimate_access(&path, rows_max as u64)?;
-    meter.spend(statistics.steps.get())?;
+    meter.spend(statistics.units.get())?;
     Ok(Some(rows as usize))
 }

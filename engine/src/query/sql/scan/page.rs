@@ -2,7 +2,7 @@
 //! conditions and policies, and decodes them. On the leader, a document is *changed* if it has
 //! writes that are not applied to the store yet.
 //!
-//! Work counts against the interpreter's budget of *SQL steps*, which `meter` tracks.
+//! Work counts against the interpreter's work budget, which `meter` tracks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use aerodb_proto::ColumnChange;
 use aerodb_sql::{KeyFilter, SqlMeter, SqlValue, StoredRow};
 
 use super::column_cache::{CacheFill, CachedRow};
-use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP, decode_row, has_exact_types};
+use super::columns::{ColumnDecoder, DECODED_BYTES_PER_UNIT, decode_row, has_exact_types};
 use super::key_walk::{KeyWalk, WalkedKey, parse_id};
 use super::planning::ScannedTable;
 use super::prefetch::{PrefetchedRows, RowVerdict};
-use super::{SEEK_STEPS, ScanError};
+use super::{SEEK_UNITS, ScanError};
 use crate::base::packed_keys::PackedKeys;
 use crate::base::work::WorkMeter;
 use crate::catalog::column_changes::upgrade_body;
@@ -42,10 +42,10 @@ const PAGE_BYTES_MAX: usize = 1 << 20;
 const BATCH_DOCUMENTS_MAX: usize = 64;
 /// The limit for the first batch, when document sizes are not known yet.
 const FIRST_BATCH_DOCUMENTS_MAX: usize = 8;
-/// The steps of filter evaluation that count as one SQL step.
-const FILTER_STEPS_PER_STEP: u64 = 32;
-/// The bytes of a document that are searched for tested columns in one SQL step.
-const TESTED_BYTES_PER_STEP: usize = 64;
+/// The work units of filter evaluation that count as one SQL work unit.
+const FILTER_UNITS_PER_SQL_UNIT: u64 = 32;
+/// The bytes of a document that are searched for tested columns in one SQL work unit.
+const TESTED_BYTES_PER_UNIT: usize = 64;
 
 /// The filters and decoding state that all pages of a scan share.
 pub(super) struct RowSelection {
@@ -123,8 +123,8 @@ impl<'a> PageReader<'a> {
         while !self.is_full()
             && let Some(id) = ids.pop()
         {
-            // A lookup by ID costs `SEEK_STEPS`: half here, and half in `fetch_batch`.
-            self.meter.spend(SEEK_STEPS / 2)?;
+            // A lookup by ID costs `SEEK_UNITS`: half here, and half in `fetch_batch`.
+            self.meter.spend(SEEK_UNITS / 2)?;
             self.queue_document(&id)?;
         }
         self.fetch_batch(false)?;
@@ -150,7 +150,7 @@ impl<'a> PageReader<'a> {
                 // `key.applied` is `None` for a changed document. Skip the document if another of
                 // its index entries was already visited, and otherwise fetch it.
                 (None, _) if index.is_some() && !self.changed_ids.insert(key.id.to_owned()) => {
-                    self.meter.spend(super::KEY_STEPS)?;
+                    self.meter.spend(super::KEY_UNITS)?;
                 }
                 (None, _) => self.fetch_alone(key.id)?,
                 // In a scan by ID, the stored value is the document.
@@ -173,7 +173,7 @@ impl<'a> PageReader<'a> {
             }
             Ok(!self.is_full())
         })?;
-        self.meter.spend(std::mem::take(&mut walk.steps))?;
+        self.meter.spend(std::mem::take(&mut walk.units))?;
         self.fetch_batch(false)?;
         Ok(is_complete)
     }
@@ -194,7 +194,7 @@ impl<'a> PageReader<'a> {
                     self.excluded += usize::from(matches!(verdict, RowVerdict::Excluded { .. }));
                     self.meter.count_read(body_bytes)?;
                     if !self.residual.conditions.is_empty() {
-                        self.meter.spend(body_bytes / TESTED_BYTES_PER_STEP)?;
+                        self.meter.spend(body_bytes / TESTED_BYTES_PER_UNIT)?;
                     }
                 }
             }
@@ -271,7 +271,7 @@ impl<'a> PageReader<'a> {
             return Ok(());
         }
         self.examined += count;
-        self.meter.spend(count * SEEK_STEPS / 2)?;
+        self.meter.spend(count * SEEK_UNITS / 2)?;
         let (mut batch, mut largest) = (std::mem::take(&mut self.batch), 1);
         let bodies = self.scanned.source.read_documents(self.scanned.collection.id, &batch)?;
         for (key, body) in batch.iter().zip(bodies) {
@@ -302,7 +302,7 @@ impl<'a> PageReader<'a> {
             }
         }
         if let Some(is_match) = is_match {
-            self.meter.spend(body.len() / TESTED_BYTES_PER_STEP)?;
+            self.meter.spend(body.len() / TESTED_BYTES_PER_UNIT)?;
             if !is_match {
                 return Ok(());
             }
@@ -317,16 +317,16 @@ impl<'a> PageReader<'a> {
             table.kind,
             TableKind::AuthUsers | TableKind::AuthIdentities | TableKind::AuthFactors
         ) {
-            let steps_min = table.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
+            let units_min = table.columns.len() + body.len() / DECODED_BYTES_PER_UNIT;
             let rows = read_user_rows(table, &body.to_json())?;
             let bytes = rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();
             // Counting the work after decoding is safe here, because the auth service limits the
             // size of a user document.
-            self.meter.convert(steps_min, |charge| charge(bytes))?;
+            self.meter.convert(units_min, |charge| charge(bytes))?;
             return rows.into_iter().try_for_each(|row| self.add_row(row));
         }
         if table.kind == TableKind::MigrationHistory {
-            self.meter.spend(body.len() / DECODED_BYTES_PER_STEP)?;
+            self.meter.spend(body.len() / DECODED_BYTES_PER_UNIT)?;
             let rows = read_history_rows(&body.to_json())?;
             return rows.into_iter().try_for_each(|row| self.add_row(row));
         }
@@ -358,7 +358,7 @@ impl<'a> PageReader<'a> {
         let Some(user) = source.read_document(users.id, user_id)? else {
             return Ok(false);
         };
-        self.meter.spend(SEEK_STEPS + user.len() / DECODED_BYTES_PER_STEP)?;
+        self.meter.spend(SEEK_UNITS + user.len() / DECODED_BYTES_PER_UNIT)?;
         let user = parse_document(&user.view().to_json())?;
         Ok(is_visible_user(&user) && has_current_epoch(&session, &user))
     }
@@ -382,8 +382,8 @@ impl<'a> PageReader<'a> {
             let Some(row) = decoder.decode_entry(self.scanned.table, key.id, fields) else {
                 return Ok(false);
             };
-            // Building the row costs one step per four columns, plus decoding the key.
-            self.meter.spend(row.values.len() / 4 + key.position.len() / DECODED_BYTES_PER_STEP)?;
+            // Building the row costs one work unit per four columns, plus decoding the key.
+            self.meter.spend(row.values.len() / 4 + key.position.len() / DECODED_BYTES_PER_UNIT)?;
             self.add_row(row)?;
         }
         self.examined += 1;
@@ -401,13 +401,14 @@ impl<'a> PageReader<'a> {
     }
 }
 
-/// Evaluates a filter within the remaining steps of `meter`, and charges for it.
+/// Evaluates a filter within the remaining work units of `meter`, and charges for it.
 fn run_filter(
     meter: &mut SqlMeter,
     evaluate: impl FnOnce(&WorkMeter<'_>) -> Result<bool, ScanError>,
 ) -> Result<bool, ScanError> {
-    let work = WorkMeter::with_limit(meter.remaining_steps().saturating_mul(FILTER_STEPS_PER_STEP));
+    let work =
+        WorkMeter::with_limit(meter.remaining_units().saturating_mul(FILTER_UNITS_PER_SQL_UNIT));
     let is_match = evaluate(&work);
-    meter.spend(usize::try_from(work.spent() / FILTER_STEPS_PER_STEP).unwrap_or(usize::MAX))?;
+    meter.spend(usize::try_from(work.spent() / FILTER_UNITS_PER_SQL_UNIT).unwrap_or(usize::MAX))?;
     is_match
 }

@@ -7,7 +7,7 @@ use aerodb_sql::{
     ScanCondition, ScanOperator, ScanOrder, ScanPath, ScanRequest, SqlMeter, SqlType, TableField,
 };
 
-use super::columns::DECODED_BYTES_PER_STEP;
+use super::columns::DECODED_BYTES_PER_UNIT;
 use super::statistics::MeteredStatistics;
 use super::{ScanError, ScanSource};
 use crate::catalog::policy::DocumentAccess;
@@ -54,7 +54,7 @@ impl ScannedTable<'_> {
         meter: &mut SqlMeter,
     ) -> Result<ListQuery, ScanError> {
         let operand_bytes: usize = request.conditions.iter().map(ScanCondition::count_bytes).sum();
-        meter.spend(operand_bytes / DECODED_BYTES_PER_STEP)?;
+        meter.spend(operand_bytes / DECODED_BYTES_PER_UNIT)?;
         let mut filter = narrow_conditions(self.table, self.collection, request.conditions);
         if let DocumentAccess::Where(policy) = access {
             meter.spend(policy.tests())?;
@@ -130,7 +130,7 @@ impl ScannedTable<'_> {
             explains: false,
         };
         let plan = planner.choose_plan()?;
-        meter.spend(statistics.steps.get())?;
+        meter.spend(statistics.units.get())?;
         Ok(plan)
     }
 }

@@ -10,7 +10,7 @@ use super::key_walk::KeyWalk;
 use super::page::{PageReader, RowSelection};
 use super::planning::ScannedTable;
 use super::statistics::MeteredStatistics;
-use super::{KEY_STEPS, ScanError};
+use super::{KEY_UNITS, ScanError};
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::TableKind;
 use crate::storage::state::keys;
@@ -64,7 +64,7 @@ impl ScannedTable<'_> {
     ) -> Result<TableSample, ScanError> {
         let statistics = MeteredStatistics::new(self.source, self.collection);
         let table_rows = statistics.count_table_rows()? as usize;
-        meter.spend(statistics.steps.get())?;
+        meter.spend(statistics.units.get())?;
         // The SQL predicates of policies must not run on rows that the query does not read.
         if request.rows_wanted == 0
             || access.with_predicates().is_some()
@@ -110,7 +110,7 @@ impl ScannedTable<'_> {
             let wants_more = ids.len() < count;
             Ok(wants_more)
         })?;
-        meter.spend(walk.steps + ids.len() * KEY_STEPS)?;
+        meter.spend(walk.units + ids.len() * KEY_UNITS)?;
         Ok(ids)
     }
 

@@ -1,4 +1,4 @@
-//! Row estimates for planning a SQL scan. The work of estimating counts against the call's step
+//! Row estimates for planning a SQL scan. The work of estimating counts against the call's work
 //! budget.
 //!
 //! Read-only SQL runs on a `StateView`, and can use RocksDB's sizes of key ranges. These depend on
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use aerodb_proto::Collection;
 
 use super::key_walk::KeyWalk;
-use super::{KEY_STEPS, SEEK_STEPS, ScanSource};
+use super::{KEY_UNITS, SEEK_UNITS, ScanSource};
 use crate::document::index::{CompiledIndex, EntryRange, EntryRole, EntryRoles, IndexScan};
 use crate::document::query_error::QueryError;
 use crate::query::view::plan::{
@@ -44,8 +44,8 @@ pub(super) struct MeteredStatistics<'a> {
     /// The statistics for read-only SQL. `None` on the leader's write path.
     view: Option<ViewStatistics<'a>>,
     keys_left: Cell<u64>,
-    /// The SQL steps spent so far, which the caller must deduct from its budget.
-    pub(super) steps: Cell<usize>,
+    /// The SQL work units spent so far, which the caller must deduct from its budget.
+    pub(super) units: Cell<usize>,
 }
 
 impl<'a> MeteredStatistics<'a> {
@@ -53,7 +53,7 @@ impl<'a> MeteredStatistics<'a> {
         let view = source.as_view();
         let view = view.map(|view| ViewStatistics { view, collection, revision: view.revision() });
         let keys_left = Cell::new(COUNTED_KEYS_MAX);
-        Self { source, collection: collection.id, view, keys_left, steps: Cell::new(0) }
+        Self { source, collection: collection.id, view, keys_left, units: Cell::new(0) }
     }
 
     /// Returns the counting limits for the planner. A scan with a `LIMIT` and no order can stop
@@ -100,8 +100,8 @@ impl<'a> MeteredStatistics<'a> {
         Ok(self.count_keys(walk, COUNTED_KEYS_MAX, 1.0)?.entries)
     }
 
-    fn charge_steps(&self, steps: usize) {
-        self.steps.set(self.steps.get() + steps);
+    fn charge_units(&self, units: usize) {
+        self.units.set(self.units.get() + units);
     }
 
     /// Counts the keys of `walk`. If it reaches `keys_max` or the plan's counting budget, guesses
@@ -118,9 +118,9 @@ impl<'a> MeteredStatistics<'a> {
                 count += 1;
                 Ok(count < keys_max)
             })?;
-        let steps = walk.steps + count as usize * KEY_STEPS;
-        self.charge_steps(steps);
-        self.keys_left.set(self.keys_left.get().saturating_sub((steps / KEY_STEPS) as u64));
+        let units = walk.units + count as usize * KEY_UNITS;
+        self.charge_units(units);
+        self.keys_left.set(self.keys_left.get().saturating_sub((units / KEY_UNITS) as u64));
         // The constant term makes every guess larger than any completed count.
         let guess = COUNTED_KEYS_MAX as f64 + ASSUMED_DOCUMENTS * selectivity;
         Ok(EstimatedEntries { entries: if known { count as f64 } else { guess }, known })
@@ -157,7 +157,7 @@ impl PlanStatistics for MeteredStatistics<'_> {
         limits: CountLimits,
     ) -> Result<EstimatedEntries, QueryError> {
         if let Some(view) = &self.view {
-            self.charge_steps(SEEK_STEPS * ranges.len().min(limits.ranges_max));
+            self.charge_units(SEEK_UNITS * ranges.len().min(limits.ranges_max));
             return view.estimate_documents(ranges, limits);
         }
         let selectivity =
@@ -177,8 +177,8 @@ impl PlanStatistics for MeteredStatistics<'_> {
         if let Some(view) = &self.view {
             let found = view.estimate_entries(scan, limits)?;
             let seeks = scan.ranges.len().min(limits.ranges_max);
-            self.charge_steps(
-                SEEK_STEPS * seeks + limits.entries_max.min(found.entries as u64) as usize,
+            self.charge_units(
+                SEEK_UNITS * seeks + limits.entries_max.min(found.entries as u64) as usize,
             );
             return Ok(found);
         }

@@ -37,7 +37,7 @@ fn string_whose_length_the_interpreter_has_not_checked_is_refused() {
     let text = json!({ "type": ["string", "null"], "maxLength": 3 });
     let schema = json!({ "type": "object", "properties": { "c": text } });
     accept(&mut leader, &set_schema("t", &schema.to_string(), Validation::Strict));
-    while leader.schema_step(10).is_some() {
+    while leader.schema_batch(10).is_some() {
         leader.append();
         leader.apply();
     }

@@ -110,7 +110,7 @@ fn restore_in_progress_is_invisible() {
     accept(&mut leader, &restore("j", "s", "c", ""));
     while leader.node.view().running_restore().unwrap().is_some() {
         assert_eq!(query(&leader, "select id from c order by id"), r#"[["b"]]"#);
-        assert!(leader.restore_step(1).is_some());
+        assert!(leader.restore_batch(1).is_some());
         leader.append();
         leader.apply();
     }

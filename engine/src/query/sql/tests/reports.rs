@@ -250,7 +250,7 @@ fn inequalities_do_not_multiply_the_dimensions_of_a_star_join() {
     }
     let outcome = run(&leader, &Principal::Service, &statement(&source));
     assert_eq!(show(&outcome), format!("[[{ROWS}]]"));
-    assert!(outcome.steps < 10_000_000, "{}", outcome.steps);
+    assert!(outcome.units < 10_000_000, "{}", outcome.units);
 }
 
 #[test]
@@ -372,7 +372,7 @@ fn long_lists_are_sorted_in_parts() {
 }
 
 #[test]
-fn only_trusted_callers_read_without_a_step_limit() {
+fn only_trusted_callers_read_without_a_work_limit() {
     let mut leader = TestLeader::new();
     accept(&mut leader, &sign_in(ANN, "authenticated", "{}"));
     accept(&mut leader, &sign_in(BOB, "admin", "{}"));
@@ -384,7 +384,7 @@ fn only_trusted_callers_read_without_a_step_limit() {
     for who in [Principal::Service, identify(&leader, BOB)] {
         let outcome = run(&leader, &who, &rpc("compare"));
         assert_eq!(show(&outcome), "10000");
-        assert!(outcome.steps > SqlLimits::timed(Limits::default().query_bytes_max).steps_max);
+        assert!(outcome.units > SqlLimits::timed(Limits::default().query_bytes_max).steps_max);
     }
     for who in [Principal::Anonymous, identify(&leader, ANN)] {
         assert_eq!(call(&leader, &who, "compare"), "54000");

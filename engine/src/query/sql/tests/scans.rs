@@ -16,7 +16,7 @@ fn typed_leader() -> TestLeader {
     let mut leader = TestLeader::new();
     let schema = r#"{"properties":{"ts":{"type":"string","format":"date-time"}}}"#;
     accept(&mut leader, &set_schema("c", schema, proto::Validation::Strict));
-    while let Some(verdict) = leader.schema_step(10) {
+    while let Some(verdict) = leader.schema_batch(10) {
         outcome(verdict);
         leader.append();
         leader.apply();

@@ -1,10 +1,10 @@
 //! Presents the stored change events of a large transaction to the change feed as one net change
 //! for each document, at the revision of the commit.
 //!
-//! Such a transaction writes its rows in *hidden steps*, each with its own revision
+//! Such a transaction writes its rows in *hidden batches*, each with its own revision
 //! (`decide/hidden.rs`). Its *range* is the revisions between its start in a collection and its
-//! commit. Several steps can write the same document, and the first of those events then represents
-//! all of them.
+//! commit. Several batches can write the same document, and the first of those events then
+//! represents all of them.
 //!
 //! The feed orders the events of one revision by *position*. Here, an event's position is computed
 //! from the bytes of history that the transaction had written up to it. That counter is replicated
@@ -88,17 +88,17 @@ impl<'v> NetChanges<'v> {
         Ok(self.encode_key(low))
     }
 
-    /// Returns the net change of the document that `event` wrote in the step `step_revision`.
+    /// Returns the net change of the document that `event` wrote in the batch `batch_revision`.
     /// Returns `None` if an earlier event represents that change, or if the document exists neither
     /// before nor after the transaction.
     pub(super) fn build_change(
         &self,
         images: EventImages,
-        step_revision: u64,
+        batch_revision: u64,
         event: ChangeRecord,
     ) -> Result<Option<FeedEvent>, QueryError> {
         let snapshot = &*self.view.snapshot;
-        if !is_first_write(snapshot, self.collection, self.range.before, step_revision, &event)? {
+        if !is_first_write(snapshot, self.collection, self.range.before, batch_revision, &event)? {
             return Ok(None);
         }
         let revision = self.range.commit;

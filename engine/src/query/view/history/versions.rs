@@ -50,7 +50,7 @@ pub struct VersionsPage {
 }
 
 /// Records read between two checks of the deadline.
-const STEPS_PER_CHECK: u64 = 256;
+const UNITS_PER_CHECK: u64 = 256;
 
 impl StateView {
     /// A page of a document's retained versions. The query checks `expired` periodically and stops
@@ -166,10 +166,10 @@ impl StateView {
             None => {}
         }
         let mut scan = self.snapshot.scan(HISTORY, &begin, &end, !query.newest_first);
-        let mut steps = 0;
+        let mut units = 0;
         while let Some((key, value)) = scan.next()? {
-            steps += 1;
-            if steps % STEPS_PER_CHECK == 0 && expired() {
+            units += 1;
+            if units % UNITS_PER_CHECK == 0 && expired() {
                 return Err(QueryError::TooExpensive(
                     "reading the document history timed out".into(),
                 ));

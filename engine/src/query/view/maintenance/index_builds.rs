@@ -1,5 +1,5 @@
-//! Prepares online index builds. A build adds the documents that predate the index in batches
-//! called *steps*, each of which the leader proposes as a command.
+//! Prepares online index builds. A build adds the documents that predate the index in batches, each
+//! of which the leader proposes as a command.
 
 mod builder;
 mod changed_rows;

@@ -1,5 +1,5 @@
-//! Reads for background maintenance. They find expired history and documents, prepare the steps of
-//! index builds and schema checks, and compute digests for comparing nodes.
+//! Reads for background maintenance. They find expired history and documents, prepare the batches
+//! of index builds and schema checks, and compute digests for comparing nodes.
 
 mod digest;
 mod expiry;

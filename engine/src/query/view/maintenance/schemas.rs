@@ -7,8 +7,8 @@ use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::keys::{self, SCHEMA_WALK};
 
-/// The maximum number of violating documents that one step proposes for rechecking.
-const VIOLATIONS_PER_STEP_MAX: usize = 500;
+/// The maximum number of violating documents that one batch proposes for rechecking.
+const VIOLATIONS_PER_BATCH_MAX: usize = 500;
 
 impl StateView {
     /// The progress of a collection's schema check.
@@ -24,7 +24,7 @@ impl StateView {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn schema_step(
+    pub fn schema_batch(
         &self,
         documents_max: u64,
         bytes_max: usize,
@@ -36,38 +36,38 @@ impl StateView {
             return Ok(None);
         }
         let after = self.walk_progress(collection_id, SCHEMA_WALK)?.after;
-        let mut step = CheckSchema {
+        let mut batch = CheckSchema {
             collection_id,
             schema_version: schema.definition.created_revision,
             up_to: after.clone(),
             after,
             ..CheckSchema::default()
         };
-        let after = Some(step.after.as_str()).filter(|after| !after.is_empty());
+        let after = Some(batch.after.as_str()).filter(|after| !after.is_empty());
         let range = keys::ids_after(after);
         let (mut found, mut bytes) =
             (self.documents_at(collection_id, self.revision(), &range, false), 0);
         while let Some(document) = found.next()? {
-            let is_full = step.documents >= documents_max
+            let is_full = batch.documents >= documents_max
                 || bytes > bytes_max
-                || step.offenders.len() >= VIOLATIONS_PER_STEP_MAX;
-            // A step cannot end at the empty ID, which also stands for the start.
-            if is_full && !step.up_to.is_empty() {
-                return Ok(Some(step));
+                || batch.offenders.len() >= VIOLATIONS_PER_BATCH_MAX;
+            // A batch cannot end at the empty ID, which also stands for the start.
+            if is_full && !batch.up_to.is_empty() {
+                return Ok(Some(batch));
             }
             let id = String::from_utf8(document.id.to_vec())
                 .map_err(|e| Error::malformed("an id", e))?;
             bytes += document.body.len();
-            step.documents += 1;
-            step.up_to.clone_from(&id);
+            batch.documents += 1;
+            batch.up_to.clone_from(&id);
             // A strict schema has already validated later writes.
             let is_validated =
                 schema.is_strict() && document.revision >= schema.definition.created_revision;
             if !is_validated && !matches!(schema.first_violation_of(document.body), Ok(None)) {
-                step.offenders.push(SeenDocument { id, revision: document.revision });
+                batch.offenders.push(SeenDocument { id, revision: document.revision });
             }
         }
-        step.last = true;
-        Ok(Some(step))
+        batch.last = true;
+        Ok(Some(batch))
     }
 }

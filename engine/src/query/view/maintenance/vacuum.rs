@@ -18,9 +18,9 @@ use crate::storage::error::Error;
 use crate::storage::state::record::RecordView;
 use crate::storage::state::{DOC, keys};
 
-/// The rows that one step examines, and their approximate size.
-const STEP_ROWS_MAX: usize = 1_000;
-const STEP_BYTES_MAX: usize = 1 << 20;
+/// The rows that one batch examines, and their approximate size.
+const BATCH_ROWS_MAX: usize = 1_000;
+const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The default history retention. A shorter one lets a vacuum delete automatic snapshots.
 const UNDO_RETENTION_SECONDS_MIN: u64 = 3_600;
 
@@ -126,7 +126,7 @@ impl StateView {
     }
 
     /// Examines some rows after the ID `after` for values of columns that were dropped up to
-    /// `up_to_revision`. Returns the step that erases them and the last ID examined, or `None` at
+    /// `up_to_revision`. Returns the batch that erases them and the last ID examined, or `None` at
     /// the end of the collection.
     ///
     /// # Errors
@@ -151,27 +151,27 @@ impl StateView {
         let is_reversed = false;
         let mut scan = self.snapshot.scan(DOC, &from, &to, is_reversed);
 
-        let mut step = EraseDroppedValues { collection_id, up_to_revision, ids: Vec::new() };
+        let mut batch = EraseDroppedValues { collection_id, up_to_revision, ids: Vec::new() };
         let mut last_id = None;
         let mut bytes = 0;
-        for _ in 0..STEP_ROWS_MAX {
+        for _ in 0..BATCH_ROWS_MAX {
             let Some((key, value)) = scan.next()? else { break };
             let id = String::from_utf8(keys::doc_id(key).to_vec());
             let id = id.map_err(|error| Error::malformed("an id", error))?;
             let record = RecordView::parse(value)?;
             // The cleaned copy exists only if the row has dropped values. It is discarded here,
-            // because the leader computes it again when it runs the step.
+            // because the leader computes it again when it runs the batch.
             let cleaned_copy = dropped.remove_from(record.revision, record.body(id.as_bytes())?)?;
             if cleaned_copy.is_some() {
-                step.ids.push(id.clone());
+                batch.ids.push(id.clone());
             }
             last_id = Some(id);
             bytes += value.len();
-            if bytes >= STEP_BYTES_MAX {
+            if bytes >= BATCH_BYTES_MAX {
                 break;
             }
         }
-        Ok(last_id.map(|last_id| (step, last_id)))
+        Ok(last_id.map(|last_id| (batch, last_id)))
     }
 }
 

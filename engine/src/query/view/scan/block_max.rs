@@ -21,7 +21,7 @@ use super::word_postings::{RangePostings, WordPostings};
 use crate::document::query_error::QueryError;
 
 /// The number of documents or blocks processed between deadline checks.
-const STEPS_PER_CHECK: usize = 1_024;
+const UNITS_PER_CHECK: usize = 1_024;
 
 /// A word that contributes to the score.
 pub(super) struct ScoredWord<'a> {
@@ -46,7 +46,7 @@ pub(super) fn find_best(
     words.sort_by_key(|word| (!word.is_required, word.postings.entries));
     let best = TopRanked::new(wanted);
     let mut search =
-        TopSearch { words: &words, cursors: Vec::new(), after, wanted, best, steps: 0, expired };
+        TopSearch { words: &words, cursors: Vec::new(), after, wanted, best, units: 0, expired };
     if let Some(ids) = preselected {
         search.score_all(ids.iter().map(Vec::as_slice))?;
     } else {
@@ -103,7 +103,7 @@ struct TopSearch<'a> {
     after: Option<&'a RankedId>,
     wanted: usize,
     best: TopRanked,
-    steps: usize,
+    units: usize,
     expired: DeadlineCheck<'a>,
 }
 
@@ -116,9 +116,9 @@ impl<'a> TopSearch<'a> {
         deadline::check(self.expired)
     }
 
-    fn count_step(&mut self) -> Result<(), QueryError> {
-        self.steps += 1;
-        if self.steps.is_multiple_of(STEPS_PER_CHECK) {
+    fn count_unit(&mut self) -> Result<(), QueryError> {
+        self.units += 1;
+        if self.units.is_multiple_of(UNITS_PER_CHECK) {
             deadline::check(self.expired)?;
         }
         Ok(())
@@ -145,8 +145,8 @@ impl<'a> TopSearch<'a> {
                 continue;
             }
             // Compute a tighter bound from just this block's ID range in the other lists. That
-            // counts as a step, because it may be the only work if every block is skipped.
-            self.count_step()?;
+            // counts as a work unit, because it may be the only work if every block is skipped.
+            self.count_unit()?;
             let bound =
                 self.compute_upper_bound(lead, done, |other| other.cursor.collect_weights(&block));
             if bound.total_with(block_score) < needed {
@@ -201,7 +201,7 @@ impl<'a> TopSearch<'a> {
     /// Computes the exact score of a document and offers it to the results. Scoring a document
     /// twice has no effect.
     fn score(&mut self, id: &[u8]) -> Result<(), QueryError> {
-        self.count_step()?;
+        self.count_unit()?;
         let mut total: Option<i64> = None;
         for (word, cursors) in self.words.iter().zip(&mut self.cursors) {
             match cursors.iter_mut().filter_map(|cursor| cursor.seek(id)).max() {

@@ -57,7 +57,7 @@ const EXACT_DOCUMENTS_MAX: usize = if cfg!(test) { 200 } else { 1_000 };
 /// Reading and ranking one document costs about as much as scanning this many index entries.
 const ENTRIES_PER_DOCUMENT: u64 = 50;
 /// Entries or documents between two checks of the deadline.
-const STEPS_PER_CHECK: usize = 4_096;
+const UNITS_PER_CHECK: usize = 4_096;
 
 /// The first `$near` that all documents must pass, and its field.
 pub(super) fn find_near_test(conditions: &[FilterCondition]) -> Option<(&FieldPath, &NearTest)> {
@@ -246,10 +246,10 @@ impl RankedSource for NearGeoPoints<'_> {
             let radius_rank = (radius * RANKS_PER_METER) as i64;
             let mut first = TopRanked::new(wanted);
             let mut walk = self.run.walk(self.index, list_area_ranges(&around));
-            let mut steps = 0;
+            let mut units = 0;
             while walk.advance()? {
-                steps += 1;
-                if steps % STEPS_PER_CHECK == 0 {
+                units += 1;
+                if units % UNITS_PER_CHECK == 0 {
                     deadline::check(self.run.expired)?;
                 }
                 let cell =

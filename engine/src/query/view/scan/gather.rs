@@ -165,10 +165,10 @@ pub(in crate::query::view) fn visit_ids(
     access: &PlannedAccess,
     visit: &mut impl FnMut(&[u8]) -> Result<bool, QueryError>,
 ) -> Result<(), QueryError> {
-    let mut steps = 0;
+    let mut units = 0;
     let mut visit = |id: &[u8]| {
-        steps += 1;
-        if steps % IDS_PER_CHECK == 0 {
+        units += 1;
+        if units % IDS_PER_CHECK == 0 {
             run.check_time()?;
         }
         visit(id)

@@ -29,7 +29,7 @@ use crate::storage::state::body::{BodyView, RecordBody};
 use crate::storage::state::returned_body::ReturnedBody;
 
 /// The deadline is checked after this many documents or bytes, whichever comes first.
-const STEPS_PER_CHECK: u64 = 256;
+const UNITS_PER_CHECK: u64 = 256;
 const BYTES_PER_CHECK: usize = 1 << 20;
 /// The maximum initial capacity of a page, in items.
 const ITEMS_EXPECTED_MAX: usize = 128;
@@ -330,13 +330,13 @@ impl QueryRun<'_> {
         let mut reader = body::BodyReader::new(self.members.clone());
         let mut source = DocumentSource::new(self, access);
         let (mut actual, meter) = (QueryCost::default(), WorkMeter::with_deadline(self.expired));
-        let (mut steps, mut bytes, mut last) = (0, 0, None);
+        let (mut units, mut bytes, mut last) = (0, 0, None);
         while let Some(scanned) = source.next()? {
             let body = scanned.body.view();
             let body_bytes = body.len();
-            (steps, bytes) = (steps + 1, bytes + body_bytes);
-            if steps == STEPS_PER_CHECK || bytes >= BYTES_PER_CHECK {
-                (steps, bytes) = (0, 0);
+            (units, bytes) = (units + 1, bytes + body_bytes);
+            if units == UNITS_PER_CHECK || bytes >= BYTES_PER_CHECK {
+                (units, bytes) = (0, 0);
                 self.check_time()?;
             }
             let value = match scanned.body {

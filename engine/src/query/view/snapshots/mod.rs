@@ -1,5 +1,5 @@
 //! Reads named snapshots: their retained data, their differences from the current state, and the
-//! steps of a restore.
+//! batches of a restore.
 //!
 //! A named snapshot copies no data. It *pins* a revision, so that garbage collection keeps the
 //! versions that were current then, even below the *watermark* at which history otherwise ends. A

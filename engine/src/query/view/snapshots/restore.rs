@@ -1,8 +1,8 @@
 //! Prepares the commands that restore collections from a named snapshot. The leader proposes them
-//! in *steps*, each of which writes the documents that differ in one range of IDs. A job's progress
+//! in batches, each of which writes the documents that differ in one range of IDs. A job's progress
 //! is `at`, the position of its current collection, and `after`, the last ID done.
 
-use aerodb_proto::{EndRestore, RestoreStep, RestoredDocument};
+use aerodb_proto::{EndRestore, RestoreBatch, RestoredDocument};
 use bytes::Bytes;
 
 use super::differences::{DifferenceKind, DifferenceWalk, PastCollection, fields};
@@ -11,21 +11,21 @@ use crate::catalog::snapshots::{RestoreJob, RestoreState};
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 
-/// The approximate size of the documents in one step.
-const STEP_BYTES_MAX: usize = 1 << 20;
+/// The approximate size of the documents in one batch.
+const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// What a restore has to do next.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RestoreWork {
     /// Write the differences in a range of IDs.
-    Step(RestoreStep),
+    Batch(RestoreBatch),
     /// Finish the restore.
     End(EndRestore),
 }
 
 impl StateView {
-    /// The next step of `job`, which writes up to `documents_max` documents. Before the first step,
-    /// this checks for problems that prevent the restore.
+    /// The next batch of `job`, which writes up to `documents_max` documents. Before the first
+    /// batch, this checks for problems that prevent the restore.
     ///
     /// # Errors
     /// When the storage fails.
@@ -60,7 +60,7 @@ impl StateView {
             }
         }
         let Some(target) = job.collections.get(job.at) else { return Ok(RestoreWork::End(end)) };
-        let mut step = RestoreStep {
+        let mut batch = RestoreBatch {
             job: job.id.clone(),
             collection: job.at as u32,
             after: job.after.clone(),
@@ -68,10 +68,10 @@ impl StateView {
             last: true,
             documents: Vec::new(),
         };
-        // A collection that the restore drops (`goes`) gets an empty step.
+        // A collection that the restore drops (`goes`) gets an empty batch.
         let restoring = self.catalog.by_id(target.id).filter(|_| !target.goes);
         let Some(restore) = restoring.and_then(|restoring| restoring.restore()) else {
-            return Ok(RestoreWork::Step(step));
+            return Ok(RestoreWork::Batch(batch));
         };
         let source = PastCollection { id: restore.source_id, revision: restore.source_revision };
         // Compare with the partly restored state, which is hidden from other readers.
@@ -79,10 +79,10 @@ impl StateView {
         let after = Some(&*job.after).filter(|after| !after.is_empty());
         let (mut walk, mut bytes) = (DifferenceWalk::new(self, now, source, after, &|| false), 0);
         while let Some(found) = walk.next()? {
-            let is_full = step.documents.len() >= documents_max || bytes > STEP_BYTES_MAX;
-            // A step cannot end at the empty ID, which also stands for the start.
-            if is_full && !step.up_to.is_empty() {
-                step.last = false;
+            let is_full = batch.documents.len() >= documents_max || bytes > BATCH_BYTES_MAX;
+            // A batch cannot end at the empty ID, which also stands for the start.
+            if is_full && !batch.up_to.is_empty() {
+                batch.last = false;
                 break;
             }
             let restored = match found.kind {
@@ -97,9 +97,9 @@ impl StateView {
                 None => (Bytes::new(), 0),
             };
             bytes += found.id.len() + fields.len();
-            step.up_to.clone_from(&found.id);
-            step.documents.push(RestoredDocument { id: found.id, fields, created_ms });
+            batch.up_to.clone_from(&found.id);
+            batch.documents.push(RestoredDocument { id: found.id, fields, created_ms });
         }
-        Ok(RestoreWork::Step(step))
+        Ok(RestoreWork::Batch(batch))
     }
 }

@@ -77,13 +77,13 @@ fn snapshots_can_be_read_whatever_each_node_collects() {
             leader.apply();
             if dice.once_in(5) {
                 other.apply(&leader.log, leader.log.len() as u64);
-                while dice.once_in(2) && other.engine().collect_step().unwrap() {}
+                while dice.once_in(2) && other.engine().collect_batch().unwrap() {}
             }
         }
         other.apply(&leader.log, leader.log.len() as u64);
         assert_eq!(leader.node.digest(), other.digest(), "seed {seed}");
         for node in [&leader.node, &other] {
-            while node.engine().collect_step().unwrap() {}
+            while node.engine().collect_batch().unwrap() {}
             for (name, (revision, state)) in &expected {
                 assert_eq!(state_at(&node.view(), *revision), *state, "seed {seed}, {name}");
                 compared += 1;

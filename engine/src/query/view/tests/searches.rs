@@ -40,7 +40,7 @@ const SEARCHES: [&str; 14] = [
 ];
 
 pub(super) fn build(leader: &mut TestLeader) {
-    while leader.build_step(7).is_some() {
+    while leader.build_batch(7).is_some() {
         leader.append();
         leader.apply();
     }

@@ -131,7 +131,7 @@ fn play(
 /// Runs index builds and schema checks to completion.
 fn settle(leader: &mut TestLeader) {
     leader.build(2);
-    while let Some(verdict) = leader.schema_step(2) {
+    while let Some(verdict) = leader.schema_batch(2) {
         outcome(verdict);
         leader.append();
         leader.apply();

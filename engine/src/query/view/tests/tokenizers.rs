@@ -72,20 +72,20 @@ fn rebuild_keeps_searches_working_and_replicas_identical() {
     let building = read_indexes(&leader);
     leader.submit(&request);
     assert_eq!(read_indexes(&leader), building, "a second request does not restart the rebuild");
-    let mut steps = 0;
+    let mut batches = 0;
     while read_versions(&leader) == [1, 2] {
         assert_eq!((count_matches(&leader, "pump"), count_matches(&leader, "kx450")), (20, 0));
-        leader.submit(&put("c", &format!("d{:05}", 19 - steps), r#"{"title":"Pump AB-12"}"#));
+        leader.submit(&put("c", &format!("d{:05}", 19 - batches), r#"{"title":"Pump AB-12"}"#));
         leader.new_term();
-        assert!(leader.build_step(4).is_some());
+        assert!(leader.build_batch(4).is_some());
         leader.append();
         leader.apply();
-        steps += 1;
+        batches += 1;
     }
-    assert!(steps > 1);
+    assert!(batches > 1);
     assert_eq!(read_versions(&leader), [2]);
-    assert_eq!(count_matches(&leader, "kx450"), 20 - steps);
-    assert_eq!(count_matches(&leader, "ab12"), steps);
+    assert_eq!(count_matches(&leader, "kx450"), 20 - batches);
+    assert_eq!(count_matches(&leader, "ab12"), batches);
     let view = leader.node.view();
     assert_eq!(view.index_problems(&view.collection("c").unwrap()).unwrap(), Vec::<String>::new());
     let replica = replay(&leader.log, &mut SeededRandom::new(1));

@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 pub(in crate::builtins) use self::functions::register;
 pub(in crate::builtins) use self::items::PathItem;
 use self::times::{PathTime, PathZone};
-use crate::base::limits::{BYTES_PER_STEP, with_stack};
+use crate::base::limits::{BYTES_PER_UNIT, with_stack};
 use crate::base::{ErrorKind, SqlError, SqlResult, SqlState, sqlstate};
 use crate::builtins::text::patterns;
 use crate::builtins::{CallContext, sizes};
@@ -26,8 +26,8 @@ use crate::value::json::path::{
 use crate::value::number::decimal::RoundingMode;
 use crate::value::{ExactDecimal, JsonValue};
 
-/// The steps for a method that converts an item.
-const METHOD_STEPS: usize = 16;
+/// The work units for a method that converts an item.
+const METHOD_UNITS: usize = 16;
 /// `keyvalue()` numbers the objects outside the document with multiples of this.
 const OBJECT_ID_STRIDE: usize = 10_000_000_000;
 
@@ -105,7 +105,7 @@ impl PathRun<'_, '_, '_> {
     /// Counts a visit of `item` against the call's work limit, and checks for cancellation.
     fn charge(&mut self, item: &PathItem) -> SqlResult<()> {
         let bytes = if item.json.is_scalar() { item.json.measure().0 } else { 0 };
-        self.context.spend(1 + bytes / BYTES_PER_STEP)
+        self.context.spend(1 + bytes / BYTES_PER_UNIT)
     }
 
     fn read_variable(&mut self, name: &str) -> SqlResult<PathItem> {
@@ -218,7 +218,7 @@ impl PathRun<'_, '_, '_> {
                 "an operand of {operator} in a JSON path is not a single number"
             );
         };
-        self.context.meter().spend(8 + (a.weight() + b.weight()) / BYTES_PER_STEP)?;
+        self.context.meter().spend(8 + (a.weight() + b.weight()) / BYTES_PER_UNIT)?;
         match operator {
             "+" => a.add(b),
             "-" => a.add(&b.negate()),
@@ -326,7 +326,7 @@ impl PathRun<'_, '_, '_> {
         };
         let id = JsonValue::Number((self.identify_object(object)? as i64).into());
         for (key, value) in members.iter() {
-            self.context.meter().spend(METHOD_STEPS)?;
+            self.context.meter().spend(METHOD_UNITS)?;
             let pair = JsonValue::object(vec![
                 ("id".into(), id.clone()),
                 ("key".into(), JsonValue::String(key.clone())),
@@ -416,7 +416,7 @@ impl PathRun<'_, '_, '_> {
             }
             (PathAccessor::Method(method, arguments), _) => {
                 let template_bytes = arguments.first().map_or(0, |it| it.measure().0);
-                self.context.meter().spend(METHOD_STEPS + template_bytes)?;
+                self.context.meter().spend(METHOD_UNITS + template_bytes)?;
                 let result = item.call_method(method, arguments, &self.zone)?;
                 self.apply_chain(&result, rest, scope, found)
             }

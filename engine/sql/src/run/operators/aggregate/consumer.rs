@@ -10,7 +10,7 @@ use crate::plan::AggregateCall;
 use crate::run::eval::batch::{can_eval_batch, gather_values, has_row_effects};
 use crate::run::operators::row_batch::{BATCH_COLUMNS_MAX, RowBatch, RowConsumer};
 use crate::run::operators::row_table::KeyTable;
-use crate::run::operators::rows::count_lookup_steps;
+use crate::run::operators::rows::count_lookup_units;
 use crate::run::{QueryFrame, SqlSession};
 use crate::value::SqlValue;
 
@@ -117,11 +117,11 @@ impl<'p> GroupConsumer<'p> {
         self.row_groups.clear();
         session.visit_batch(batch, |session, batch, position| {
             let keys = gather_values(&key_columns, batch, position, &mut self.values);
-            let mut steps = 0;
+            let mut units = 0;
             for set in 0..set_count {
                 let key = self.grouping.identify_group(set, keys, &mut self.set_key);
                 if let Some(group) = self.table.keys.find(key) {
-                    steps += count_lookup_steps(key);
+                    units += count_lookup_units(key);
                     self.row_groups.push(group);
                 } else {
                     self.row_groups.push(session.add_key(&mut self.table.keys, key)?);
@@ -130,7 +130,7 @@ impl<'p> GroupConsumer<'p> {
                     self.table.open_group(carried, self.calls.len(), &mut session.meter)?;
                 }
             }
-            Ok(steps)
+            Ok(units)
         })
     }
 
@@ -178,12 +178,12 @@ impl<'p> GroupConsumer<'p> {
         let bytes_before = session.meter.statement_bytes;
         session.visit_batch(batch, |session, batch, position| {
             let arguments = gather_values(&columns, batch, position, &mut self.values);
-            let mut steps = 0;
+            let mut units = 0;
             for &group in &self.row_groups[position * set_count..][..set_count] {
                 let state = &mut self.table.states.get_mut(group)[call_index];
-                steps += state.add_arguments(call, arguments, &mut session.meter)?;
+                units += state.add_arguments(call, arguments, &mut session.meter)?;
             }
-            Ok(steps)
+            Ok(units)
         })?;
         self.table.bytes += session.meter.statement_bytes - bytes_before;
         Ok(())

@@ -17,10 +17,10 @@ use self::summaries::HypotheticalRank;
 pub(in crate::run) use self::summaries::SpillingAggregate;
 use super::row_table::{KeyTable, PackedRows};
 use crate::base::SqlResult;
-use crate::base::limits::BYTES_PER_STEP;
+use crate::base::limits::BYTES_PER_UNIT;
 use crate::builtins::{AggregateKind, CallContext, CollectedValues, FunctionBody, add_values};
 use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
-use crate::run::eval::collation::count_collation_steps;
+use crate::run::eval::collation::count_collation_units;
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
 use crate::syntax::tree::SortDirection;
 use crate::value::{JsonOrder, SqlMeter, SqlValue};
@@ -90,7 +90,7 @@ struct AggregateBuffers {
 
 impl AggregateState {
     /// Accumulates the arguments of one row, unless the function skips them as nulls. Returns the
-    /// steps that the caller must charge.
+    /// work units that the caller must charge.
     #[inline]
     fn add_arguments(
         &mut self,
@@ -109,7 +109,7 @@ impl AggregateState {
             return Ok(1);
         }
         self.count += 1;
-        let mut steps = 1 + value.measure().0 / BYTES_PER_STEP;
+        let mut units = 1 + value.measure().0 / BYTES_PER_UNIT;
         match kind {
             AggregateKind::Count => {}
             AggregateKind::Collect(_) | AggregateKind::Summarize(_) => {
@@ -131,7 +131,7 @@ impl AggregateState {
             AggregateKind::Extreme(winning_order) => {
                 // `min` or `max`. On a tie, the later value wins.
                 let json_order = JsonOrder::of(&call.result);
-                steps += count_collation_steps(value, &self.value, json_order);
+                units += count_collation_units(value, &self.value, json_order);
                 if self.count == 1
                     || value.collate_with(&self.value, json_order) != winning_order.reverse()
                 {
@@ -140,7 +140,7 @@ impl AggregateState {
                 }
             }
         }
-        Ok(steps)
+        Ok(units)
     }
 
     fn open_buffers(&mut self, meter: &mut SqlMeter) -> SqlResult<&mut AggregateBuffers> {
@@ -266,13 +266,13 @@ impl<'a> SqlSession<'a> {
         state: &mut AggregateState,
         input: &[SqlValue],
     ) -> SqlResult<()> {
-        let steps = match input.get(call.order.len()..) {
+        let units = match input.get(call.order.len()..) {
             Some([SqlValue::Bool(true), arguments @ ..]) => {
                 state.add_arguments(call, arguments, &mut self.meter)?
             }
             _ => 1,
         };
-        self.meter.spend(steps)
+        self.meter.spend(units)
     }
 
     /// Accumulates the buffered inputs, and returns the result. `state` can take more rows

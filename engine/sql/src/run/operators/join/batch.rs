@@ -23,8 +23,8 @@ use crate::value::{SqlMeter, SqlValue};
 const BATCH_ROWS_MAX: usize = 512;
 /// A batch ends early once its left rows have this size.
 const BATCH_BYTES_MAX: usize = 256 << 10;
-/// Copying this many columns of a row costs one step of the statement's budget.
-const COLUMNS_PER_STEP: usize = 4;
+/// Copying this many columns of a row costs one unit of the statement's budget.
+const COLUMNS_PER_UNIT: usize = 4;
 
 /// Whether the join's buffer has the matches of all queued rows.
 #[derive(Clone, Copy, PartialEq)]
@@ -172,7 +172,7 @@ impl<'a> SqlSession<'a> {
 
         let mut rows = batch.rows;
         rows.select_first(batch.keys.len());
-        self.meter.spend(batch.keys.len() * (1 + rows.columns.len() / COLUMNS_PER_STEP))?;
+        self.meter.spend(batch.keys.len() * (1 + rows.columns.len() / COLUMNS_PER_UNIT))?;
         // Joining overwrites the left slots. Save them, because the left plan may still be running:
         // a nested join, for example, reuses its outer row for its next match.
         let current_row = frame.save(rows.columns.iter().map(|column| column.slot));

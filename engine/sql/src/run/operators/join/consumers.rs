@@ -9,7 +9,7 @@ use crate::optimize::join_costs::UNBATCHED_ROWS;
 use crate::plan::{BoundExpr, JoinPlan};
 use crate::run::eval::batch::{BatchValues, can_eval_batch, gather_values};
 use crate::run::operators::row_batch::{BATCH_COLUMNS_MAX, RowBatch, RowConsumer};
-use crate::run::operators::rows::count_lookup_steps;
+use crate::run::operators::rows::count_lookup_units;
 use crate::run::operators::spill::{KeyedWriter, SpillOwner};
 use crate::run::{QueryFrame, SqlSession};
 use crate::syntax::tree::JoinKind;
@@ -81,7 +81,7 @@ impl<'a> RowConsumer<'a> for BuildConsumer<'_> {
             let key = gather_values(&keys, batch, position, &mut self.key);
             let row = columns.iter().map(|column| column.get(batch, position).clone());
             self.buffer.add_keyed_row(key, row);
-            Ok(std::mem::take(&mut self.buffer.unpaid_steps))
+            Ok(std::mem::take(&mut self.buffer.unpaid_units))
         })?;
         self.finish_additions(session)
     }
@@ -166,7 +166,7 @@ impl<'a> ProbeConsumer<'_, '_, 'a> {
         session.visit_batch(batch, |_, batch, position| {
             let key = gather_values(&keys, batch, position, &mut key_buffer);
             matches.push(table.keys.find(key).map_or(NO_ROW, |number| table.chains[number].first));
-            Ok(count_lookup_steps(key))
+            Ok(count_lookup_units(key))
         })?;
         Ok(matches)
     }

@@ -24,7 +24,7 @@ use self::key_filters::UNFILTERED_ROWS;
 use self::stored::StoredSide;
 use super::row_batch::RowConsumer;
 use super::row_table::{KeyTable, PackedRows};
-use crate::base::limits::BYTES_PER_STEP;
+use crate::base::limits::BYTES_PER_UNIT;
 use crate::base::{OperatorWork, SqlResult};
 use crate::plan::{JoinPlan, PlanNode};
 use crate::run::planning::estimate::LookupCost;
@@ -60,7 +60,7 @@ struct JoinBuffer {
     bytes: usize,
     /// The memory and work of the additions since the last call of [`Self::charge_additions`].
     unpaid_bytes: usize,
-    unpaid_steps: usize,
+    unpaid_units: usize,
 }
 
 impl JoinBuffer {
@@ -68,7 +68,7 @@ impl JoinBuffer {
     fn add_key(&mut self, key: &[SqlValue]) -> usize {
         let bytes = count_row_bytes(key);
         if let Some(number) = self.keys.find(key) {
-            self.unpaid_steps += bytes / BYTES_PER_STEP;
+            self.unpaid_units += bytes / BYTES_PER_UNIT;
             return number;
         }
         self.record_addition(bytes + size_of::<RowChain>());
@@ -100,14 +100,14 @@ impl JoinBuffer {
 
     fn record_addition(&mut self, bytes: usize) {
         self.unpaid_bytes += bytes;
-        self.unpaid_steps += bytes / BYTES_PER_STEP;
+        self.unpaid_units += bytes / BYTES_PER_UNIT;
     }
 
     /// Charges for the keys and rows that were added. It must follow each added row or batch.
     fn charge_additions(&mut self, meter: &mut SqlMeter) -> SqlResult<()> {
         let bytes = std::mem::take(&mut self.unpaid_bytes);
         meter.check_memory(bytes)?;
-        meter.spend(std::mem::take(&mut self.unpaid_steps))?;
+        meter.spend(std::mem::take(&mut self.unpaid_units))?;
         meter.statement_bytes += bytes;
         self.bytes += bytes;
         Ok(())
@@ -289,7 +289,7 @@ impl<'a> SqlSession<'a> {
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let join = run.join;
-        // Lookup batches save time but not steps, and they would read beyond a limit.
+        // Lookup batches save time but not work units, and they would read beyond a limit.
         let can_queue =
             self.meter.limits.is_timed && frame.rows_wanted.is_none() && !frame.drains_scans;
         if self.meter.limits.is_timed && frame.allows_batches {

@@ -25,7 +25,7 @@ use crate::base::{OperatorWork, SortSpace, SqlResult};
 use crate::run::SqlSession;
 
 /// The work units that the meter charges for writing or reading one row.
-const STEPS_PER_ROW: usize = 16;
+const UNITS_PER_ROW: usize = 16;
 
 /// The operator that owns a temporary file.
 #[derive(Clone, Copy)]
@@ -77,7 +77,7 @@ impl SqlSession<'_> {
 
     /// Charges for one row of a temporary file, and lets a timeout or cancellation stop the call.
     pub(in crate::run) fn charge_stored_row(&mut self) -> SqlResult<()> {
-        self.meter.spend(STEPS_PER_ROW)?;
+        self.meter.spend(UNITS_PER_ROW)?;
         self.poll_interrupt()
     }
 }

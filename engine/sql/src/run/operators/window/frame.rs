@@ -21,7 +21,7 @@ use crate::value::{SessionZone, SqlMeter, SqlValue, TimeInterval};
 
 const NO_TIME: TimeInterval = TimeInterval { months: 0, days: 0, micros: 0 };
 /// The cost of adding an offset to a key, and of the binary search for the sum.
-const RANGE_SEARCH_STEPS: usize = 12;
+const RANGE_SEARCH_UNITS: usize = 12;
 
 /// The rows of a frame: those before the excluded rows, the current row if only its peers are
 /// excluded, and those after.
@@ -181,7 +181,7 @@ impl<'p> WindowPartition<'p> {
             // `RANGE` with an offset finds the edge by value instead of by distance.
             Some(offset) if sign != 0 && !self.rows.read_range_key(at.group)?.is_null() => {
                 let key = &self.rows.read_range_key(at.group)?;
-                meter.spend(RANGE_SEARCH_STEPS + (key.measure().0 + offset.measure().0) / 4)?;
+                meter.spend(RANGE_SEARCH_UNITS + (key.measure().0 + offset.measure().0) / 4)?;
                 let group = self.search_range(edge, key, offset, sign, &meter.zone)?;
                 return self.rows.find_group_start(group);
             }

@@ -338,7 +338,8 @@ impl<'h> OverlayHost<'h, '_> {
     }
 
     /// Whether a row can still have the value of `task` after its action. A trigger can keep a row,
-    /// and hidden steps move the statement to a newer snapshot. Later writes have their own checks.
+    /// and hidden batches move the statement to a newer snapshot. Later writes have their own
+    /// checks.
     fn may_leave_referrers(&self, task: &KeyTask) -> bool {
         let Some(table) = self.schema.table(task.key.referencing.collection()) else { return true };
         !task.deletes_rows()

@@ -20,8 +20,8 @@ use crate::decide::sql::host::OverlayHost;
 use crate::decide::sql::keys::changes::DocumentChange;
 use crate::document::index::CompiledIndex;
 
-/// SQL steps for resolving one key.
-const KEY_STEPS: usize = 4;
+/// SQL work units for resolving one key.
+const KEY_UNITS: usize = 4;
 
 /// How a foreign key relates to a written table.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,7 +158,7 @@ impl<'h> OverlayHost<'h, '_> {
                 }
             }
         }
-        meter.spend(keys.len() * KEY_STEPS)?;
+        meter.spend(keys.len() * KEY_UNITS)?;
         keys.iter_mut().for_each(|key| self.copy_declared_options(key));
         keys.sort_by_key(|key| key.creation_order);
         Ok(keys.into_iter().map(Arc::new).collect())

@@ -19,7 +19,7 @@ use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::base::stored::{parse_members, parse_stored};
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::sql::keys::changes::DocumentVersion;
-use crate::decide::sql::keys::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
+use crate::decide::sql::keys::index_lookups::{LOOKUP_UNITS, READ_BYTES_PER_UNIT};
 use crate::decide::write::references::{check_not_restoring, exists};
 use crate::document::index::CompiledIndex;
 use crate::document::json::MemberNames;
@@ -27,8 +27,8 @@ use crate::query::sql;
 
 /// The rows that one page of a lookup asks for.
 const PAGE_ROWS_MAX: usize = 256;
-/// The most SQL steps for testing a row against the bounds of a partition.
-const BOUNDS_STEPS_MAX: u64 = 1 << 20;
+/// The most SQL work units for testing a row against the bounds of a partition.
+const BOUNDS_UNITS_MAX: u64 = 1 << 20;
 
 /// A row's value of a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,7 +74,7 @@ pub(super) enum KeySide {
 
 fn is_within(bounds: Option<&ScalarExpression>, row: &[SqlValue]) -> SqlResult<bool> {
     let Some(bounds) = bounds else { return Ok(true) };
-    Ok(matches!(bounds.evaluate_row(row, BOUNDS_STEPS_MAX)?, SqlValue::Bool(true)))
+    Ok(matches!(bounds.evaluate_row(row, BOUNDS_UNITS_MAX)?, SqlValue::Bool(true)))
 }
 
 impl KeySide {
@@ -128,11 +128,11 @@ impl KeySide {
         meter: &mut SqlMeter,
     ) -> Result<BTreeSet<KeyValue>, HostError> {
         let Some(DocumentVersion { id, record }) = version else { return Ok(BTreeSet::new()) };
-        let steps = 1 + record.body.len() / READ_BYTES_PER_STEP;
+        let units = 1 + record.body.len() / READ_BYTES_PER_UNIT;
         match self {
             Self::DocumentId { .. } => Ok(BTreeSet::from([KeyValue::Id(id.clone())])),
             Self::Reference { index, .. } => {
-                meter.spend(steps)?;
+                meter.spend(units)?;
                 let found = index.ids(&parse_members(record, &index.members)?);
                 let invalid = found.invalid_type.map(|kind| KeyValue::Invalid(kind.name()));
                 Ok(found.ids.into_iter().map(KeyValue::Id).chain(invalid).collect())
@@ -151,7 +151,7 @@ impl KeySide {
                     parse_stored(record)?
                 };
                 let row = meter
-                    .convert(steps, |charge| table.read_values_within(Some(id), &fields, charge))?;
+                    .convert(units, |charge| table.read_values_within(Some(id), &fields, charge))?;
                 if !is_within(bounds.as_deref(), &row)? {
                     return Ok(BTreeSet::new());
                 }
@@ -175,7 +175,7 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         match (side, value) {
             (KeySide::DocumentId { collection }, KeyValue::Id(id)) => {
-                meter.spend(LOOKUP_STEPS)?;
+                meter.spend(LOOKUP_UNITS)?;
                 check_not_restoring(self.writer.overlay, *collection)?;
                 if exists(self.writer.overlay, *collection, id)? {
                     visit(id.clone())?;

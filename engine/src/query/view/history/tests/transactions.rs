@@ -1,6 +1,6 @@
 //! Tests the change feed, document versions and history retention for a large transaction.
 //!
-//! Such a transaction first *marks* a collection, then writes to it in *hidden steps* that each
+//! Such a transaction first *marks* a collection, then writes to it in *hidden batches* that each
 //! have their own revision, and finally commits (`decide/hidden.rs`). These tests build its log
 //! entries directly.
 
@@ -8,7 +8,7 @@ use aerodb_proto as proto;
 use prost::Message;
 use proto::command::Op;
 use proto::effect::Kind;
-use proto::hidden_step::Action;
+use proto::hidden_batch::Action;
 
 use crate::apply::{ApplyPayload, ApplyResult};
 use crate::query::view::{ChangeKind, EventImages, FeedCursor, VersionsQuery};
@@ -37,12 +37,12 @@ fn apply_effect(leader: &mut TestLeader, kind: Kind) -> u64 {
     revision
 }
 
-fn apply_step(leader: &mut TestLeader, action: Action) -> u64 {
-    let step = proto::HiddenStep { collection_id: COLLECTION, action: Some(action) };
-    apply_effect(leader, Kind::HiddenStep(step))
+fn apply_hidden(leader: &mut TestLeader, action: Action) -> u64 {
+    let batch = proto::HiddenBatch { collection_id: COLLECTION, action: Some(action) };
+    apply_effect(leader, Kind::HiddenBatch(batch))
 }
 
-/// Writes or deletes a document in a hidden step, and returns its revision.
+/// Writes or deletes a document in a hidden batch, and returns its revision.
 fn write(leader: &mut TestLeader, id: &str, previous_revision: u64, body: Option<&str>) -> u64 {
     let collection_id = COLLECTION;
     let id = bytes::Bytes::copy_from_slice(id.as_bytes());
@@ -62,7 +62,7 @@ fn write(leader: &mut TestLeader, id: &str, previous_revision: u64, body: Option
         }),
     };
     let effects = vec![proto::Effect { kind: Some(kind) }];
-    apply_step(leader, Action::Write(proto::HiddenWrites { effects }))
+    apply_hidden(leader, Action::Write(proto::HiddenWrites { effects }))
 }
 
 /// Starts a transaction and leaves it open. Its net changes update `a`, insert `new` and delete
@@ -71,7 +71,7 @@ fn begin_transaction() -> (TestLeader, u64) {
     let mut leader = TestLeader::new();
     leader.submit(&put("c", "a", "{}"));
     leader.submit(&put("c", "b", "{}"));
-    let before = apply_step(&mut leader, Action::Mark(true)) - 1;
+    let before = apply_hidden(&mut leader, Action::Mark(true)) - 1;
     // `a` was written at revision `before - 1`, and `b` at `before`. A previous revision of 0 means
     // that the document does not exist.
     let updated = write(&mut leader, "a", before - 1, Some(r#"{"n":1}"#));
@@ -89,7 +89,7 @@ fn begin_transaction() -> (TestLeader, u64) {
 /// Sets the revisions before which history expires, and garbage-collects that history.
 fn advance_watermarks(leader: &mut TestLeader, watermarks: Vec<proto::Watermark>) {
     leader.submit(&command(Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })));
-    while leader.node.engine().collect_step().unwrap() {}
+    while leader.node.engine().collect_batch().unwrap() {}
 }
 
 /// Expires all history that is due at a time far in the future.

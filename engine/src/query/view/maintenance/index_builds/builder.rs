@@ -1,9 +1,8 @@
-//! Prepares the steps of online index builds. A *step* is one `BuildIndex` command, which adds a
-//! batch of entries.
+//! Prepares the batches of online index builds. Each batch is one `BuildIndex` command.
 //!
 //! A build adds its entries either in the order of document IDs (`document_order.rs`) or sorted by
 //! index key (`key_order.rs`). This module chooses the order, and keeps the state of the sorts
-//! between steps.
+//! between batches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,10 +35,10 @@ impl BuildId {
     }
 }
 
-/// Where a step of a build starts.
+/// Where a batch of a build starts.
 pub struct BuildPosition {
     build: BuildId,
-    /// In a build in document order, the last ID that earlier steps have covered.
+    /// In a build in document order, the last ID that earlier batches have covered.
     after_id: String,
     /// In a build in key order, the last entry that they have covered. At most one of these two
     /// fields is non-empty.
@@ -47,14 +46,14 @@ pub struct BuildPosition {
 }
 
 impl BuildPosition {
-    /// Returns the position after `step`. Returns `None` if it is the last step, or if it reports a
-    /// document that cannot be indexed and will therefore probably fail the build.
-    pub fn following(step: &BuildIndex) -> Option<Self> {
-        let is_valid = step.documents.iter().all(|document| document.unfit.is_empty());
-        (is_valid && !step.last).then(|| Self {
-            build: BuildId { collection: step.collection_id, index: step.index_id },
-            after_id: step.up_to.clone(),
-            after_entry: step.sorted.as_ref().map(|range| range.up_to.clone()).unwrap_or_default(),
+    /// Returns the position after `batch`. Returns `None` if it is the last batch, or if it reports
+    /// a document that cannot be indexed and will therefore probably fail the build.
+    pub fn following(batch: &BuildIndex) -> Option<Self> {
+        let is_valid = batch.documents.iter().all(|document| document.unfit.is_empty());
+        (is_valid && !batch.last).then(|| Self {
+            build: BuildId { collection: batch.collection_id, index: batch.index_id },
+            after_id: batch.up_to.clone(),
+            after_entry: batch.sorted.as_ref().map(|range| range.up_to.clone()).unwrap_or_default(),
         })
     }
 
@@ -71,8 +70,8 @@ impl BuildPosition {
     }
 }
 
-/// Prepares the steps of online index builds on the leader. Each call needs a view that is at least
-/// as new as the previous one. The default builder never uses temporary files.
+/// Prepares the batches of online index builds on the leader. Each call needs a view that is at
+/// least as new as the previous one. The default builder never uses temporary files.
 #[derive(Default)]
 pub struct IndexBuilder {
     space: Option<SortSpace>,
@@ -101,7 +100,7 @@ impl IndexBuilder {
         self.sorts.retain(|build, _| build.find_index(view).is_some());
     }
 
-    /// Prepares the step that follows the applied progress of a running build. Its work is about
+    /// Prepares the batch that follows the applied progress of a running build. Its work is about
     /// that of indexing `limit` documents. Returns `None` if no build can proceed.
     ///
     /// # Errors
@@ -122,7 +121,7 @@ impl IndexBuilder {
         self.prepare_at(view, position, limit)
     }
 
-    /// Prepares the step at `position`, which can be ahead of the applied progress. Returns `None`
+    /// Prepares the batch at `position`, which can be ahead of the applied progress. Returns `None`
     /// if the build has ended, or must resume with [`Self::prepare_next`].
     ///
     /// # Errors
@@ -155,7 +154,7 @@ impl IndexBuilder {
         if !is_in_key_order {
             return view.read_build_documents(index, start, limit).map(Some);
         }
-        // Take the sort out of the map, so that it is dropped if the step fails.
+        // Take the sort out of the map, so that it is dropped if the batch fails.
         let known = self.sorts.remove(&build);
         if self.sorts.len() >= SORTS_MAX {
             self.sorts.pop_last();
@@ -164,8 +163,8 @@ impl IndexBuilder {
             known.unwrap_or_else(|| SortedBuild::new(view, build.collection, self.space.clone()));
         let range = SortedRange { after: position.after_entry, ..SortedRange::default() };
         let start = BuildIndex { sorted: Some(Box::new(range)), ..start };
-        let step = sort.prepare_step(view, index, start, limit)?;
+        let batch = sort.prepare_batch(view, index, start, limit)?;
         self.sorts.insert(build, sort);
-        Ok(step)
+        Ok(batch)
     }
 }

@@ -1,4 +1,4 @@
-//! Prepares the steps of an index build that visits documents in ID order. Each step is one
+//! Prepares the batches of an index build that visits documents in ID order. Each batch is one
 //! `BuildIndex` command, with the entries for the IDs in `(after, up_to]`.
 //!
 //! The references of collections use this order, and so does a build that started below feature
@@ -14,36 +14,36 @@ use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 
-/// The approximate size of the entries in one build step.
-const STEP_BYTES_MAX: usize = 1 << 20;
+/// The approximate size of the entries in one build batch.
+const BATCH_BYTES_MAX: usize = 1 << 20;
 
 impl StateView {
-    /// Adds the entries of up to `limit` documents after `step.after` to `step`.
+    /// Adds the entries of up to `limit` documents after `batch.after` to `batch`.
     pub(super) fn read_build_documents(
         &self,
         index: &CompiledIndex,
-        mut step: BuildIndex,
+        mut batch: BuildIndex,
         limit: usize,
     ) -> Result<BuildIndex, QueryError> {
-        let after = Some(step.after.as_str()).filter(|after| !after.is_empty());
+        let after = Some(batch.after.as_str()).filter(|after| !after.is_empty());
         let ids = keys::ids_after(after);
-        let mut found = self.documents_at(step.collection_id, self.revision(), &ids, false);
-        (step.read_revision, step.last) = (self.revision(), true);
+        let mut found = self.documents_at(batch.collection_id, self.revision(), &ids, false);
+        (batch.read_revision, batch.last) = (self.revision(), true);
         let mut visited = 0;
         let mut bytes = 0;
         let mut reader = BodyReader::new(index.members.clone());
         let mut entry = Vec::new();
         while let Some(document) = found.next()? {
-            // A step cannot end at the empty ID, because the next step would take that for the
+            // A batch cannot end at the empty ID, because the next batch would take that for the
             // start of the collection.
-            if (visited >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
-                step.last = false;
+            if (visited >= limit || bytes > BATCH_BYTES_MAX) && !batch.up_to.is_empty() {
+                batch.last = false;
                 break;
             }
             visited += 1;
             let id = String::from_utf8(document.id.to_vec())
                 .map_err(|e| Error::malformed("an id", e))?;
-            step.up_to.clone_from(&id);
+            batch.up_to.clone_from(&id);
             // Skip documents written since the index was created: those writes added their own
             // entries.
             if document.revision < index.definition.created_revision {
@@ -58,9 +58,9 @@ impl StateView {
                     Err(unfit) => (Vec::new(), unfit.to_string()),
                 };
                 bytes += id.len() + entries.iter().map(Bytes::len).sum::<usize>();
-                step.documents.push(IndexableDocument { id, entries, unfit });
+                batch.documents.push(IndexableDocument { id, entries, unfit });
             }
         }
-        Ok(step)
+        Ok(batch)
     }
 }

@@ -1,7 +1,7 @@
-//! Prepares the steps of an index build in key order. It scans the table, sorts the entries, and
-//! divides them into batches called *runs* (`storage/state/entry_run.rs`). A *step* is one
-//! `BuildIndex` command. The steps during the scan only report progress, and each later one adds a
-//! run. A *record* is an encoded index entry, and also serves as a position in the sorted order.
+//! Prepares the batches of an index build in key order. It scans the table, sorts the entries, and
+//! divides them into *runs* (`storage/state/entry_run.rs`). Each batch is one `BuildIndex` command.
+//! The batches during the scan only report progress, and each later one adds a run. A *record* is
+//! an encoded index entry, and also serves as a position in the sorted order.
 //!
 //! The build adds only the rows that were last written before the index was created, because later
 //! writes add their own entries. That set of rows can only shrink. Each part of the scan can
@@ -27,14 +27,14 @@ use crate::storage::error::Error;
 use crate::storage::state::entry_run::RunEntries;
 use crate::storage::state::keys;
 
-/// The maximum number of rows that a step scans, as a multiple of the caller's `batch_size`.
+/// The maximum number of rows that a batch scans, as a multiple of the caller's `batch_size`.
 const SCANNED_ROWS_FACTOR: usize = 32;
-/// The maximum number of entries that a step adds, as a multiple of `batch_size`.
+/// The maximum number of entries that a batch adds, as a multiple of `batch_size`.
 const ENTRIES_FACTOR: usize = 4;
-/// A step stops scanning once it has read this many bytes of rows.
+/// A batch stops scanning once it has read this many bytes of rows.
 const SCANNED_BYTES_MAX: usize = 32 << 20;
-/// How many runs a prepared step may be ahead of the applied progress. A larger gap means that an
-/// earlier step had no effect, so the build must resume from the applied progress.
+/// How many runs a prepared batch may be ahead of the applied progress. A larger gap means that an
+/// earlier batch had no effect, so the build must resume from the applied progress.
 const RUNS_AHEAD_MAX: usize = 8;
 
 fn report_file_error(error: SqlError) -> Error {
@@ -49,11 +49,11 @@ struct TableScan {
     row_count: u64,
 }
 
-/// Why the scan has stopped for this step.
+/// Why the scan has stopped for this batch.
 enum ScanStop {
-    StepFull,
+    BatchFull,
     /// The index does not accept this row. The scan stays at it until the row changes, or until the
-    /// step that reports it makes the build fail.
+    /// batch that reports it makes the build fail.
     Unindexable(IndexableDocument),
     TableEnd,
 }
@@ -75,7 +75,7 @@ impl TableScan {
         while let Some(row) = rows.next_view()? {
             row.id.clone_into(&mut self.next_id);
             if count >= rows_max || bytes >= SCANNED_BYTES_MAX {
-                return Ok(ScanStop::StepFull);
+                return Ok(ScanStop::BatchFull);
             }
             let is_lost = planted!("build-loses-a-document") && self.row_count == 1;
             if row.revision < index.definition.created_revision && !is_lost {
@@ -106,7 +106,7 @@ impl TableScan {
 struct RunQueue {
     entries: SortedEntries,
     /// The runs that have been taken from `entries` but are not applied yet. They are kept so that
-    /// a refused step can be prepared again.
+    /// a refused batch can be prepared again.
     unapplied: VecDeque<PrefixEncoder>,
     row_count: u64,
 }
@@ -156,56 +156,56 @@ impl SortedBuild {
         Self { changed: ChangedRows::new(view, table), phase, memory_bytes }
     }
 
-    /// Fills in `step`, in which the caller has set only the index and the start position. Returns
+    /// Fills in `batch`, in which the caller has set only the index and the start position. Returns
     /// `None` if that position is behind the applied progress or too far ahead of it. If a
     /// temporary file fails, the build falls back to passes.
-    pub(super) fn prepare_step(
+    pub(super) fn prepare_batch(
         &mut self,
         view: &StateView,
         index: &CompiledIndex,
-        step: BuildIndex,
+        batch: BuildIndex,
         batch_size: usize,
     ) -> Result<Option<BuildIndex>, QueryError> {
-        match self.fill_step(view, index, step.clone(), batch_size) {
+        match self.fill_batch(view, index, batch.clone(), batch_size) {
             Err(QueryError::Storage(error @ Error::Files { .. })) => {
                 tracing::warn!(%error, "an index build cannot use temporary files and will be slower");
-                let applied = view.walk_progress(step.collection_id, step.index_id)?.after_entry;
+                let applied = view.walk_progress(batch.collection_id, batch.index_id)?.after_entry;
                 self.start_pass(&applied);
-                self.fill_step(view, index, step, batch_size)
+                self.fill_batch(view, index, batch, batch_size)
             }
             result => result,
         }
     }
 
     /// Starts a new scan that keeps only the first entries after `applied` that fit in memory. It
-    /// starts at the applied progress, because any step beyond that can still be refused.
+    /// starts at the applied progress, because any batch beyond that can still be refused.
     fn start_pass(&mut self, applied: &[u8]) {
         self.phase = BuildPhase::start_scan(EntrySorter::with_window(applied, self.memory_bytes));
     }
 
-    /// Does the work of `prepare_step`, without the fallback to passes. It continues the scan and,
-    /// once that has ended, puts the next run into the step.
-    fn fill_step(
+    /// Does the work of `prepare_batch`, without the fallback to passes. It continues the scan and,
+    /// once that has ended, puts the next run into the batch.
+    fn fill_batch(
         &mut self,
         view: &StateView,
         index: &CompiledIndex,
-        mut step: BuildIndex,
+        mut batch: BuildIndex,
         batch_size: usize,
     ) -> Result<Option<BuildIndex>, QueryError> {
         self.changed.catch_up(view)?;
-        step.read_revision = view.revision();
-        let mut range = step.sorted.take().unwrap_or_default();
+        batch.read_revision = view.revision();
+        let mut range = batch.sorted.take().unwrap_or_default();
         range.up_to = range.after.clone();
         if let BuildPhase::Scanning(scan) = &mut self.phase {
             let rows_max = batch_size.saturating_mul(SCANNED_ROWS_FACTOR);
-            let stop = scan.resume(view, step.collection_id, index, rows_max)?;
+            let stop = scan.resume(view, batch.collection_id, index, rows_max)?;
             let row_count = scan.row_count;
             // Progress is reported in rows. Scanning a row counts as one half, and adding its
             // entries as the other.
             range.documents = row_count / 2;
             match stop {
-                ScanStop::StepFull => {}
-                ScanStop::Unindexable(row) => step.documents.push(row),
+                ScanStop::BatchFull => {}
+                ScanStop::Unindexable(row) => batch.documents.push(row),
                 ScanStop::TableEnd => {
                     let sorter = std::mem::replace(&mut scan.sorter, EntrySorter::new(None));
                     let entries = sorter.finish(&|| false).map_err(report_file_error)?;
@@ -218,7 +218,7 @@ impl SortedBuild {
             // An index that enforces a foreign key gets smaller runs, because decide may have to
             // read two rows to check each of its entries.
             let factor = if index.reference().is_some() { 1 } else { ENTRIES_FACTOR };
-            let applied = view.walk_progress(step.collection_id, step.index_id)?.after_entry;
+            let applied = view.walk_progress(batch.collection_id, batch.index_id)?.after_entry;
             queue.advance(&applied, &range.after, batch_size.saturating_mul(factor))?;
             let runs_ahead =
                 queue.unapplied.partition_point(|run| *run.last_record() <= *range.after);
@@ -237,20 +237,20 @@ impl SortedBuild {
                 }
                 range.up_to = run.last_record().to_vec().into();
             } else if queue.entries.has_more() {
-                // This pass is used up. The next one can start once all its steps are applied.
+                // This pass is used up. The next one can start once all its batches are applied.
                 if applied < range.after {
                     return Ok(None);
                 }
                 self.start_pass(&applied);
-                return Ok(Some(BuildIndex { sorted: Some(range), ..step }));
+                return Ok(Some(BuildIndex { sorted: Some(range), ..batch }));
             }
             // The finished scan is the first half of the progress, and the added entries are the
             // second.
             let share = 0.5 + queue.entries.measure_progress() / 2.0;
             range.documents = (queue.row_count as f64 * share) as u64;
-            step.last = !queue.entries.has_more() && queue.find_run(&range.up_to).is_none();
+            batch.last = !queue.entries.has_more() && queue.find_run(&range.up_to).is_none();
         }
-        Ok(Some(BuildIndex { sorted: Some(range), ..step }))
+        Ok(Some(BuildIndex { sorted: Some(range), ..batch }))
     }
 }
 

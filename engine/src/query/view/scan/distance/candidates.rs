@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use aerodb_search::vectors::{DistanceBounds, QuantizedQuery};
 
 use super::lists::visit_list;
-use super::{NearVectors, RANKS_PER_VECTOR_UNIT, STEPS_PER_CHECK, vector_rank};
+use super::{NearVectors, RANKS_PER_VECTOR_UNIT, UNITS_PER_CHECK, vector_rank};
 use crate::document::query_error::QueryError;
 use crate::query::view::scan::deadline;
 use crate::query::view::scan::ranked::RankedId;
@@ -115,7 +115,7 @@ impl NearVectors<'_> {
             }
             visit_list(&source, list, |key| {
                 entries += 1;
-                if entries.is_multiple_of(STEPS_PER_CHECK) {
+                if entries.is_multiple_of(UNITS_PER_CHECK) {
                     deadline::check(run.expired)?;
                 }
                 let (packed, id) = field.split_key(key).ok_or_else(truncated_key_error)?;

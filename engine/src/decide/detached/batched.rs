@@ -1,13 +1,13 @@
 //! Commits a large *detached run*, which is a write that a worker thread has executed on a
-//! snapshot, through [hidden steps](crate::decide::hidden).
+//! snapshot, through [hidden batches](crate::decide::hidden).
 //!
-//! First, the worker turns the rows of the run's large collections into steps, after any steps that
-//! its `TRUNCATE` statements have planned. The decide task then validates the run, takes its locks
-//! and sequence values, and queues the steps.
+//! First, the worker turns the rows of the run's large collections into batches, after any batches
+//! that its `TRUNCATE` statements have planned. The decide task then validates the run, takes its
+//! locks and sequence values, and queues the batches.
 //!
-//! Until the steps are applied, writes that would invalidate the run are *held*, which means that
+//! Until the batches are applied, writes that would invalidate the run are *held*, which means that
 //! they wait. The run itself waits for no lock, so it cannot deadlock. Finally, one command writes
-//! the remaining rows and makes the steps visible.
+//! the remaining rows and makes the batches visible.
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Command, Effect, documents_of, outcome};
@@ -19,7 +19,7 @@ use crate::decide::base::error::{DecideError, refuse_lost_transaction};
 use crate::decide::base::{CommandVerdict, CommitStamp, OperationDecision};
 use crate::decide::conflicts::journal::WriteHold;
 use crate::decide::decider::Decider;
-use crate::decide::hidden::{PlannedStep, StepAction};
+use crate::decide::hidden::{BatchAction, PlannedBatch};
 use crate::decide::locks::{ClaimedSequences, TransactionLocks};
 use crate::decide::overlay::Overlay;
 use crate::decide::work_shares::CommandDeferral;
@@ -27,22 +27,22 @@ use crate::decide::xmin::{RunXmin, reserve_revision};
 use crate::document::body;
 use crate::storage::error::Error;
 
-/// The system fields that a step has given to a document.
+/// The system fields that a batch has given to a document.
 #[derive(Clone, Copy)]
 struct StoredHeader {
     stamp: CommitStamp,
     created_ms: u64,
 }
 
-/// The steps that the worker has prepared.
-pub(super) struct StepPlan {
-    steps: Vec<PlannedStep>,
+/// The batches that the worker has prepared.
+pub(super) struct BatchPlan {
+    batches: Vec<PlannedBatch>,
     effect_bytes: usize,
-    /// The documents that the response returns. Each gets its header when a step writes it.
+    /// The documents that the response returns. Each gets its header when a batch writes it.
     returned: HashMap<DocKey, Option<StoredHeader>>,
 }
 
-impl StepPlan {
+impl BatchPlan {
     /// Takes the rows of `collections` out of the worker's overlay.
     pub(super) fn split_off(
         overlay: &mut Overlay,
@@ -50,25 +50,25 @@ impl StepPlan {
         result: &mut outcome::Result,
         effect_bytes: usize,
     ) -> Result<Self, Error> {
-        overlay.move_to_steps(collections)?;
+        overlay.move_to_batches(collections)?;
         let returned = documents_of(result)
             .map(|(collection, document)| ((collection, document.id.clone()), None))
             .collect();
-        Ok(Self { steps: overlay.locks.take_queued_steps(), effect_bytes, returned })
+        Ok(Self { batches: overlay.locks.take_queued_batches(), effect_bytes, returned })
     }
 }
 
-/// A validated run whose steps are queued. Dropping it reverts them.
-pub(in crate::decide) struct SteppedRun {
+/// A validated run whose batches are queued. Dropping it reverts them.
+pub(in crate::decide) struct BatchedRun {
     run: StagedRun,
     locks: TransactionLocks,
     sequences: ClaimedSequences,
     returned: HashMap<DocKey, Option<StoredHeader>>,
 }
 
-impl SteppedRun {
-    /// Remembers the headers that a step has given to the documents of the result.
-    pub(in crate::decide) fn record_step(
+impl BatchedRun {
+    /// Remembers the headers that a batch has given to the documents of the result.
+    pub(in crate::decide) fn record_batch(
         &mut self,
         collection: u32,
         effects: &[Effect],
@@ -92,7 +92,7 @@ impl SteppedRun {
     }
 
     /// Replaces the provisional revisions and times in the returned documents with those that their
-    /// steps have stored.
+    /// batches have stored.
     fn restamp_result(&mut self) -> Result<(), Error> {
         for (collection, document) in documents_of(&mut self.run.result) {
             if document.revision == self.run.stamp.revision
@@ -108,25 +108,25 @@ impl SteppedRun {
 }
 
 impl Decider {
-    /// Queues the steps of a validated run, unless it must first wait for a lock. The caller must
+    /// Queues the batches of a validated run, unless it must first wait for a lock. The caller must
     /// already have called `adopt_sequences` for the run.
     ///
-    /// Success is returned as `Err(CommandDeferral::Stepping)`, because the command has no verdict
-    /// until its steps are applied and `stage_stepped_run` commits it.
-    pub(super) fn begin_steps(
+    /// Success is returned as `Err(CommandDeferral::WritingBatches)`, because the command has no
+    /// verdict until its batches are applied and `stage_batched_run` commits it.
+    pub(super) fn begin_batches(
         &mut self,
         command: &Command,
         mut run: StagedRun,
-        mut plan: StepPlan,
+        mut plan: BatchPlan,
         time_ms: u64,
     ) -> Result<CommandVerdict, CommandDeferral> {
-        if let Some(blocked) = self.admit_steps(command, &run.locks) {
+        if let Some(blocked) = self.admit_batches(command, &run.locks) {
             return blocked;
         }
         let sequences = self.overlay.locks.claim_sequences();
-        // All rows share one `xmin`, although their steps have different revisions. If the run has
-        // reserved none, reserve the next revision, which is the value that it assumed if it read
-        // `xmin`.
+        // All rows share one `xmin`, although their batches have different revisions. If the run
+        // has reserved none, reserve the next revision, which is the value that it assumed if it
+        // read `xmin`.
         let xmin = if let RunXmin::Reserved(xmin) = run.locks.xmin {
             xmin
         } else {
@@ -134,15 +134,15 @@ impl Decider {
             self.revision
         };
         run.locks.xmin = RunXmin::Reserved(xmin);
-        for step in &mut plan.steps {
-            let StepAction::Write { effects, .. } = &mut step.action else { continue };
+        for batch in &mut plan.batches {
+            let BatchAction::Write { effects, .. } = &mut batch.action else { continue };
             for effect in effects {
                 if let Some(Kind::PutDoc(put)) = &mut effect.kind {
                     put.reserved_xmin = xmin;
                 }
             }
         }
-        let locks = self.locks().queue_run_steps(plan.steps);
+        let locks = self.locks().queue_run_batches(plan.batches);
 
         // The run has claimed its sequence values, so later uses of those sequences are no
         // conflict. Any write to a collection that it truncates is one.
@@ -151,42 +151,42 @@ impl Decider {
             run.reads.add_collection(collection);
         }
         self.begin_journal(command, WriteHold::Nothing);
-        self.stepped =
-            Some(Box::new(SteppedRun { run, locks, sequences, returned: plan.returned }));
-        Err(CommandDeferral::Stepping { effect_bytes: plan.effect_bytes })
+        self.batched =
+            Some(Box::new(BatchedRun { run, locks, sequences, returned: plan.returned }));
+        Err(CommandDeferral::WritingBatches { effect_bytes: plan.effect_bytes })
     }
 
     /// Whether `table` may have changed since the run that truncates it was validated, through a
-    /// write that could not be held. The run's steps could then name rows that no longer exist.
+    /// write that could not be held. The run's batches could then name rows that no longer exist.
     pub(in crate::decide) fn is_truncation_outdated(&self, table: u32) -> bool {
-        self.stepped.as_ref().is_some_and(|stepped| stepped.run.hidden.has_marked(table))
+        self.batched.as_ref().is_some_and(|batched| batched.run.hidden.has_marked(table))
             && self.journal.as_ref().is_none_or(|journal| journal.may_have_changed(table))
     }
 
-    /// Stages the commit of the run whose steps are applied, and releases its locks. The caller
+    /// Stages the commit of the run whose batches are applied, and releases its locks. The caller
     /// must accept the returned decision. If a write that could not be held has conflicted with the
     /// run, this instead returns the writes to hold during a retry.
-    pub(in crate::decide) fn stage_stepped_run(
+    pub(in crate::decide) fn stage_batched_run(
         &mut self,
         command: &Command,
         principal: Option<&Principal>,
         time_ms: u64,
     ) -> Result<Result<OperationDecision, WriteHold>, DecideError> {
-        let (Some(journal), Some(mut stepped)) = (self.journal.take(), self.stepped.take()) else {
+        let (Some(journal), Some(mut batched)) = (self.journal.take(), self.batched.take()) else {
             return Err(refuse_lost_transaction().into());
         };
-        let hold = journal.find_conflicts(&stepped.run.reads, stepped.run.stamp.revision)?;
+        let hold = journal.find_conflicts(&batched.run.reads, batched.run.stamp.revision)?;
         if hold != WriteHold::Nothing {
             return Ok(Err(hold));
         }
-        self.locks().check_run_steps()?;
-        // `begin_steps` removed sequences from the read set, so check separately that the documents
-        // that the run replaces are still current.
-        if !self.overlay.has_bases_of(&stepped.run.writes)? {
+        self.locks().check_run_batches()?;
+        // `begin_batches` removed sequences from the read set, so check separately that the
+        // documents that the run replaces are still current.
+        if !self.overlay.has_bases_of(&batched.run.writes)? {
             return Ok(Err(WriteHold::All));
         }
-        stepped.restamp_result()?;
-        let SteppedRun { run, locks, sequences, .. } = *stepped;
+        batched.restamp_result()?;
+        let BatchedRun { run, locks, sequences, .. } = *batched;
         self.overlay.locks.resume_sequences(sequences);
         let decision = self.stage_with_hidden_writes(command, principal, run, time_ms)?;
         if let OperationDecision::Change { effects, .. } = &decision {

@@ -1,4 +1,4 @@
-//! Lets a statement continue while its latest [hidden steps](crate::decide::hidden) are applied.
+//! Lets a statement continue while its latest [hidden batches](crate::decide::hidden) are applied.
 //!
 //! A load reads its table only to look up new primary keys and unique values, and an update scans
 //! the snapshot of its start. Neither needs the rows that have just left memory. Any read that may
@@ -17,28 +17,28 @@ use crate::base::hash_maps::{DocKey, DocRef};
 use crate::catalog::Catalog;
 use crate::decide::base::error::{DecideError, refuse_lost_transaction};
 use crate::decide::conflicts::read_set::RecordingSnapshot;
-use crate::decide::locks::StepWatch;
+use crate::decide::locks::BatchWatch;
 use crate::engine::Engine;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::kv::{self, Cf, FailedScan, KvScan, KvSnapshot, StoreErrorKind};
 use crate::storage::state::{DOC, keys};
 
-/// Waits for the steps of one transaction, without borrowing its overlay.
-pub(super) struct StepWaiter {
-    steps: StepWatch,
+/// Waits for the batches of one transaction, without borrowing its overlay.
+pub(super) struct BatchWaiter {
+    batches: BatchWatch,
     engine: Arc<Engine>,
     term: u64,
     /// Tells whether the statement is cancelled.
     snapshot: Arc<RecordingSnapshot>,
 }
 
-impl StepWaiter {
-    /// Blocks until all steps and reverts are applied, and returns a state that has them.
+impl BatchWaiter {
+    /// Blocks until all batches and reverts are applied, and returns a state that has them.
     pub(super) fn wait(&self) -> Result<Arc<StateView>, DecideError> {
-        self.steps.wait(|| self.snapshot.is_cancelled())?;
+        self.batches.wait(|| self.snapshot.is_cancelled())?;
         let latest = self.engine.view()?;
-        // The next leader may have begun to revert the steps.
+        // The next leader may have begun to revert the batches.
         if latest.share_state().0.applied.is_none_or(|it| it.term != self.term) {
             return Err(refuse_lost_transaction().into());
         }
@@ -46,7 +46,7 @@ impl StepWaiter {
     }
 }
 
-/// What the steps of one spill change.
+/// What the batches of one spill change.
 #[derive(Default)]
 pub(in crate::decide) struct SpilledKeys {
     rows: Vec<DocKey>,
@@ -82,7 +82,7 @@ impl SpilledKeys {
     }
 }
 
-/// The unique indexes before the steps in flight.
+/// The unique indexes before the batches in flight.
 pub(super) struct AwaitedValues {
     before: Arc<RecordingSnapshot>,
     /// See [`SpilledKeys::unique_values`].
@@ -90,18 +90,19 @@ pub(super) struct AwaitedValues {
 }
 
 impl AwaitedValues {
-    /// The state before the steps, unless they may change the entries of the unique value at `key`.
+    /// The state before the batches, unless they may change the entries of the unique value at
+    /// `key`.
     pub(super) fn find_unaffected(&self, key: &[u8]) -> Option<&RecordingSnapshot> {
         let (prefix, value) = key.split_first_chunk::<8>()?;
         if self.changed.contains(&hash_value(*prefix, value)) { None } else { Some(&*self.before) }
     }
 }
 
-/// The tables that the queued steps write, as they will be after those steps.
+/// The tables that the queued batches write, as they will be after those batches.
 struct AwaitedSnapshot {
     before: Arc<dyn KvSnapshot>,
     written_rows: HashSet<DocKey>,
-    waiter: StepWaiter,
+    waiter: BatchWaiter,
     after: OnceLock<Arc<dyn KvSnapshot>>,
 }
 
@@ -154,27 +155,27 @@ impl KvSnapshot for AwaitedSnapshot {
 }
 
 impl Overlay {
-    pub(super) fn create_step_waiter(&self) -> Result<StepWaiter, DecideError> {
+    pub(super) fn create_batch_waiter(&self) -> Result<BatchWaiter, DecideError> {
         let state = self.detached.as_ref().ok_or_else(refuse_lost_transaction)?;
-        Ok(StepWaiter {
-            steps: self.locks.watch_hidden_steps(),
+        Ok(BatchWaiter {
+            batches: self.locks.watch_hidden_batches(),
             engine: self.engine.clone(),
             term: self.spill.term,
             snapshot: state.snapshot.clone(),
         })
     }
 
-    /// Like [`Self::read_own_steps`], but leaves the waiting to the first read that needs it. The
-    /// view must lack only the steps of `spilled`. Call that function before further rows are
+    /// Like [`Self::read_own_batches`], but leaves the waiting to the first read that needs it. The
+    /// view must lack only the batches of `spilled`. Call that function before further rows are
     /// queued or rolled back, and before a statement or cursor keeps the view.
-    pub(in crate::decide) fn await_own_steps(
+    pub(in crate::decide) fn await_own_batches(
         &mut self,
         spilled: SpilledKeys,
     ) -> Result<(), DecideError> {
         if !self.spill.is_view_outdated {
             return Ok(());
         }
-        let waiter = self.create_step_waiter()?;
+        let waiter = self.create_batch_waiter()?;
         let state = self.detached.as_mut().ok_or_else(refuse_lost_transaction)?;
         let revision = self.spill.last_revision.ok_or_else(refuse_lost_transaction)?;
         let SpilledKeys { rows, unique_values } = spilled;

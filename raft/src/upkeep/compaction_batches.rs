@@ -1,4 +1,4 @@
-//! Runs the state's compaction steps within the free disk space, and releases the files that they
+//! Runs the state's compaction batches within the free disk space, and releases the files that they
 //! replace.
 //!
 //! The Raft snapshot has hard links to the files of its time, so a compaction frees nothing until
@@ -25,7 +25,7 @@ pub(super) const DEAD_BYTES_MIN: u64 = 8 << 20;
 /// fraction of its size. Each new snapshot costs a flush.
 const RETAINED_BYTES_USUAL: u64 = 512 << 20;
 const RETAINED_DIVISOR: u64 = 4;
-/// A step leaves this fraction of the free space for the log and for flushes.
+/// A batch leaves this fraction of the free space for the log and for flushes.
 const UNTOUCHED_DIVISOR: u64 = 4;
 /// How long to wait for a new snapshot, and how often to look for it.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,19 +44,19 @@ pub(super) enum RetentionLimit {
 
 /// What the tasks that compact share with log maintenance.
 #[derive(Default)]
-pub(super) struct CompactionSteps {
-    /// Held during a step, so that two do not count on the same free space.
+pub(super) struct CompactionBatches {
+    /// Held during a batch, so that two do not count on the same free space.
     turn: tokio::sync::Mutex<()>,
     /// A snapshot is wanted that includes this log index. 0 if none has been asked for.
     wanted_index: AtomicU64,
 }
 
-impl CompactionSteps {
-    /// Runs `step` with the number of bytes that it may write.
-    pub(super) async fn run_step<T: Send + 'static>(
+impl CompactionBatches {
+    /// Runs `batch` with the number of bytes that it may write.
+    pub(super) async fn run_batch<T: Send + 'static>(
         &self,
         node: &RaftNode,
-        step: impl FnOnce(&Engine, u64) -> Result<T, Error> + Send + 'static,
+        batch: impl FnOnce(&Engine, u64) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let _turn = self.turn.lock().await;
         let engine = node.storage.engine.clone();
@@ -64,7 +64,7 @@ impl CompactionSteps {
         let data_dir = node.options.data_dir.clone();
         let work = move || {
             let measure = || DiskSpace::measure(&*machine, &data_dir);
-            step(&engine, find_spare_bytes(&engine, measure)?)
+            batch(&engine, find_spare_bytes(&engine, measure)?)
         };
         run_in_background(node.storage.spawner.as_ref(), "compaction", work).await
     }
@@ -130,7 +130,7 @@ impl CompactionSteps {
 }
 
 impl RetentionLimit {
-    /// The limit after a step of a series of compactions.
+    /// The limit after a batch of a series of compactions.
     pub(super) fn after(result: CompactionResult) -> Self {
         match result {
             CompactionResult::Compacted => Self::Generous,

@@ -2,9 +2,9 @@
 //! function returns `None` if its transition is not possible in the given state.
 
 use super::{
-    HiddenAction, HiddenModel, HiddenModelState, ModelRange, ModelSavepoint,
+    BatchUndo, HiddenAction, HiddenModel, HiddenModelState, ModelRange, ModelSavepoint,
     OmittedHiddenRule as Rule, OverlayRow, OwnerMemory, OwnerStage, PARENT_ROW, RivalStage,
-    SHARED_ROW, StepUndo, WRITES_MAX,
+    SHARED_ROW, WRITES_MAX,
 };
 
 impl HiddenModelState {
@@ -53,7 +53,7 @@ impl HiddenModel {
             }
             (HiddenAction::Save, OwnerStage::Running) if state.owner.savepoint.is_none() => {
                 state.owner.savepoint = Some(ModelSavepoint {
-                    steps: state.undo.len(),
+                    batches: state.undo.len(),
                     overlay: state.owner.overlay,
                     increments: state.owner.increments,
                 });
@@ -118,7 +118,7 @@ impl HiddenModel {
         Some(())
     }
 
-    /// Moves a row from memory to the log as one hidden step, and records how to undo it. A row
+    /// Moves a row from memory to the log as one hidden batch, and records how to undo it. A row
     /// that was already in memory at the savepoint cannot spill, because a rollback to the
     /// savepoint would then lose that earlier change.
     fn spill_row(self, state: &mut HiddenModelState, row: usize) -> Option<()> {
@@ -132,7 +132,7 @@ impl HiddenModel {
         let revision = state.revision();
         let replaced = state.stored_rows()[row];
         self.flush_row(state, row)?;
-        state.undo.push(StepUndo { revision, row, replaced });
+        state.undo.push(BatchUndo { revision, row, replaced });
         if self.omits(Rule::HiddenRowCached) {
             state.cache = state.stored_rows();
         }
@@ -142,13 +142,13 @@ impl HiddenModel {
         Some(())
     }
 
-    /// Models one step of `TRUNCATE`. Nodes apply it as an ordinary deletion, so it behaves like a
+    /// Models one batch of `TRUNCATE`. Nodes apply it as an ordinary deletion, so it behaves like a
     /// write followed by a spill, unless a rule is omitted.
     fn clear_row(self, state: &mut HiddenModelState, row: usize) -> Option<()> {
         write_row(state, row)?;
         self.spill_row(state, row)?;
         if self.omits(Rule::TruncateWithoutEvents) {
-            state.step_without_event = Some(state.revision());
+            state.batch_without_event = Some(state.revision());
         }
         if self.omits(Rule::TruncateWithoutHistory) {
             let deleted = state.stored_rows()[row];
@@ -161,7 +161,7 @@ impl HiddenModel {
 
     fn roll_back_to_savepoint(self, state: &mut HiddenModelState) -> Option<()> {
         let savepoint = state.owner.savepoint.take()?;
-        while state.undo.len() > savepoint.steps {
+        while state.undo.len() > savepoint.batches {
             self.revert_write(state);
         }
         // Restore only the rows that are still in memory, because the in-memory undo log has no
@@ -173,10 +173,10 @@ impl HiddenModel {
         Some(())
     }
 
-    /// Undoes the latest hidden step, in the index and in every revision since that step.
+    /// Undoes the latest hidden batch, in the index and in every revision since that batch.
     fn revert_write(self, state: &mut HiddenModelState) {
         let position = if self.omits(Rule::RevertedInOrder) { 0 } else { state.undo.len() - 1 };
-        let StepUndo { revision, row, replaced } = state.undo.remove(position);
+        let BatchUndo { revision, row, replaced } = state.undo.remove(position);
         state.take_revision();
         let first = if self.omits(Rule::HistoryNotReverted) { state.revision() } else { revision };
         for rows in &mut state.stored[first..] {

@@ -1,15 +1,15 @@
-//! Tests large commands that commit through hidden steps (`decide/detached/stepped.rs`).
+//! Tests large commands that commit through hidden batches (`decide/detached/batched.rs`).
 //!
 //! Such a command first executes on a snapshot, as a *detached run*. Its rows are then logged in
-//! *hidden steps*, which stay invisible until a final entry commits them. With `open_shop(2, 20)`,
-//! any write of more than two documents is large.
+//! *hidden batches*, which stay invisible until a final entry commits them. With
+//! `open_shop(2, 20)`, any write of more than two documents is large.
 
 use proto::precondition::Kind as Condition;
 
 use super::detached::{open_shop, race};
 use super::quota::set_quota;
 use super::sql_host::{describe, script};
-use super::transactions::hidden::{apply_hidden_steps, take_over};
+use super::transactions::hidden::{apply_hidden_batches, take_over};
 use super::*;
 use crate::decide::base::without_bodies;
 use crate::testing::{create, delete, insert, keyed, replay, transact, when};
@@ -25,19 +25,19 @@ fn decide_once(
     leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap().verdict
 }
 
-/// Executes `command` as a detached run and validates it, which queues its hidden steps.
-fn begin_steps(leader: &mut TestLeader, command: &Command) {
+/// Executes `command` as a detached run and validates it, which queues its hidden batches.
+fn begin_batches(leader: &mut TestLeader, command: &Command) {
     let run = leader.run_detached(command, WriteHold::Nothing);
     leader.clock_ms += 5;
     let deferred = decide_once(leader, command, WorkGrant::Detached(run));
-    assert!(matches!(deferred, Err(CommandDeferral::Stepping { .. })), "{deferred:?}");
+    assert!(matches!(deferred, Err(CommandDeferral::WritingBatches { .. })), "{deferred:?}");
 }
 
-/// Applies the queued steps of `command`, and then commits it.
-fn commit_steps(leader: &mut TestLeader, command: &Command) -> Outcome {
-    apply_hidden_steps(leader);
+/// Applies the queued batches of `command`, and then commits it.
+fn commit_batches(leader: &mut TestLeader, command: &Command) -> Outcome {
+    apply_hidden_batches(leader);
     leader.clock_ms += 5;
-    let verdict = decide_once(leader, command, WorkGrant::Stepped).unwrap();
+    let verdict = decide_once(leader, command, WorkGrant::AfterBatches).unwrap();
     leader.append();
     leader.apply();
     outcome(verdict)
@@ -48,53 +48,53 @@ fn count_lines(leader: &mut TestLeader) -> String {
 }
 
 #[test]
-fn only_conflicting_writes_wait_for_the_steps() {
+fn only_conflicting_writes_wait_for_the_batches() {
     let mut leader = open_shop(2, 20);
     let command = delete("c", "a");
-    begin_steps(&mut leader, &command);
+    begin_batches(&mut leader, &command);
     let held = [put("lines", "9", "{}"), put("locks", "9", r#"{"item":"a"}"#), create("new")];
-    while leader.decider.locks().has_run_steps() {
+    while leader.decider.locks().has_run_batches() {
         for write in &held {
             let deferred = decide_once(&mut leader, write, WorkGrant::Large);
             assert_eq!(deferred, Err(CommandDeferral::Held));
         }
         let id = format!("other{}", leader.log.len());
         assert!(leader.submit(&put("locks", &id, r#"{"item":"b"}"#)).changed);
-        leader.decider.decide_hidden_step(leader.clock_ms).unwrap();
+        leader.decider.decide_hidden_batch(leader.clock_ms).unwrap();
         assert!(leader.append().is_some());
         leader.apply();
         assert_eq!(count_lines(&mut leader), r#"[["5"]]"#);
     }
-    assert!(commit_steps(&mut leader, &command).changed);
+    assert!(commit_batches(&mut leader, &command).changed);
     assert_eq!(count_lines(&mut leader), r#"[["1"]]"#);
     assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
 }
 
 #[test]
-fn a_conflict_after_the_steps_reverts_them() {
+fn a_conflict_after_the_batches_reverts_them() {
     let mut leader = open_shop(2, 20);
     let digest = leader.node.view().collections_digest().unwrap();
     let command = delete("c", "a");
-    begin_steps(&mut leader, &command);
-    apply_hidden_steps(&mut leader);
+    begin_batches(&mut leader, &command);
+    apply_hidden_batches(&mut leader);
     // Simulate an overflow of the journal of concurrent writes, which counts as a conflict.
     let revision = leader.decider.revision;
     leader.decider.journal.as_mut().unwrap().record_barrier(revision);
-    let deferred = decide_once(&mut leader, &command, WorkGrant::Stepped);
+    let deferred = decide_once(&mut leader, &command, WorkGrant::AfterBatches);
     assert_eq!(deferred, Err(CommandDeferral::Conflict(WriteHold::All)));
-    assert!(leader.decider.locks().has_run_steps());
-    apply_hidden_steps(&mut leader);
+    assert!(leader.decider.locks().has_run_batches());
+    apply_hidden_batches(&mut leader);
     assert_eq!(leader.node.view().collections_digest().unwrap(), digest);
     assert!(outcome(race(&mut leader, &command, &[]).unwrap()).changed);
 }
 
 #[test]
-fn steps_count_against_a_quota() {
+fn batches_count_against_a_quota() {
     let mut leader = open_shop(2, 20);
     leader.submit(&set_quota("locks", 100));
     let verdict = race(&mut leader, &insert("locks", THREE_DOCUMENTS), &[]).unwrap();
     assert!(show(&verdict).starts_with("quota_exceeded"), "{verdict:?}");
-    apply_hidden_steps(&mut leader);
+    apply_hidden_batches(&mut leader);
     assert!(!leader.node.engine().has_hidden_writes());
 }
 
@@ -103,12 +103,12 @@ fn a_failover_before_the_commit_leaves_nothing() {
     let mut former = open_shop(2, 20);
     let digest = former.node.view().collections_digest().unwrap();
     let command = delete("c", "a");
-    begin_steps(&mut former, &command);
+    begin_batches(&mut former, &command);
     let first_length = former.log.len();
-    assert!(commit_steps(&mut former, &command).changed);
+    assert!(commit_batches(&mut former, &command).changed);
     for length in first_length..former.log.len() {
         let mut leader = take_over(&former, length);
-        apply_hidden_steps(&mut leader);
+        apply_hidden_batches(&mut leader);
         assert!(!leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
     }
@@ -118,8 +118,8 @@ fn a_failover_before_the_commit_leaves_nothing() {
 fn responses_and_replays_name_the_stored_versions() {
     let mut leader = open_shop(2, 20);
     let command = keyed(insert("notes", THREE_DOCUMENTS), "notes", "key", "body");
-    begin_steps(&mut leader, &command);
-    let mut written = commit_steps(&mut leader, &command);
+    begin_batches(&mut leader, &command);
+    let mut written = commit_batches(&mut leader, &command);
     assert_eq!(leader.submit(&command), without_bodies(&written));
     assert_eq!(written.documents_mut().count(), 3);
     let notes = leader.node.view().collection("notes").unwrap();
@@ -136,8 +136,8 @@ fn a_precondition_accepts_the_revision_of_the_commit() {
     let mut leader = open_shop(2, 20);
     leader.submit(&put("notes", "earlier", "{}"));
     let command = insert("notes", THREE_DOCUMENTS);
-    begin_steps(&mut leader, &command);
-    let revision = commit_steps(&mut leader, &command).revision;
+    begin_batches(&mut leader, &command);
+    let revision = commit_batches(&mut leader, &command).revision;
     leader.submit(&put("notes", "y", r#"{"n":1}"#));
     for (id, is_deleted) in [("x", true), ("y", false), ("earlier", false)] {
         let removal = when(delete("notes", id), Condition::IfRevision(revision));
@@ -146,13 +146,13 @@ fn a_precondition_accepts_the_revision_of_the_commit() {
 }
 
 #[test]
-fn an_index_has_the_revision_of_the_step() {
+fn an_index_has_the_revision_of_the_batch() {
     let mut leader = open_shop(2, 20);
     let command = insert("notes", THREE_DOCUMENTS);
-    begin_steps(&mut leader, &command);
-    // The only write step directly precedes the commit.
-    let step_revision = commit_steps(&mut leader, &command).revision - 1;
-    let search = leader.bulk("notes", &format!(r#"{{"_revision":{step_revision}}}"#), None);
+    begin_batches(&mut leader, &command);
+    // The only write batch directly precedes the commit.
+    let batch_revision = commit_batches(&mut leader, &command).revision - 1;
+    let search = leader.bulk("notes", &format!(r#"{{"_revision":{batch_revision}}}"#), None);
     let Some(Op::Bulk(search)) = search.op else { panic!() };
     assert_eq!(search.candidates.len(), 3);
 }
@@ -173,11 +173,11 @@ fn an_ordinary_write_above_4_mib_has_one_revision() {
 }
 
 #[test]
-fn a_run_above_4_mib_uses_steps() {
+fn a_run_above_4_mib_uses_batches() {
     let text = "x".repeat(900_000);
     let documents: Vec<_> = (0..5).map(|n| format!(r#"{{"id":"d{n}","t":"{text}"}}"#)).collect();
     let command = insert("c", &format!("[{}]", documents.join(",")));
     let mut leader = TestLeader::new();
-    begin_steps(&mut leader, &command);
-    assert!(commit_steps(&mut leader, &command).changed);
+    begin_batches(&mut leader, &command);
+    assert!(commit_batches(&mut leader, &command).changed);
 }

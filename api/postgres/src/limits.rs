@@ -1,7 +1,8 @@
 //! The limits of connections.
 
-use aerodb_api_session::shares::NodeCapacity;
 use std::time::Duration;
+
+use aerodb_api_session::shares::NodeCapacity;
 
 /// The authenticated connections on one node. `max_connections` repeats the total.
 pub(crate) const NODE_CONNECTIONS: NodeCapacity =

@@ -1741,9 +1741,10 @@ export interface paths {
         get: operations["listSqlMigrations"];
         /**
          * Applies a SQL file of any size as one transaction.
-         * @description Each line of the body is a part, with `sql` and `line_offset`. The last line is the file to
-         *     record, with `version`, `name` and a `sql` that only identifies its content. If the file cannot
-         *     be atomic, nothing changes: `applied` lacks it, and `notices` has the reason.
+         * @description Each line of the body is a part, with `sql`, `line_offset` and optionally `repeated_bytes`, the
+         *     size of a prefix of `sql` that is skipped. The last line is the file to record, with `version`,
+         *     `name` and a `sql` that only identifies its content. If the file asks to run in steps, nothing
+         *     changes: `applied` lacks it, and `notices` has the reason.
          */
         put: operations["applyLargeSqlFile"];
         /**
@@ -8208,7 +8209,7 @@ export interface components {
             /** @description For `check`, whether a file rewrites a table, changes buckets or has a planned block. */
             needs_migration: boolean;
             /**
-             * @description For `check`, the notices about the definitions. For `start`, why an atomic file needs steps.
+             * @description For `check`, the notices about the definitions. For `start`, warnings.
              *     For `diff`, what to check in `script`.
              */
             notices: string[];

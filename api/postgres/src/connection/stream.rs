@@ -8,8 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use aerodb_api_core::state::QueryParking;
-use aerodb_api_session::SNAPSHOT_AGE_MAX;
-use aerodb_api_session::{ReadPace, RunningRead};
+use aerodb_api_session::{ReadPace, RunningRead, SNAPSHOT_AGE_MAX};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlResult};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};

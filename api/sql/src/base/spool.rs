@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_engine::sql::interpreter::ParameterSpool;
 use aerodb_raft::{SpoolDirectory, SystemResourceMonitor};
 
 use super::errors::convert_error;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// A list of byte strings that overflows to disk. Appending and reading block the thread.
 #[derive(Default)]

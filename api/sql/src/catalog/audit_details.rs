@@ -1,5 +1,5 @@
-//! Describes statements for the audit log. Admins who cannot read documents or secrets can read that
-//! log, so it gets no literals.
+//! Describes statements for the audit log. Admins who cannot read documents or secrets can read
+//! that log, so it gets no literals.
 
 use aerodb_api_core::redaction::{RedactedValues, redact_literals};
 use aerodb_ddl::{ScriptStatement, StatementKind};

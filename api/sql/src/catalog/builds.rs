@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use aerodb_api_core::catalog_change::settle::{
+    are_references_building, report_schema_failure, wait_until_done,
+};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::StateView;
 use aerodb_proto as proto;
 use proto::IndexState;
@@ -9,11 +14,6 @@ use proto::catalog_change::Change;
 use tokio::time::Instant;
 
 use crate::base::errors::OBJECT;
-use aerodb_api_core::catalog_change::settle::{
-    are_references_building, report_schema_failure, wait_until_done,
-};
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
 
 /// How often the native routes' wait of one second is repeated for work that no constraint needs.
 const WAITS_MAX: usize = 10;

@@ -2,6 +2,11 @@
 //! settings that SQL did not define are left as they are.
 
 use aerodb_api_core::caller::DatabaseLogin;
+use aerodb_api_core::catalog_change::collections::CollectionDefinition;
+use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
+use aerodb_api_core::catalog_change::settle::find_reference_failure;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{CollectionChange, DefinitionPlan, FullName, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::credential::{USERS, list_login_roles};
@@ -17,11 +22,6 @@ use super::renamed_lookups::{list_lookup_changes, rename_lookups};
 use super::stored;
 use crate::base::dependencies::get_dependencies;
 use crate::base::errors::{OBJECT, sql_problem};
-use aerodb_api_core::catalog_change::collections::CollectionDefinition;
-use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
-use aerodb_api_core::catalog_change::settle::find_reference_failure;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// Checks what the planner cannot: the limits of native definitions, and RPC names.
 pub(crate) fn check_definitions(

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{CollectionChange, DefinitionPlan};
 use aerodb_engine::StateView;
 use aerodb_engine::column_changes::{
@@ -12,7 +13,6 @@ use aerodb_proto as proto;
 use proto::catalog_change::Change;
 
 use crate::base::errors::sql_problem;
-use aerodb_api_http::error::Problem;
 
 /// The collections that give up their names before any other change is made.
 pub(crate) struct ReplacedNames<'p> {

@@ -1,15 +1,15 @@
 //! Refuses native changes to the parts of a collection that SQL defines. Otherwise the collection
 //! would contradict the statements from which later definitions and project files start.
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 
 use super::ownership::OBJECTS;
 use super::{ownership, stored};
 use crate::base::planner_threads::run_planner;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
 
 /// Refuses a change to the schema, the defaults, the foreign keys or `client_history` of a table.
 pub async fn check_settings(

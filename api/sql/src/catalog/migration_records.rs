@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_api_core::access::TypedCollection;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::MigrationSteps;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -15,8 +17,6 @@ use sha2::{Digest, Sha256};
 use utoipa::ToSchema;
 
 use crate::base::errors::sql_problem;
-use aerodb_api_core::access::TypedCollection;
-use aerodb_api_http::error::Problem;
 
 /// Only one migration can insert this document.
 const PROGRESS_ID: &str = "progress";

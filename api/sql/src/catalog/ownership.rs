@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_api_core::catalog_change::policies::find_collection;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{
     DefinitionPlan, InferredOwners, StoredCatalog, StoredCollection, decode_translation,
     infer_policy_owners,
@@ -15,8 +17,6 @@ use aerodb_proto::{NativeTable, Policy, SqlTranslation};
 
 use super::stored;
 use crate::base::errors::convert_error;
-use aerodb_api_core::catalog_change::policies::find_collection;
-use aerodb_api_http::error::Problem;
 
 /// The collection whose policies `storage.objects` has.
 pub const OBJECTS: &str = "_objects";

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_api_core::catalog_change::policies::list_policy_changes;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::DefinitionPlan;
 use aerodb_engine::StateView;
 use aerodb_engine::json::{self, Value};
@@ -11,8 +13,6 @@ use aerodb_proto::catalog_change::Change;
 use aerodb_proto::{FORMER_TABLE, Policy};
 
 use super::ownership::{OBJECTS, changes_file_policies, list_native_policies, read_recorded};
-use aerodb_api_core::catalog_change::policies::list_policy_changes;
-use aerodb_api_http::error::Problem;
 
 /// Returns `policies` with the `new_names` of the collections that they look up.
 pub(crate) fn rename_lookups(

@@ -6,10 +6,9 @@
 
 use std::ops::Range;
 
-use aerodb_engine::sql::interpreter::split_script;
-
 use aerodb_api_core::project::{ProjectSecrets, secret_name, thing_part};
 use aerodb_api_http::error::Problem;
+use aerodb_engine::sql::interpreter::split_script;
 
 const PLACEHOLDER_PREFIX: &str = "$AERODB_SECRET_";
 /// The functions that send HTTP requests.

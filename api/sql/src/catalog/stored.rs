@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use aerodb_api_core::caller::{Caller, ScramVerifier};
+use aerodb_api_http::error::Problem;
 pub use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
     CollectionChange, CopyOnWrite, DefinitionAuthor, DefinitionPlan, PlannerCache, StoredCatalog,
@@ -15,7 +16,6 @@ use aerodb_proto as proto;
 
 pub use super::user_roles::list_user_roles;
 use crate::base::errors::convert_error;
-use aerodb_api_http::error::Problem;
 
 /// The name of the file for everything that belongs to no table. No collection can have it.
 pub const DEFINITIONS_FILE: &str = "_definitions";

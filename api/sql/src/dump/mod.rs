@@ -9,17 +9,6 @@ pub(super) mod omissions;
 mod rows;
 mod script;
 
-use aerodb_engine::prepare::SystemWrite;
-use aerodb_raft::ReadConsistency;
-use axum::body::Body;
-use axum::extract::State;
-use axum::response::Response;
-use futures::stream;
-use http::StatusCode;
-use serde_json::json;
-
-use crate::base::planner_threads::run_planner;
-use crate::catalog::migration_records::check_idle;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::QueryParams;
@@ -27,7 +16,18 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, typed, unbuffered};
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_raft::ReadConsistency;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use futures::stream;
+use http::StatusCode;
 use script::DumpScript;
+use serde_json::json;
+
+use crate::base::planner_threads::run_planner;
+use crate::catalog::migration_records::check_idle;
 
 /// Stored logs and log filters refer to this name.
 const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::dump";

@@ -1,5 +1,6 @@
 //! What a cluster has besides its SQL definitions and rows, and a dump therefore lacks.
 
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{NativeRestriction, StoredCatalog, name_operation};
 use aerodb_engine::StateView;
 use aerodb_engine::delayed_jobs::PENDING_JOBS;
@@ -8,7 +9,6 @@ use aerodb_proto::{Collection, NativeTable};
 use super::rows::{OTHER_USERS, RowFindings};
 use crate::catalog::changes::OBJECTS;
 use crate::catalog::stored::read_translations;
-use aerodb_api_http::error::Problem;
 
 /// System collections, with what their documents are.
 const SERVICE_DATA: [(&str, &str); 9] = [

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_ddl::{DumpedSequence, plan_dump, render_attempt};
 use aerodb_engine::StateView;
 use aerodb_engine::credential::Principal;
@@ -16,8 +18,6 @@ use super::omissions::{NativeDefinitions, describe_findings};
 use super::rows::{KeySequence, RowFindings, RowSource};
 use crate::base::errors::convert_error;
 use crate::catalog::stored::read_catalog;
-use aerodb_api_http::error::Problem;
-use aerodb_api_http::error::convert::refusal_problem;
 
 /// The documents of one chunk.
 const PAGE_DOCUMENTS_MAX: usize = 2_000;

@@ -4,20 +4,6 @@ mod outlines;
 
 use std::sync::Arc;
 
-use aerodb_ddl::{DeclaredTable, TableRelationship, list_relationships, list_storage_policies};
-use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{RowType, SUPABASE_DEFAULT_GRANTS, SqlFunction, SqlType};
-use aerodb_engine::sql::{SqlSchema, quote_always};
-use aerodb_proto as proto;
-use axum::extract::{Request, State};
-use axum::response::Response;
-use http::StatusCode;
-use serde::Serialize;
-use utoipa::ToSchema;
-
-use crate::base::planner_threads::run_planner;
-use crate::base::shapes::SqlTypedName;
-use crate::catalog::stored::read_catalog;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::redaction::{RedactedValues, redact_literals};
 use aerodb_api_core::request::consistency::only_freshness;
@@ -26,7 +12,21 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
+use aerodb_ddl::{DeclaredTable, TableRelationship, list_relationships, list_storage_policies};
+use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::{RowType, SUPABASE_DEFAULT_GRANTS, SqlFunction, SqlType};
+use aerodb_engine::sql::{SqlSchema, quote_always};
+use aerodb_proto as proto;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use http::StatusCode;
 use outlines::{SqlPolicyDescription, SqlTableOutline, describe_outline, describe_policy};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::base::planner_threads::run_planner;
+use crate::base::shapes::SqlTypedName;
+use crate::catalog::stored::read_catalog;
 
 /// The SQL definitions of a cluster.
 #[derive(Serialize, ToSchema)]

@@ -3,6 +3,7 @@
 //! A migration that has written rows or dropped a table needs its snapshot, so it is left to the
 //! operator. Otherwise the earlier definitions are enough, unless a client has used the new ones.
 
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::CollectionChange;
 use aerodb_engine::StateView;
 use aerodb_engine::column_changes::follow_field;
@@ -16,7 +17,6 @@ use crate::base::planner_threads::run_planner;
 use crate::catalog::migration_records::MigrationPhase;
 use crate::catalog::{changes, stored};
 use crate::online::OnlineChange;
-use aerodb_api_http::error::{Code, Problem};
 
 /// How often the rows are examined while clients keep writing to them.
 const ATTEMPTS_MAX: u32 = 4;

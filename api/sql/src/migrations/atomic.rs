@@ -1,5 +1,5 @@
-//! Applies a migration file atomically: one transaction of a session runs its statements, and records
-//! it in the *ledger*, the list of applied migrations.
+//! Applies a migration file atomically: one transaction of a session runs its statements, and
+//! records it in the *ledger*, the list of applied migrations.
 
 use std::sync::Arc;
 
@@ -36,7 +36,8 @@ fn has_running_build(view: &StateView) -> bool {
     view.collections().iter().any(|table| matches!(builds::is_building(table), Ok(true)))
 }
 
-/// Gives `problem`, which one of `statements` has caused, its [`STEP_LINE`] and position in the file.
+/// Gives `problem`, which one of `statements` has caused, its [`STEP_LINE`] and position in the
+/// file.
 fn locate_in_file(problem: Problem, statements: &[RoutedStatement]) -> Problem {
     let index = read_number(&problem, STATEMENT).and_then(|it| usize::try_from(it).ok());
     let Some(start) = index.and_then(|it| statements.get(it)).map(|it| it.position) else {
@@ -115,12 +116,11 @@ impl MigrationRunner<'_> {
         };
         let mut attempts = runner.session.start_attempts(mode);
         let result = loop {
-            let mut result = runner.begin(&mut attempts).await;
-            if result.is_ok() {
-                result =
-                    self.attempt_file(&mut runner, content, ledger.clone(), progress).boxed().await;
-            }
-            let Err(error) = result else { break Ok(()) };
+            let attempt = async {
+                runner.begin(&mut attempts).await?;
+                self.attempt_file(&mut runner, content, ledger.clone(), progress).await
+            };
+            let Err(error) = attempt.boxed().await else { break Ok(()) };
             if let Err(error) = runner.prepare_retry(&mut attempts, error).await {
                 break Err(error);
             }

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_core::project::{ProjectPart, ProjectSecrets, PushContext};
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::MigrationBucket;
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
@@ -13,9 +16,6 @@ use super::runner::MigrationRunner;
 use crate::base::dependencies::get_dependencies;
 use crate::base::errors::sql_problem;
 use crate::base::planner_threads::run_planner;
-use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_core::project::{ProjectPart, ProjectSecrets, PushContext};
-use aerodb_api_http::error::Problem;
 
 /// The kind of the project files that describe buckets.
 const KIND: &str = "buckets";

@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_api_core::access::TypedCollection;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{
     CollectionChange, DefinitionPlan, StoredCatalog, TemporaryColumn, UnappliedStatements,
     classify_script, plan_statements,
@@ -25,8 +27,6 @@ use crate::catalog::migration_records::{MigrationPlan, RunState, compute_checksu
 use crate::catalog::rewrites::{add_temporary_column, add_unchanged_tables};
 use crate::catalog::stored;
 use crate::online::undo::plan_originals;
-use aerodb_api_core::access::TypedCollection;
-use aerodb_api_http::error::Problem;
 
 /// Has the last value of each sequence that was used.
 const SEQUENCE_VALUES: SystemCollection =

@@ -1,6 +1,7 @@
 //! Compares the definitions that migration files produce with those of the cluster, or of
 //! declarative schema files. Files are only planned, on an empty catalog.
 
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{
     DefinitionPlan, MigrationInputs, SchemaDiff, StoredCatalog, StoredCollection,
     describe_remainder, diff_catalogs, plan_migration,
@@ -13,7 +14,6 @@ use super::{SqlMigrationFile, SqlMigrationStatus};
 use crate::base::errors::convert_error;
 use crate::catalog::stored::{apply_plan, read_catalog};
 use crate::dump::omissions::list_native_parts;
-use aerodb_api_http::error::Problem;
 
 /// The state that files would leave in a new cluster.
 struct ReplayedFiles {

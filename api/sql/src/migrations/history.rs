@@ -3,6 +3,11 @@
 //! Only the ledger decides whether a file is applied. The history is written after each action, so
 //! that it can have the duration of a commit and the error of one that was rolled back.
 
+use aerodb_api_core::access::TypedCollection;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::redaction::{RedactedValues, contains_word, redact_literals};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::classify_script;
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
@@ -16,11 +21,6 @@ use utoipa::ToSchema;
 
 use super::{SqlMigrationFile, vault_use};
 use crate::catalog::migration_records::{MigrationLedger, compute_checksum, read_progress};
-use aerodb_api_core::access::TypedCollection;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::redaction::{RedactedValues, contains_word, redact_literals};
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// Stored logs and log filters refer to this name.
 const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::migrations::history";

@@ -142,13 +142,9 @@ impl FilePart {
         };
         let offset =
             self.line_offset.saturating_add_unsigned(repeated.matches('\n').count() as u64);
-        let convert_line = |line: u64| line.saturating_add_signed(offset).max(1);
-        let mut statements = router.route_part(sql).map_err(|error| {
-            convert_error(&error)
-                .with(STEP_LINE, convert_line(error.position.map_or(1, |at| at.line)))
-        })?;
-        statements.iter_mut().for_each(|it| it.position.line = convert_line(it.position.line));
-        Ok(statements)
+        router.route_part(sql, offset).map_err(|error| {
+            convert_error(&error).with(STEP_LINE, error.position.map_or(1, |at| at.line))
+        })
     }
 }
 

@@ -3,13 +3,13 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 
 use super::SqlMigrationFile;
 use crate::base::errors::sql_problem;
 use crate::catalog::migration_records::{MigrationLedger, compute_checksum};
-use aerodb_api_http::error::{Code, Problem};
 
 /// Writes `VERSION_NAME.sql`. The file must be applied, or the project's watcher would run it.
 pub(super) fn save_file(

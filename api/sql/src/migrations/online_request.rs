@@ -6,6 +6,8 @@
 //! file depends on being atomic, or if its tables are so small that writers would wait only
 //! briefly.
 
+use aerodb_api_core::redaction::contains_word;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{StepAction, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -15,8 +17,6 @@ use utoipa::ToSchema;
 use super::waiting_writers::list_bulk_writes;
 use crate::base::errors::sql_problem;
 use crate::catalog::migration_records::{MigrationPlan, OnlineRequest};
-use aerodb_api_core::redaction::contains_word;
-use aerodb_api_http::error::Problem;
 
 /// The line that `aerodb sql --batched` adds.
 const BATCHED: &str = "-- aerodb:batched";

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{
     CatalogExposure, CollectionChange, DefinitionPlan, MigrationInputs, MigrationStep, StepAction,
     StoredCatalog, StoredCollection, plan_migration,
@@ -24,9 +27,6 @@ use crate::catalog::migration_records::{MigrationPlan, OnlineRequest};
 use crate::catalog::{builds, changes, stored};
 use crate::online::undo::DefinitionUndo;
 use crate::sessions::planning::read_inputs;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// The notices that one check returns.
 const NOTICES_MAX: usize = 200;

@@ -3,6 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::redaction::contains_word;
+use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::{DefinitionPlan, MigrationStep, RowSelection, StepAction};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -25,11 +31,6 @@ use crate::catalog::migration_records::{
 };
 use crate::catalog::{builds, changes};
 use crate::online::{CommittedChange, OnlineChange};
-use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
 
 /// A request starts no further step after this time.
 const ADVANCE_TIME_MAX: Duration = Duration::from_secs(2);
@@ -120,7 +121,9 @@ impl MigrationRunner<'_> {
         time_zone: &str,
     ) -> Result<Vec<String>, Problem> {
         let sql = &file.sql;
-        if !OnlineRequest::is_possible(sql) {
+        // Only the plan of the whole file shows whether it can do without its foreign key actions.
+        let may_suspend_keys = contains_word(sql, "disable");
+        if !OnlineRequest::is_possible(sql) && !may_suspend_keys {
             return self.apply_atomically(view, sql, &progress).await;
         }
         let state = self.state.clone();

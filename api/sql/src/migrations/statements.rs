@@ -1,6 +1,9 @@
 //! Runs a DDL statement under `aerodb.batched_ddl` as a batched migration. The CLI
 //! normally advances a migration step by step; for a PostgreSQL connection, this node does.
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_proto as proto;
@@ -10,9 +13,6 @@ use super::SqlMigrationFile;
 use super::online_request::NO_TRANSACTION;
 use super::runner::MigrationRunner;
 use crate::catalog::migration_records::{MigrationPhase, SCRIPT_PREFIX};
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
 
 const UNFINISHED_HINT: &str =
     "The change is unfinished. Run `aerodb migration resume` or `aerodb migration revert`.";

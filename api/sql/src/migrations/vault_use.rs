@@ -7,10 +7,9 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_api_core::redaction::contains_word;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::CodeFacts;
-
-use aerodb_api_core::redaction::contains_word;
 
 const STORING_FUNCTIONS: [&str; 2] = ["create_secret", "update_secret"];
 

@@ -10,6 +10,10 @@ pub(crate) mod planned_change;
 pub(crate) mod statements;
 pub(crate) mod undo;
 
+use aerodb_api_core::audit::write_with_audit_entry;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_proto as proto;
@@ -18,17 +22,13 @@ use proto::catalog_change::Change;
 use proto::command::Op;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
+use undo::DefinitionUndo;
 
 use crate::base::errors::sql_problem;
 use crate::base::retries::retry_conflicts;
 use crate::catalog::builds::StartedBuilds;
 use crate::catalog::changes::build_command;
 use crate::online::planned_change::{DefinitionPlanner, PlannedChange};
-use aerodb_api_core::audit::write_with_audit_entry;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
-use undo::DefinitionUndo;
 
 /// A catalog change that commits before its builds.
 pub(super) struct OnlineChange {

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{DefinitionPlan, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
@@ -18,9 +21,6 @@ use crate::catalog::builds::{list_unenforced, starts_build};
 use crate::catalog::changes::{check_definitions, list_changes, name_collection};
 use crate::catalog::migration_records::check_idle;
 use crate::catalog::stored;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// A function that plans DDL against a given catalog. It is called again for each retry, because
 /// the catalog may have changed.

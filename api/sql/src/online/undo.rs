@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{CollectionOrigins, DefinitionPlan, SqlFile, StoredCatalog, plan_earlier_files};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -12,9 +15,6 @@ use super::reinstate;
 use crate::base::errors::{convert_error, sql_problem};
 use crate::catalog::stored::SqlScripts;
 use crate::catalog::{changes, stored};
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// The definitions that a transaction changes, before and after it.
 pub(crate) struct DefinitionUndo {

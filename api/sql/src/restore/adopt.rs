@@ -2,6 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::body::JsonBody;
+use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+use aerodb_api_http::response::shapes::ProblemResponses;
+use aerodb_api_http::response::{ReadRevision, serialized};
 use aerodb_ddl::{
     DefinitionPlan, StoredCatalog, StoredCollection, UnappliedStatements, classify_script,
     plan_statements, read_translations, suspend_custom_defaults,
@@ -24,13 +31,6 @@ use crate::catalog::stored;
 use crate::online;
 use crate::online::planned_change::DefinitionPlanner;
 use crate::online::planned_change::check_plan;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body::JsonBody;
-use aerodb_api_core::request::params::NoQuery;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
-use aerodb_api_http::response::shapes::ProblemResponses;
-use aerodb_api_http::response::{ReadRevision, serialized};
 
 /// The size of a request.
 const BODY_BYTES_MAX: usize = 8 << 20;

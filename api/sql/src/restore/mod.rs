@@ -6,6 +6,13 @@ pub(crate) mod table_copies;
 
 use std::collections::BTreeMap;
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::body::JsonBody;
+use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::response::shapes::ProblemResponses;
+use aerodb_api_http::response::{ReadRevision, serialized};
 use aerodb_ddl::{
     DefinitionPlan, RestoreCheck, SqlFile, StoredCatalog, list_restore_checks, list_spelled_names,
     plan_restored_files, select_definitions,
@@ -28,13 +35,6 @@ use crate::catalog::stored::{DEFINITIONS_FILE, SqlScripts};
 use crate::online;
 use crate::online::planned_change::DefinitionPlanner;
 use crate::upgrade::access_rules::plan_conversion;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body::JsonBody;
-use aerodb_api_core::request::params::NoQuery;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
-use aerodb_api_http::response::shapes::ProblemResponses;
-use aerodb_api_http::response::{ReadRevision, serialized};
 
 /// The size of a request.
 const BODY_BYTES_MAX: usize = 4 << 20;
@@ -189,7 +189,7 @@ pub(crate) async fn restore(
         let layout = scripts.layouts.get(name);
         let layout =
             layout.ok_or_else(|| Problem::parameter("/copy", "expected a key of layouts"))?;
-        super::create_table_copy(&state, &caller, name, layout).await?
+        table_copies::create_table_copy(&state, &caller, name, layout).await?
     } else if scripts.tables.is_empty() {
         for (name, layout) in &mut scripts.layouts {
             if let Some(current) = view.collection(name) {

@@ -5,6 +5,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::{
     CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, plan_restored_files,
     render_definitions_file,
@@ -19,9 +22,6 @@ use crate::base::planner_threads::run_planner;
 use crate::catalog::migration_records::check_idle;
 use crate::catalog::stored::DEFINITIONS_FILE;
 use crate::catalog::{changes, ownership, stored};
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
 
 /// The catalog change for the end of a restore of `collections`, if it needs one.
 pub async fn plan_restored_tables(

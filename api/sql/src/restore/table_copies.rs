@@ -1,5 +1,8 @@
 //! Creates the table that receives the rows of a SQL table which is restored under a new name.
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::{classify_script, plan_statements};
 use aerodb_engine::sql::{RowLayout, quote_always};
 use aerodb_raft::ReadConsistency;
@@ -8,9 +11,6 @@ use serde_json::json;
 use crate::base::errors::convert_error;
 use crate::online;
 use crate::online::planned_change::DefinitionPlanner;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
 
 /// Creates the empty table `name` for rows that were saved with `layout`. Returns the revision.
 pub async fn create_table_copy(

@@ -23,6 +23,7 @@ use super::failures::ScriptFailure;
 use super::grouping::{
     ScriptTransaction, TransactionKind, group_statements, has_data, split_statements,
 };
+use super::inspection::{EXPLAIN, strip_explain};
 use crate::base::errors::{STATEMENT, convert_error, sql_problem};
 use crate::catalog::migration_records::check_idle;
 use crate::catalog::{changes, stored};
@@ -40,14 +41,15 @@ pub(super) struct CheckedScript {
     pub(super) transactions: Vec<ScriptTransaction>,
     /// Whether a statement changes how the session reads later ones, as `SET search_path` does.
     uses_session: bool,
-    /// The transactions that can index or validate existing rows after their commit. Here and below,
-    /// the position of its first statement identifies a transaction.
+    /// The transactions that can index or validate existing rows after their commit. Here and
+    /// below, the position of its first statement identifies a transaction.
     building: BTreeSet<usize>,
     /// The statements that end a transaction by withdrawing access that only later ones would.
     closing: BTreeMap<usize, Vec<String>>,
     /// The statements that start a transaction by undoing the previous one's `closing`.
     reopening: BTreeMap<usize, Vec<String>>,
-    /// The plan of a script that is one change of the catalog, and the catalog for which it is valid.
+    /// The plan of a script that is one change of the catalog, and the catalog for which it is
+    /// valid.
     checked_plan: Option<(StoredCatalog, DefinitionPlan)>,
 }
 
@@ -62,13 +64,6 @@ struct ScriptForecast<'a> {
     session: Option<SessionForecast>,
     /// Whether those transactions have changed the columns of a populated table.
     has_changed_rows: bool,
-}
-
-/// The result of planning one transaction.
-enum TransactionForecast {
-    Planned(DefinitionPlan),
-    /// The script must not stop between its transactions.
-    NeedsOneTransaction,
 }
 
 impl CheckedScript {
@@ -143,8 +138,8 @@ impl CheckedScript {
         !self.uses_session && !self.statements[transaction.statements.clone()].iter().any(has_data)
     }
 
-    /// The statements in `range`, with those that restrict access between transactions. Also returns
-    /// the number of statements that it has added at the start.
+    /// The statements in `range`, with those that restrict access between transactions. Also
+    /// returns the number of statements that it has added at the start.
     pub(super) fn list_statements(&self, range: Range<usize>) -> (Vec<RoutedStatement>, usize) {
         let position = self.statements[range.start].position;
         let generate = |added: &BTreeMap<usize, Vec<String>>| -> Vec<_> {
@@ -223,6 +218,11 @@ impl CheckedScript {
                     view.sql_schema().catalog().can_source_write(&statement.text).map_err(fail)?
                 }
                 StatementRoute::Planner | StatementRoute::Temporary(_) => true,
+                StatementRoute::Indirect if statement.command == EXPLAIN => {
+                    let mut query = statement.text.clone();
+                    strip_explain(&mut query);
+                    view.sql_schema().catalog().can_source_write(&query).map_err(fail)?
+                }
                 StatementRoute::Indirect | StatementRoute::Session | StatementRoute::Boundary => {
                     false
                 }
@@ -278,8 +278,7 @@ impl CheckedScript {
         }
         let mut notices = Vec::new();
         for index in 0..self.transactions.len() {
-            let TransactionForecast::Planned(plan) = self.plan_transaction(index, &mut forecast)?
-            else {
+            let Some(plan) = self.plan_transaction(index, &mut forecast)? else {
                 let statements = 0..self.statements.len();
                 let kind = TransactionKind::Mixed;
                 self.transactions =
@@ -301,46 +300,44 @@ impl CheckedScript {
         Ok(notices)
     }
 
+    /// Returns `None` if the script must not stop between its transactions.
     fn plan_transaction(
         &mut self,
         index: usize,
         forecast: &mut ScriptForecast<'_>,
-    ) -> Result<TransactionForecast, ScriptFailure> {
+    ) -> Result<Option<DefinitionPlan>, ScriptFailure> {
         let transaction = &self.transactions[index];
         match transaction.kind {
             TransactionKind::Definitions if !self.uses_session => {
                 self.plan_definitions(index, forecast)
             }
-            TransactionKind::Data if !self.uses_session => {
-                Ok(TransactionForecast::Planned(DefinitionPlan::default()))
-            }
-            TransactionKind::Vacuum(_) => {
-                Ok(TransactionForecast::Planned(DefinitionPlan::default()))
-            }
+            TransactionKind::Data if !self.uses_session => Ok(Some(DefinitionPlan::default())),
+            TransactionKind::Vacuum(_) => Ok(Some(DefinitionPlan::default())),
             TransactionKind::Data | TransactionKind::Definitions | TransactionKind::Mixed => {
+                let is_undone = transaction.is_undone(&self.statements);
                 let undone =
-                    transaction.is_undone(&self.statements).then(|| forecast.catalog.clone());
+                    is_undone.then(|| (forecast.catalog.clone(), forecast.session.clone()));
                 let plan = forecast.plan_rows_and_definitions(transaction, &self.statements)?;
-                if let Some(catalog) = undone {
-                    forecast.catalog = catalog;
+                if let Some(before) = undone {
+                    (forecast.catalog, forecast.session) = before;
                 }
                 // Access between the transactions could not be restricted without their plans.
                 let is_blind = forecast.session.as_ref().is_some_and(|it| !it.is_complete());
                 let has_gaps = self.transactions.iter().filter(|it| it.is_planned()).count() > 1;
                 if is_blind && has_gaps && self.can_merge() {
-                    return Ok(TransactionForecast::NeedsOneTransaction);
+                    return Ok(None);
                 }
-                Ok(TransactionForecast::Planned(plan))
+                Ok(Some(plan))
             }
         }
     }
 
-    /// Plans a transaction of the kind [`TransactionKind::Definitions`].
+    /// Like [`Self::plan_transaction`], for the kind [`TransactionKind::Definitions`].
     fn plan_definitions(
         &mut self,
         index: usize,
         forecast: &mut ScriptForecast<'_>,
-    ) -> Result<TransactionForecast, ScriptFailure> {
+    ) -> Result<Option<DefinitionPlan>, ScriptFailure> {
         let transaction = &self.transactions[index];
         let range = transaction.statements.clone();
         let fail = |problem| {
@@ -356,10 +353,10 @@ impl CheckedScript {
         let checks_rows = forecast.has_changed_rows || (self.can_merge() && range.start == 0);
         if !is_reversible || (checks_rows && changes::check_all_empty(view, &plan).is_err()) {
             if self.can_merge() {
-                return Ok(TransactionForecast::NeedsOneTransaction);
+                return Ok(None);
             }
             let plan = forecast.plan_rows_and_definitions(transaction, &self.statements)?;
-            return Ok(TransactionForecast::Planned(plan));
+            return Ok(Some(plan));
         }
         for change in plan.collections.iter().filter(|it| it.changes_rows()) {
             forecast.has_changed_rows |=
@@ -373,13 +370,13 @@ impl CheckedScript {
         } else {
             forecast.catalog = stored::apply_plan(&forecast.catalog, &plan);
         }
-        Ok(TransactionForecast::Planned(plan))
+        Ok(Some(plan))
     }
 }
 
 impl ScriptForecast<'_> {
-    /// Plans a transaction of `script` as its session will. Returns the changed collections, and the
-    /// notices.
+    /// Plans a transaction of `script` as its session will. Returns the changed collections, and
+    /// the notices.
     fn plan_rows_and_definitions(
         &mut self,
         transaction: &ScriptTransaction,

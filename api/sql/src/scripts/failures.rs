@@ -26,8 +26,8 @@ impl ScriptFailure {
         Self { problem, statement, committed: 0, is_relative: false }
     }
 
-    /// A failure of `transaction`, whose line and column refer to the failing statement. If no single
-    /// statement caused it, it is attributed to the last one about the affected object.
+    /// A failure of `transaction`, whose line and column refer to the failing statement. If no
+    /// single statement caused it, it is attributed to the last one about the affected object.
     pub(super) fn within(
         problem: Problem,
         transaction: &ScriptTransaction,

@@ -1,5 +1,5 @@
-//! Runs the queries of a script with the rights of another caller. A session belongs to its login, so
-//! they run without one.
+//! Runs the queries of a script with the rights of another caller. A session belongs to its login,
+//! so they run without one.
 
 use aerodb_api_core::access::assumed_identity;
 use aerodb_api_core::audit::with_audit_entry;

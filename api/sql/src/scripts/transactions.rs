@@ -1,5 +1,6 @@
 //! Runs the transactions of a checked script on one session.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use aerodb_api_core::audit::command_with_audit_entry;
@@ -57,6 +58,19 @@ pub(super) fn check_output(
     let message =
         format!("the results of the script exceed {RESULT_BYTES_MAX} bytes; split the script");
     Err(ScriptFailure::after(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message), transaction))
+}
+
+/// Omits the statements outside `own`, which the script does not have. Their errors are attributed
+/// to the nearest one that it has.
+fn keep_own_results(
+    ran: Result<Vec<proto::SqlResultSet>, ScriptError>,
+    own: Range<usize>,
+) -> Result<Vec<proto::SqlResultSet>, ScriptError> {
+    let attribute = |problem: Problem| {
+        let index = read_number(&problem, STATEMENT).unwrap_or(0) as usize;
+        problem.with(STATEMENT, index.clamp(own.start, own.end - 1) - own.start)
+    };
+    Ok(ran.map_err(|error| error.map_problem(attribute))?.drain(own).collect())
 }
 
 impl ScriptRequest<'_> {
@@ -235,37 +249,23 @@ impl ScriptRequest<'_> {
         };
         let mut attempts = runner.session.start_attempts(mode);
         loop {
-            let mut result = runner.begin(&mut attempts).await.map(|()| Vec::new());
-            if result.is_ok() {
+            let attempt = async {
+                runner.begin(&mut attempts).await?;
                 let output = RowOutput::Json { earlier_bytes: 0 };
-                result = runner.run_statements(&statements, output).await;
-            }
-            let count = transaction.statements.len();
-            let ended = match result {
-                Ok(results) => {
-                    let results = results.into_iter().skip(added).take(count).collect();
-                    let sql = proto::SqlResults {
-                        results,
-                        notices: notices.clone(),
-                        ..Default::default()
-                    };
-                    let ended = self.end_transaction(
-                        runner,
-                        transaction,
-                        ScriptCommit { revision, results: sql },
-                    );
-                    // A deferred constraint fails in the last statement.
-                    ended.boxed().await.map_err(|error| {
-                        error.map_problem(|it| clear_position(it).with(STATEMENT, count - 1))
-                    })
-                }
-                Err(error) => Err(error.map_problem(|problem| {
-                    let index = read_number(&problem, STATEMENT).unwrap_or(0);
-                    problem
-                        .with(STATEMENT, index.saturating_sub(added as u64).min(count as u64 - 1))
-                })),
+                let ran = runner.run_statements(&statements, output).await;
+                let own = added..added + transaction.statements.len();
+                let results = keep_own_results(ran, own)?;
+                let notices = notices.clone();
+                let results = proto::SqlResults { results, notices, ..Default::default() };
+                let ran = ScriptCommit { revision, results };
+                // A deferred constraint fails in the last statement.
+                let last = transaction.statements.len() - 1;
+                let ended = self.end_transaction(runner, transaction, ran).await;
+                ended.map_err(|error| {
+                    error.map_problem(|it| clear_position(it).with(STATEMENT, last))
+                })
             };
-            match ended {
+            match attempt.boxed().await {
                 Ok(committed) => return Ok(committed),
                 Err(error) => runner.prepare_retry(&mut attempts, error).await?,
             }
@@ -323,7 +323,7 @@ impl ScriptRequest<'_> {
     ) -> Result<ScriptCommit, ScriptError> {
         if transaction.is_undone(&self.script.statements) {
             ran.results.notices.extend(runner.take_notices());
-            runner.session.cancel_attempt().await;
+            runner.roll_back().await;
             return Ok(ran);
         }
         runner.session.finish_statements().await?;
@@ -345,7 +345,8 @@ impl ScriptRequest<'_> {
             runner.session.store_results(ran.results.clone()).await?;
         }
         match runner.session.commit_attempt(header).await? {
-            // They are the results of another request if that has committed first with the same key.
+            // They are the results of another request if that has committed first with the same
+            // key.
             Some(stored) if self.key.is_some() => {
                 ran = self.render_results(runner, transaction, stored)?
             }

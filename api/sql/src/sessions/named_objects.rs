@@ -29,6 +29,11 @@ struct ScriptCursor {
 }
 
 impl NamedObjects {
+    /// Closes the cursors that have been declared since `earlier`.
+    pub(crate) fn restore_cursors(&mut self, earlier: &Self) {
+        self.cursors.retain(|name, _| earlier.cursors.contains_key(name));
+    }
+
     /// Closes the cursors that last only for their transaction.
     pub(crate) fn end_transaction(&mut self) {
         self.cursors.retain(|_, cursor| cursor.is_holdable);

@@ -85,8 +85,8 @@ impl<'a> PlanReview<'a> {
         Ok(stored::apply_plan(before, plan))
     }
 
-    /// Plans `statements`, and changes `catalog` to their result. An error has [`STATEMENT`], and its
-    /// line and column refer to that statement.
+    /// Plans `statements`, and changes `catalog` to their result. An error has [`STATEMENT`], and
+    /// its line and column refer to that statement.
     pub(crate) fn plan(
         &mut self,
         catalog: &mut StoredCatalog,

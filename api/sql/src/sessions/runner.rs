@@ -182,6 +182,12 @@ impl<'a> ScriptRunner<'a> {
         self.session.prepare_attempt(attempts, error).boxed().await
     }
 
+    /// Ends the transaction as `ROLLBACK` does.
+    pub(crate) async fn roll_back(&mut self) {
+        self.named.restore_cursors(&self.named_at_start);
+        self.session.cancel_attempt().await;
+    }
+
     /// The notices since the last call.
     pub(crate) fn take_notices(&mut self) -> Vec<SqlNotice> {
         self.collect_notices();
@@ -268,10 +274,7 @@ impl<'a> ScriptRunner<'a> {
         let view = self.session.view()?;
         let names = self.session.resolve_names(&view);
         if first.route == StatementRoute::Planner {
-            let count = count_planned(statements, names);
-            // By themselves, locks need not block the definitions of other transactions.
-            let only_locks = statements[..count].iter().all(|it| it.command == "LOCK");
-            return Ok(if only_locks { 0 } else { count });
+            return Ok(count_planned(statements, names));
         }
         if names == NameResolution::Custom
             || !first.may_call_definitions(view.sql_schema().catalog())
@@ -311,9 +314,6 @@ impl<'a> ScriptRunner<'a> {
             self.execute(&statement, parameters.as_deref(), sink).await?
         };
         self.session.set_loading(false);
-        if statement.discards_all() {
-            self.named = NamedObjects::default();
-        }
         sink.finish(if is_silent { 0 } else { row_count })
     }
 

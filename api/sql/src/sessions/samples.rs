@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::sql::note_audited_reads;
+use aerodb_api_core::state::ApiState;
 use aerodb_ddl::RowSampler;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::TableDefinition;
 use aerodb_engine::sql::{SqlReadContext, quote_always};
 use aerodb_proto as proto;
-
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::sql::note_audited_reads;
-use aerodb_api_core::state::ApiState;
 
 /// The rows of one table that a block sees while it is planned.
 const SAMPLE_ROWS_MAX: usize = 10_000;

@@ -1,5 +1,5 @@
-//! Plans the definitions of a session's transaction. Each is planned against a *preview*: the catalog
-//! as the earlier ones will leave it.
+//! Plans the definitions of a session's transaction. Each is planned against a *preview*: the
+//! catalog as the earlier ones will leave it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

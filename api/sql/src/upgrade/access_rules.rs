@@ -1,6 +1,8 @@
 //! Stores the conversion of definitions that an earlier release stored with
 //! `aerodb.postgres_rules` off. The planner converts them; clients wait until that is stored.
 
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{
     CollectionChange, DefinitionPlan, StoredCatalog, encode_translation, plan_statements,
 };
@@ -12,8 +14,6 @@ use super::steps::{UpgradeCommand, UpgradeStep};
 use crate::base::errors::convert_error;
 use crate::catalog::migration_records::check_idle;
 use crate::catalog::{changes, stored};
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// The plan that stores the conversion of `catalog`.
 pub(crate) fn plan_conversion(catalog: &StoredCatalog) -> Result<DefinitionPlan, Problem> {

@@ -5,6 +5,9 @@
 //!
 //! The work is idempotent. A new leader repeats it for the tables that have no result.
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::{GeneratedColumn, RowSelection, find_repair_obstacle};
 use aerodb_engine::StateView;
 use aerodb_proto::command::Op;
@@ -15,9 +18,6 @@ use super::steps::UpgradeCommand;
 use super::{can_upgrade, is_temporary, submit};
 use crate::base::errors::exceeds_limit;
 use crate::migrations::query_string;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
 
 /// Stored logs and log filters refer to this name.
 const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade::generated_values";

@@ -23,6 +23,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_api_core::audit::with_audit_entry_by;
+use aerodb_api_core::caller::{Caller, RouteAccess};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::{are_definitions_outdated, is_table_outdated};
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
@@ -32,14 +36,10 @@ use http::StatusCode;
 use proto::SqlUpgradeOutcome;
 use proto::catalog_change::Change;
 use serde_json::json;
+use steps::{UpgradeCommand, UpgradeStep};
 
 use crate::base::planner_threads::run_planner;
 use crate::catalog::migration_records::check_idle;
-use aerodb_api_core::audit::with_audit_entry_by;
-use aerodb_api_core::caller::{Caller, RouteAccess};
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
-use steps::{UpgradeCommand, UpgradeStep};
 
 /// Stored logs and log filters refer to this name.
 const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade";

@@ -12,6 +12,10 @@
 //!
 //! Each of them marks the table as upgraded, and stores findings for the advisors to show.
 
+use aerodb_api_core::catalog_change::collections::CollectionDefinition;
+use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{NewTranslation, encode_translation, plan_upgrade};
 use aerodb_engine::StateView;
 use aerodb_proto::catalog_change::Change;
@@ -24,10 +28,6 @@ use aerodb_proto::{
 use super::text_indexes;
 use crate::base::errors::convert_error;
 use crate::catalog::{ownership, stored};
-use aerodb_api_core::catalog_change::collections::CollectionDefinition;
-use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// Stored logs and log filters refer to this name.
 const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade::steps";

@@ -8,6 +8,8 @@
 //!
 //! The next step follows from the catalog alone, so a new leader resumes the conversion.
 
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{KeyConversion, plan_key_conversion};
 use aerodb_engine::{StateView, prepare};
 use aerodb_proto::catalog_change::Change;
@@ -20,8 +22,6 @@ use super::list_tables_with;
 use super::steps::{UpgradeCommand, UpgradeStep, list_findings};
 use crate::base::errors::convert_error;
 use crate::catalog::{ownership, stored};
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// The subject of the findings.
 const SUBJECT: &str = "unique keys";

@@ -1,5 +1,14 @@
 //! `/admin/vacuum`: requests a [vacuum](aerodb_engine::vacuum), and reports its progress.
 
+use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::body::JsonBody;
+use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::panics::of_cluster;
+use aerodb_api_http::response::serialized;
+use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_engine::StateView;
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_engine::vacuum::VacuumScope;
@@ -13,15 +22,6 @@ use serde_json::json;
 use utoipa::ToSchema;
 
 use crate::catalog::migration_records::check_idle;
-use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body::JsonBody;
-use aerodb_api_core::request::params::NoQuery;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
-use aerodb_api_http::panics::of_cluster;
-use aerodb_api_http::response::serialized;
-use aerodb_api_http::response::shapes::ProblemResponses;
 
 /// The size of a request.
 const BODY_BYTES_MAX: usize = 64 << 10;

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_ddl::{FullName, FullVacuum};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -11,9 +14,6 @@ use tokio::time::{Instant, sleep};
 
 use super::requests::{read_progress, request_vacuum};
 use crate::base::errors::sql_problem;
-use aerodb_api_core::caller::Caller;
-use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
 
 /// How long a statement waits for the nodes. It is below the timeout of the CLI.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(20);

@@ -64,7 +64,7 @@ async fn limit_obstruction(watch: &ObstructionWatch, time: &mut Duration) -> Sql
 /// runs the statement meanwhile.
 pub struct PauseLimits {
     deadline: Option<SessionDeadline>,
-    /// Absent if the client has replaced this limit.
+    /// Absent if the client has turned this limit off.
     obstruction: Option<ObstructionWatch>,
     /// For how long pauses have obstructed others during the current batch. Messages alone do not
     /// reset it, or a client could hold its locks with a trickle of bytes.
@@ -102,7 +102,9 @@ impl DatabaseSession {
             .has_built_in_limit(TRANSACTION_TIMEOUT)
             .then(|| SessionDeadline::for_snapshot(Instant::now()));
         let deadlines = self.find_transaction_deadline().into_iter().chain(of_statement);
-        let limits_obstruction = self.has_built_in_limit(IDLE_TIMEOUT);
+        // The client's own timeout does not count these pauses, so it cannot replace the limit.
+        let limits_obstruction = self.has_built_in_limit(IDLE_TIMEOUT)
+            || self.variables.settings.read_timeout(IDLE_TIMEOUT).is_some();
         PauseLimits {
             deadline: deadlines.min_by_key(SessionDeadline::end),
             obstruction: limits_obstruction.then(|| self.leader.watch_obstruction().clone()),

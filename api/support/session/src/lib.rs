@@ -110,7 +110,8 @@ pub struct SessionOptions {
     pub memory: Arc<ByteQuota>,
 }
 
-/// The state of one connection or script. Dropping it rolls back its transaction and releases its locks.
+/// The state of one connection or script. Dropping it rolls back its transaction and releases its
+/// locks.
 pub struct DatabaseSession {
     state: ApiState,
     caller: Caller,

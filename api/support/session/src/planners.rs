@@ -64,8 +64,8 @@ pub trait StagedDefinitions: Send + Sync {
     /// The catalog after these definitions, without the transaction's rows.
     fn view(&self) -> Arc<StateView>;
 
-    /// Plans the next statements together, with `path` as the search path. If the transaction `has_written`,
-    /// the planner must assume that any table has rows.
+    /// Plans the next statements together, with `path` as the search path. If the transaction
+    /// `has_written`, the planner must assume that any table has rows.
     fn plan(
         &self,
         statements: Vec<String>,

@@ -254,8 +254,9 @@ impl DatabaseSession {
         match self.classify(view, query, Some(&prepared)) {
             Ok(QueryEffect::Write) if prepared.can_define() => StatementNeed::Transaction,
             Ok(QueryEffect::Write) => StatementNeed::Command,
-            Ok(QueryEffect::Lock | QueryEffect::Fetch) => StatementNeed::Transaction,
-            Ok(QueryEffect::Inspect | QueryEffect::ShortRead | QueryEffect::Read) | Err(_) => {
+            // An earlier statement can still make a read-only transaction writable.
+            Ok(QueryEffect::Lock | QueryEffect::Fetch) | Err(_) => StatementNeed::Transaction,
+            Ok(QueryEffect::Inspect | QueryEffect::ShortRead | QueryEffect::Read) => {
                 StatementNeed::Snapshot
             }
         }

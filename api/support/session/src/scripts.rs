@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::redaction::contains_word;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget;
 use aerodb_api_http::error::{Code, Problem};
@@ -206,8 +207,8 @@ impl DatabaseSession {
             .await
     }
 
-    /// Tries to commit `statements` as one command, which `header` completes. Returns `None` if they
-    /// need a transaction. Only a single statement can have parameters.
+    /// Tries to commit `statements` as one command, which `header` completes. Returns `None` if
+    /// they need a transaction. Only a single statement can have parameters.
     pub async fn commit_as_command(
         &mut self,
         statements: &[Arc<SessionStatement>],
@@ -216,9 +217,13 @@ impl DatabaseSession {
         header: &Command,
     ) -> Result<Option<ScriptCommit>, ScriptError> {
         let Some((last, leading)) = statements.split_last() else { return Ok(None) };
+        // An older leader runs only one statement, and an older node cannot return the stored rows.
+        let may_store_rows =
+            header.idempotency.is_some() && contains_word(last.text(), "returning");
+        let needs_level_12 = !leading.is_empty() || may_store_rows;
         if !self.can_submit_command()
             || self.is_read_only()
-            || (!leading.is_empty() && self.state.feature_level() < FEATURE_LEVEL_12)
+            || (needs_level_12 && self.state.feature_level() < FEATURE_LEVEL_12)
             || (!leading.is_empty() && self.variables.temporary_functions.count_bytes() > 0)
         {
             return Ok(None);
@@ -331,7 +336,8 @@ impl DatabaseSession {
         self.run_request(action).await.map(drop).map_err(|it| self.explain_error(it))
     }
 
-    /// Ends what lasts only until a `COMMIT`, for one within a migration file, which commits nothing.
+    /// Ends what lasts only until a `COMMIT`, for one within a migration file, which commits
+    /// nothing.
     pub fn end_inner_transaction(&mut self) {
         self.variables.settings.end_transaction();
         self.variables.temporary_tables.commit();

@@ -177,7 +177,8 @@ impl DatabaseSession {
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message));
         }
         // The transactions of a script are serializable whatever it sets.
-        if self.script.is_none() && settings.get(name) != self.variables.settings.get(name) {
+        let has_effect = self.script.is_none() || name == READ_ONLY;
+        if has_effect && settings.get(name) != self.variables.settings.get(name) {
             self.check_mode_change(name, &settings)?;
         }
         // Check a new role locally first. If it is unknown, this node may be lagging, so check

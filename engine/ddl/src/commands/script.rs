@@ -107,7 +107,9 @@ impl ScriptStatement<'_> {
 
     /// Whether it is `CREATE TABLE AS` for a permanent table, and inserts the rows of its query.
     pub fn copies_rows(&self) -> bool {
-        self.command == "CREATE TABLE"
+        // `SELECT ... INTO` is rewritten to this statement, but keeps its command tag.
+        self.kind == StatementKind::Definition
+            && matches!(&*self.command, "CREATE TABLE" | "SELECT")
             && !creates_temporary_object(self.text)
             && expand_table(self.text, &mut Default::default()).is_some()
             && !StatementCursor::new(self.text, &tokenize(self.text)).ends_with("with no data")

@@ -3,7 +3,7 @@
 //! The file's own `BEGIN` and `COMMIT` only limit its `SET LOCAL`s, and a block that it rolls back
 //! becomes a savepoint. Dumps need further rewrites, which [`super::dumps`] explains.
 
-use aerodb_sql::{CodeFacts, FullName, SqlResult};
+use aerodb_sql::{CodeFacts, FullName, SourcePosition, SqlError, SqlResult};
 
 use super::copies::expand_copies;
 use super::data::split_long_insert;
@@ -57,6 +57,10 @@ pub fn route_file(source: &str) -> SqlResult<Vec<RoutedStatement>> {
     let mut suspensions = list_suspensions(&statements);
     for (index, statement) in statements.iter().enumerate() {
         let mut routed = keep_statement(statement, choose_route(statement)?);
+        // Such a path has only schemas that steps search anyway.
+        if routed.route == StatementRoute::Session && contains_text(&routed.text, "search_path") {
+            continue;
+        }
         if let Some(at) = suspensions.iter().position(|it| it.statement_index == index) {
             routed.text = suspensions.swap_remove(at).replacement;
         }
@@ -66,13 +70,22 @@ pub fn route_file(source: &str) -> SqlResult<Vec<RoutedStatement>> {
 }
 
 impl FileRouter {
-    /// Routes the next part of a large file.
+    /// Routes the next part of a large file. Adding `line_offset` to one of its lines gives the
+    /// line in the file.
     ///
     /// # Errors
     /// As for [`route_file`].
-    pub fn route_part(&mut self, part: &str) -> SqlResult<Vec<RoutedStatement>> {
-        let script = expand_copies(part)?.script;
-        self.add_statements(&classify_script(&script)?)?;
+    pub fn route_part(&mut self, part: &str, line_offset: i64) -> SqlResult<Vec<RoutedStatement>> {
+        let shift =
+            |at: &mut SourcePosition| at.line = at.line.saturating_add_signed(line_offset).max(1);
+        let locate = |mut error: SqlError| {
+            error.position.iter_mut().for_each(shift);
+            error
+        };
+        let script = expand_copies(part).map_err(locate)?.script;
+        let mut statements = classify_script(&script).map_err(locate)?;
+        statements.iter_mut().for_each(|statement| shift(&mut statement.position));
+        self.add_statements(&statements)?;
         Ok(std::mem::take(&mut self.routed))
     }
 

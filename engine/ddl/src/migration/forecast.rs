@@ -112,8 +112,8 @@ pub fn find_session_use<'a, 's>(
     statements.iter().enumerate().find(needs_session).map(|(_, statement)| statement)
 }
 
-/// Rewrites a definition so that it means with the default settings what it means with `path` and in
-/// the time zone of `catalog`. It is one of `count` that are planned together.
+/// Rewrites a definition so that it means with the default settings what it means with `path` and
+/// in the time zone of `catalog`. It is one of `count` that are planned together.
 ///
 /// # Errors
 /// If it cannot be rewritten.
@@ -129,8 +129,8 @@ pub fn resolve_definition(
 }
 
 impl NameResolution {
-    /// How a session with `settings` and the search path `path` reads definitions, if it has started
-    /// with the settings `initial`.
+    /// How a session with `settings` and the search path `path` reads definitions, if it has
+    /// started with the settings `initial`.
     pub fn of(
         settings: &ConnectionSettings,
         initial: &ConnectionSettings,
@@ -178,6 +178,7 @@ fn read_command(statement: &RoutedStatement) -> Option<SessionCommand> {
 }
 
 /// The state of a session as far as it is known before the statements run.
+#[derive(Clone)]
 pub struct SessionForecast {
     initial: ConnectionSettings,
     settings: ConnectionSettings,

@@ -261,6 +261,9 @@ pub(super) fn keep_statement(
     route: StatementRoute,
 ) -> RoutedStatement {
     let ScriptStatement { text, position, kind, command } = statement.clone();
+    // A dump qualifies all names. Its triggers, and statements that follow it, often do not.
+    let is_cleared_path = route == StatementRoute::Session && command == "SELECT";
+    let text = if is_cleared_path { "reset search_path" } else { text };
     RoutedStatement { text: text.to_owned(), position, kind, command, route }
 }
 

@@ -183,8 +183,8 @@ impl OverlayHost<'_, '_> {
             .map(|it| RowVersion::Committed { revision: it.xmin(), created_ms: it.created_ms }))
     }
 
-    /// Runs `LOCK TABLE`. On a connection, the caller needs the `UPDATE` privilege on the whole
-    /// table, or another one that suffices for `mode`.
+    /// Runs `LOCK TABLE`. In a session, a role needs the `UPDATE` privilege on the whole table,
+    /// or another one that suffices for `mode`. The owner can also lock what SQL cannot change.
     fn lock_table(
         &mut self,
         table: &SqlTable,
@@ -193,7 +193,8 @@ impl OverlayHost<'_, '_> {
     ) -> Result<bool, HostError> {
         use AccessOperation::{Delete, Insert, Select, Update};
         let table = self.schema.mapped(table)?;
-        if self.writer.overlay.locks.is_transaction() {
+        let is_owner = self.principal().is_some_and(|who| who.is_developer());
+        if self.writer.overlay.locks.is_transaction() && !is_owner {
             let sufficient_privileges: &[AccessOperation] = match mode {
                 LockMode::AccessShare => &[Select, Insert, Delete],
                 LockMode::RowShare | LockMode::RowExclusive => &[Insert, Delete],

@@ -100,9 +100,9 @@ impl OpenRun {
                 results
             }
             Some(Action::Define(definitions)) if definitions.script_mode != 0 => {
-                let detail = "scripts with definitions, and migrations, are unavailable through this \
-                              node, because it runs an older version than the leader. Send the \
-                              request to an upgraded node (see GET /cluster)";
+                let detail = "scripts with definitions, and migrations, are unavailable through \
+                              this node, because it runs an older version than the leader. Send \
+                              the request to an upgraded node (see GET /cluster)";
                 Err(refusal(UPGRADE_UNFINISHED, detail).into())
             }
             Some(Action::Define(definitions)) => {

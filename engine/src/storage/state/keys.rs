@@ -4,12 +4,9 @@
 //!
 //! ```text
 //! doc      collection:u32 id
-//! history  collection:u32 id 0x00 !from:u64          newest first; IDs contain no NUL, so 0x00 ends one
-//! change   collection:u32 revision:u64 position:u32
-//! index    collection:u32 index:u32 values id
-//! index_history  collection:u32 index:u32 values id 0x00 added:u64
-//! meta     tag:u8 …
-//! ```
+//! history  collection:u32 id 0x00 !from:u64          newest first; IDs contain no NUL, so 0x00
+//! ends one change   collection:u32 revision:u64 position:u32 index    collection:u32 index:u32
+//! values id index_history  collection:u32 index:u32 values id 0x00 added:u64 meta     tag:u8 … ```
 
 use aerodb_proto::KeyForm;
 

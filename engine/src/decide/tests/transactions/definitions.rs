@@ -6,9 +6,8 @@
 //! action that `waits`. The tables are `c`, with the rows `1` and `2`, and the empty `loose`.
 
 use super::*;
-use crate::decide::CatalogPreview;
 use crate::decide::tests::sql_transactions::{check_indexes, draw_step, join, open_tables};
-use crate::testing::{create, create_index, relate, together};
+use crate::testing::{create, create_index, relate};
 
 const UNIQUE: &str = r#"{"name":"u","fields":["n"],"unique":true}"#;
 

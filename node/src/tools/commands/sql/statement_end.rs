@@ -43,12 +43,19 @@ pub(super) fn scan_input(input: &str) -> InputState {
             state = InputState::InStatement;
             match lexeme.text.to_ascii_lowercase().as_str() {
                 "begin" | "start" => is_in_transaction = true,
+                "rollback" if names_savepoint(rest) => {}
                 "commit" | "end" | "rollback" | "abort" => is_in_transaction = false,
                 _ => {}
             }
         }
     }
     state
+}
+
+/// Whether `rest`, which follows `ROLLBACK`, starts with `TO`, possibly after a noise word.
+fn names_savepoint(mut rest: &str) -> bool {
+    let words = std::iter::from_fn(|| take_lexeme(&mut rest)).filter(|it| !it.kind.is_blank());
+    words.take_while(|it| it.text != ";").take(2).any(|it| it.text.eq_ignore_ascii_case("to"))
 }
 
 #[cfg(test)]
@@ -75,6 +82,8 @@ mod tests {
             ("select $1, a$b$;", Complete),
             ("BEGIN; delete from t;", InTransaction),
             ("begin; delete from t; commit;", Complete),
+            ("begin; savepoint a; rollback work to a;", InTransaction),
+            ("begin; rollback;", Complete),
         ] {
             assert_eq!(scan_input(input), expected, "{input}");
         }

@@ -92,8 +92,8 @@ async fn statements_and_requests_are_grouped_without_their_values() {
         let path = format!("/rest/v1/all_notes?topic=eq.hush{number}");
         api.done("GET", &path, Some(KEY), &Value::Null).await;
     }
-    // The scan would get this script tracked, with the misquoted value.
-    let invalid = r#"begin; select id from notes where topic = 'a'; select "hush"; commit"#;
+    // The scan would get these statements tracked, with the misquoted value.
+    let invalid = r#"delete from notes where topic = 'a'; select "hush""#;
     api.fail_sql(invalid, 400).await;
     // The audit entry of this write is not one of its rows.
     api.run_sql("update notes set stars = 1 where topic = 'hush1'").await;

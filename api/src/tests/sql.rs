@@ -83,7 +83,8 @@ async fn errors_name_their_statement_and_what_was_committed() {
         ("rollback", 2),
         ("commit", 2),
         ("begin; select 1", 2),
-        ("begin read only; commit", 2),
+        ("savepoint a", 2),
+        ("listen changes", 2),
         ("begin; select 1; drop table missing; commit", 4),
         ("create function transaction() returns int language sql as 'select 1'", 2),
     ] {
@@ -590,7 +591,7 @@ async fn a_block_builds_an_index_that_is_larger_than_a_commit_on_a_small_table()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_block_runs_online_if_no_transaction_can_validate_its_table() {
+async fn a_block_fails_if_no_transaction_can_validate_its_table() {
     let limits = Limits { large_documents_max: 100, ..Limits::default() };
     let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
     api.run_sql("create table notes (id int primary key, n int, code int)").await;
@@ -600,7 +601,9 @@ async fn a_block_runs_online_if_no_transaction_can_validate_its_table() {
         let insert = format!("insert into notes select g, g, g from generate_series({range}) g");
         api.run_sql(&insert).await;
     }
-    api.run_sql("begin; alter table notes add unique (code); commit").await;
+    let error = api.fail_sql("begin; alter table notes add unique (code); commit", 400).await;
+    assert_eq!(error["sqlstate"], "54000", "{error}");
+    api.run_sql("alter table notes add unique (code)").await;
     let error = api.fail_sql("insert into notes values (0, 0, 1)", 409).await;
     assert_eq!(error["sqlstate"], "23505", "{error}");
 }

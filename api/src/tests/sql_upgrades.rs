@@ -417,6 +417,12 @@ async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
     }
     api.edit_record("posts", remove_typed_records, changes).await;
 
+    let is_built = || {
+        let table = api.state.local().unwrap().collection("posts").unwrap();
+        table.indexes.iter().all(|index| index.state() == aerodb_proto::IndexState::Ready)
+    };
+    super::budgets::wait_until("the indexes", is_built).await;
+
     // Until the upgrade, searches scan, because the native index has no such term for row 3.
     api.run_sql(
         "insert into posts (id, body)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{Cluster, Options, SERVICE_KEY};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -82,6 +82,33 @@ impl Node {
         }
         ensure!(failures.is_empty(), "{}", failures.join("\n"));
         self.cluster.check_alive()
+    }
+
+    /// Runs a script of the owner, which must succeed.
+    pub(crate) async fn apply_script(&self, sql: &str) -> Result<()> {
+        match self.run_script(Role::Owner, sql).await? {
+            Ok(_) => Ok(()),
+            Err(error) => bail!("error {}: {}", error.sqlstate, error.message),
+        }
+    }
+
+    /// Applies `sql` as an atomic migration file.
+    pub(crate) async fn apply_migration(&self, version: &str, sql: &str) -> Result<()> {
+        let file = json!({ "version": version, "name": "record", "sql": sql });
+        let start = json!({ "action": "start", "file": file, "snapshot": "none" });
+        let response = self.post(Role::Owner, "/admin/sql/migrations", &start).await?;
+        let status: Value = serde_json::from_str(&response.body)?;
+        let last = status["applied"].as_array().and_then(|applied| applied.last());
+        ensure!(last.is_some_and(|it| it["version"] == version), "not applied: {status}");
+        Ok(())
+    }
+
+    /// Returns what `aerodb db dump` writes.
+    pub(crate) async fn read_dump(&self) -> Result<String> {
+        let request = self.build_request(Role::Owner, "GET", "/admin/backups/dump")?;
+        let Response { status, body, .. } = send(request).await?;
+        ensure!(body.ends_with("-- End of the dump.\n"), "incomplete dump: {status} {body}");
+        Ok(body)
     }
 
     async fn check_step(&self, step: &Step, expected: &Record) -> Result<()> {

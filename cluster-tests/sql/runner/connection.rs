@@ -92,9 +92,9 @@ async fn convert_to_json(
     text: Option<&str>,
     type_name: &str,
 ) -> Result<Box<RawValue>> {
-    let Some(text) = text.filter(|_| type_name != "void") else {
+    if text.is_none() || type_name == "void" {
         return Ok(RawValue::from_string("null".to_owned())?);
-    };
+    }
     let query = format!("select to_json($1::text::{type_name})::text");
     let row = client.query_one(query.as_str(), &[&text]).await;
     let row = row.with_context(|| format!("cannot convert a {type_name}; select its to_json()"))?;

@@ -7,6 +7,7 @@
 
 mod aerodb;
 mod connection;
+mod migrations;
 mod outcome;
 mod postgres;
 mod rest;
@@ -37,6 +38,11 @@ fn main() -> Result<ExitCode> {
     for path in find_cases(&root)? {
         let name = path.strip_prefix(&root)?.display().to_string();
         trials.push(Trial::test(name, move || block_on(run_case(&path))));
+    }
+    for case in migrations::CASES {
+        let path = root.join(format!("{case}.slt"));
+        let test = move || block_on(migrations::compare_dumps(&path));
+        trials.push(Trial::test(format!("as_migrations/{case}"), test));
     }
     Ok(harness::run(&Arguments::from_args(), trials).exit_code())
 }

@@ -93,7 +93,7 @@ async fn a_dump_that_cannot_be_loaded_names_its_line() -> Result<()> {
     let copies = "COPY unused (id) FROM stdin;\n\\.\nCOPY unused (id)\nFROM stdin;\n1\n2\n\\.\n";
     for (rest, expected) in [
         ("COPY unused FROM stdin;\n3\n", "the file is incomplete"),
-        ("COPY unused FROM stdin with (format csv);\n3\n\\.\n", "COPY in this form"),
+        ("COPY unused FROM stdin with (format binary);\n3\n\\.\n", "COPY in this form"),
         ("COPY unused FROM stdin;\r3\r\\.\r", "the lines of this COPY end in CR"),
         ("insert into auth.mfa_factors (id) values (gen_random_uuid());", "mfa_factors"),
         ("insert into missing values (1);", "does not exist"),

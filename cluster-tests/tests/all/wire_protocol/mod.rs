@@ -7,6 +7,7 @@ mod maintenance;
 mod messages;
 mod pg_dump;
 mod progress;
+mod replication_role;
 mod streaming;
 mod tls;
 

@@ -74,7 +74,7 @@ async fn any_node_lists_and_stops_a_runaway_script_or_migration() -> Result<()> 
         cluster.create_login("reader", "read_only").await?.connect(cluster.node(1)).await?;
     let sql = "begin; create table notes (body text primary key); \
                insert into notes values ('sesame'); \
-               do $$ begin loop perform 1; end loop; end $$; commit";
+               do $$ begin loop perform 'sesame' from notes; end loop; end $$; commit";
     let script = json!({ "sql": sql });
     let file = json!({ "version": "1", "name": "runaway", "sql": sql });
     let migration = json!({ "action": "start", "file": file, "snapshot": "none" });

@@ -546,7 +546,7 @@ fn a_block_creates_an_object_unless_the_catalog_has_it() {
 }
 
 #[test]
-fn migrations_and_files_refuse_transaction_options() {
+fn transaction_options_need_an_atomic_migration() {
     let content = "begin read only; create table t (a int); commit";
     let failure = plan_files(&StoredCatalog::default(), &[SqlFile { name: "t", content }]);
     assert_eq!(failure.unwrap_err().error.code, "0A000");
@@ -554,6 +554,6 @@ fn migrations_and_files_refuse_transaction_options() {
     let mut review = |before: &StoredCatalog, _: &DefinitionPlan| -> SqlResult<StoredCatalog> {
         Ok(before.clone())
     };
-    let failure = plan_migration(&mut stored, &mut populated, content, &mut review);
-    assert_eq!(failure.unwrap_err().code, "0A000");
+    let planned = plan_migration(&mut stored, &mut populated, content, &mut review).unwrap();
+    assert_eq!(planned.atomic_feature.unwrap(), "the BEGIN in line 1");
 }

@@ -114,7 +114,7 @@ async fn an_online_truncation_waits_for_a_writer_without_deleting_rows() -> Resu
 }
 
 #[tokio::test]
-async fn a_file_that_runs_in_steps_because_of_a_lock_says_so() -> Result<()> {
+async fn a_file_that_waits_too_long_for_a_lock_fails_without_steps() -> Result<()> {
     let fixture = SpillFixture::start_empty(1, &["--limit=request_ms_max=2000"]).await?;
     let writer = fixture.connect().await?;
     expect(&writer, "create table notes (id int primary key)", OK).await?;
@@ -123,7 +123,12 @@ async fn a_file_that_runs_in_steps_because_of_a_lock_says_so() -> Result<()> {
     let file = json!({ "version": "1", "name": "clear", "sql": "truncate notes" });
     let start = json!({ "action": "start", "file": file, "snapshot": "before" });
     let client = fixture.connect_http().await?;
+    let refusal = client.post("/admin/sql/migrations", &start).await?;
+    ensure!(refusal.body["sql"]["sqlstate"] == "55P03", "{refusal}");
+    ensure!(refusal.body["detail"].to_string().contains("aerodb:no-transaction"), "{refusal}");
+    expect(&writer, "commit", OK).await?;
+    expect(&writer, "select id from notes order by id", "1 2").await?;
     let status = client.post("/admin/sql/migrations", &start).await?.ok()?.body;
-    ensure!(status["notices"].to_string().contains("other transactions hold locks"), "{status}");
-    Ok(())
+    ensure!(status["current"].is_null() && status["applied"][0]["version"] == "1", "{status}");
+    expect(&writer, "select count(*) from notes", "0").await
 }

@@ -15,6 +15,7 @@ use crate::advisory_locks::SimLockCall;
 use crate::check::model::query::OracleQuery;
 use crate::connection::SimTransaction;
 use crate::freshness::FreshnessProbe;
+use crate::waits::WaitProbe;
 use crate::world::SimWorld;
 
 /// A request.
@@ -28,6 +29,8 @@ pub enum SimRequest {
     Lock(Box<SimLockCall>),
     /// Run a transaction that detects stale data.
     Probe(Box<FreshnessProbe>),
+    /// Run a scenario in which transactions wait.
+    Wait(Box<WaitProbe>),
     /// Read something.
     Read(SimReadSubject, ReadConsistency, Duration),
     /// Make a node the leader.
@@ -97,6 +100,8 @@ pub enum SimReply {
     Locked(bool),
     /// A probe has committed, or not.
     Probed(bool),
+    /// A scenario has ended, with a violation or not.
+    Waited(Result<(), String>),
     /// A read was answered.
     Seen(SimReadResult),
     /// A node was made the leader, or not.
@@ -170,6 +175,7 @@ pub async fn answer(world: &SimWorld, handle: &Handle, ask: SimRequest) -> SimRe
         }
         SimRequest::Lock(call) => SimReply::Locked(call.run(world, handle).await.is_some()),
         SimRequest::Probe(probe) => SimReply::Probed(probe.run(world, handle).await.is_some()),
+        SimRequest::Wait(probe) => SimReply::Waited(probe.run(handle).await),
         SimRequest::Read(wanted, consistency, timeout) => {
             match handle.read(consistency, timeout).await {
                 Ok(read) => {

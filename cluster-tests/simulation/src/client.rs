@@ -13,6 +13,7 @@ mod locks;
 mod queries;
 mod seats;
 mod unique;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -162,6 +163,7 @@ impl SimClient {
             SimWorkload::Locks => self.contend_for_locks().await,
             SimWorkload::Advisory => self.contend_for_advisory_locks().await,
             SimWorkload::Deposed => self.probe_freshness().await,
+            SimWorkload::Waits => self.run_wait_scenarios().await,
             SimWorkload::Hidden => self.spill_transactions().await,
             SimWorkload::Disk => self.fill_disks().await,
             SimWorkload::Large => self.write_families().await,

@@ -36,4 +36,5 @@ pub mod seams;
 pub mod soak;
 pub mod store;
 pub mod trace;
+pub mod waits;
 pub mod world;

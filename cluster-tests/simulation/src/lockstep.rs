@@ -1,6 +1,7 @@
-//! Runs blocking work on a real thread: that of a transaction which spills rows to the log and
-//! waits for each spill (*hidden batch*) to be applied. The thread and the simulation take turns
-//! and never run at the same time, so a seed stays deterministic.
+//! Runs blocking work on a real thread: that of a transaction which sleeps, waits for the rows of
+//! `COPY`, or spills rows to the log and waits for each spill (*hidden batch*) to be applied. The
+//! thread and the simulation take turns and never run at the same time, so a seed stays
+//! deterministic.
 
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;

@@ -19,6 +19,7 @@ use crate::client::{COLLECTIONS, indexed};
 use crate::clocks;
 use crate::nemesis::SimFaultKind;
 use crate::seams::Slowness;
+use crate::waits::RUNNING_REQUESTS_MAX;
 
 /// Where lists are appended to, where values are fought over, and where indexes come and go.
 pub const APPEND: &str = "append";
@@ -68,6 +69,8 @@ pub enum SimWorkload {
     Disk,
     /// Followers fall behind, in a scenario that the seed selects. It also runs only on request.
     Retention,
+    /// Transactions sleep, stall and idle on a healthy cluster. It also runs only on request.
+    Waits,
 }
 
 /// How a follower falls behind in the `retention` workload.
@@ -99,6 +102,13 @@ impl RetentionScenario {
 }
 
 impl SimWorkload {
+    /// The workload of the client with this index. Those that do not run this one write documents.
+    pub(crate) fn assign_to(self, client: u64) -> Self {
+        // A scenario of `waits` takes all threads of the leader, so only one can run at a time.
+        let takes_part = if self == Self::Waits { client == 0 } else { client.is_multiple_of(2) };
+        if takes_part { self } else { Self::Documents }
+    }
+
     /// Where it works, if that is nowhere else.
     fn collection(self) -> Option<&'static str> {
         match self {
@@ -111,7 +121,8 @@ impl SimWorkload {
             | Self::Hidden
             | Self::Deposed
             | Self::Disk
-            | Self::Retention => None,
+            | Self::Retention
+            | Self::Waits => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
             Self::Indexes => Some(INDEXED),
@@ -133,7 +144,8 @@ impl SimWorkload {
             | Self::Hidden
             | Self::Deposed
             | Self::Disk
-            | Self::Retention => Vec::new(),
+            | Self::Retention
+            | Self::Waits => Vec::new(),
             Self::Append => {
                 let empty = || {
                     SimStepAction::Insert(OracleFields::from([(
@@ -345,6 +357,9 @@ impl SimPlan {
         if asked.workload == Some(SimWorkload::Retention) && !asked.calm {
             drawn = drawn.with_retention_scenario();
         }
+        if asked.workload == Some(SimWorkload::Waits) {
+            drawn = drawn.without_delays();
+        }
         drawn.options.repairs_per_hour_max = REPAIRS_PER_HOUR_MAX;
         // Without scrubs, damage stays until something reads it.
         if drawn.kinds.contains(&SimFaultKind::Corruption) && !seed.is_multiple_of(5) {
@@ -376,6 +391,21 @@ impl SimPlan {
             options,
             stale_copy: None,
             scenario: Some(scenario),
+            ..self
+        }
+    }
+
+    /// The scenarios of `waits` treat any long delay as a violation, so nothing else may cause one.
+    fn without_delays(self) -> Self {
+        let options = Options { running_requests_max: RUNNING_REQUESTS_MAX, ..Options::new(0, "") };
+        Self {
+            chaos: Duration::from_secs(10),
+            kinds: Vec::new(),
+            latency: (Duration::ZERO, self.latency.1.min(Duration::from_millis(5))),
+            slowness: Slowness::default(),
+            stalls: 0.0,
+            options,
+            stale_copy: None,
             ..self
         }
     }

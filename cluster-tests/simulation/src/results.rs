@@ -37,7 +37,7 @@ fn find_result(outcome: &proto::Outcome) -> Option<&proto::SqlConnectionResult> 
     sql.results.last()?.connection.as_deref()
 }
 
-/// Runs one step of `transaction`. The request for a part has no statement.
+/// Runs one request of `transaction`. The one for a part has no statement.
 async fn send_call(
     connection: &mut LeaderConnection,
     transaction: &SimTransaction,
@@ -49,12 +49,12 @@ async fn send_call(
         connection: Some(Box::new(call)),
         ..Default::default()
     };
-    let step = proto::InteractiveRequest {
+    let request = proto::InteractiveRequest {
         caller: transaction.caller.clone(),
         action: Some(Action::Run(run)),
         ..Default::default()
     };
-    connection.run_request(step, transaction.isolation, &transaction.control).await
+    connection.run_request(request, transaction.isolation, &transaction.control).await
 }
 
 impl SimQuery {

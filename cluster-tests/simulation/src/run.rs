@@ -20,7 +20,7 @@ use crate::echo;
 use crate::finale;
 use crate::nemesis::Nemesis;
 use crate::node;
-use crate::plan::{SimOptions, SimPlan, SimWorkload, name};
+use crate::plan::{SimOptions, SimPlan, name};
 use crate::scratch;
 use crate::store::SimStoreRole;
 use crate::trace;
@@ -212,7 +212,7 @@ async fn everybody(world: Arc<SimWorld>) {
     let workload = world.plan.workload;
     let workers = (0..world.plan.clients).map(|n| {
         let client = SimClient::new(world.clone());
-        client.work_at(if n % 2 == 0 { workload } else { SimWorkload::Documents })
+        client.work_at(workload.assign_to(n))
     });
     let collections = world.plan.collections().into_iter();
     let subscribers =

@@ -171,8 +171,8 @@ impl Spawner for SimThreads {
     }
 
     fn transaction(&self, work: Box<dyn FnOnce() + Send>) {
-        // The transactions of other workloads never spill, so they need no thread.
-        if self.workload != SimWorkload::Hidden {
+        // The transactions of other workloads never block, so they need no thread.
+        if !matches!(self.workload, SimWorkload::Hidden | SimWorkload::Waits) {
             return self.blocking(work);
         }
         let delay = draw(&self.rng, self.slowness.lock().blocking);

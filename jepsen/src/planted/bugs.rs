@@ -47,6 +47,15 @@ const fn deposed(name: &'static str, models: &'static str) -> PlantedBug {
     }
 }
 
+const fn waiting(name: &'static str, models: &'static str) -> PlantedBug {
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("waits") },
+        within_s: 300,
+    }
+}
+
 const fn tested(name: &'static str, models: &'static str, test: &'static str) -> PlantedBug {
     PlantedBug { name, models, caught_by: BugTrap::Test { name: test }, within_s: 300 }
 }
@@ -185,11 +194,20 @@ pub const BUGS: &[PlantedBug] = &[
     locking("rows-sent-before-restart", "a query returns rows where it must wait and restart"),
     locking("portal-lost-in-restart", "a fetch that waits for a lock loses the remaining rows"),
     deposed("parse-without-round", "a deposed leader keeps describing statements from its catalog"),
-    deposed("step-read-without-round", "a read before a transaction's first write is stale"),
-    deposed("step-error-without-round", "a deposed leader reports a stale constraint violation"),
+    deposed("statement-read-without-round", "a read before a transaction's first write is stale"),
+    deposed(
+        "statement-error-without-round",
+        "a deposed leader reports a stale constraint violation",
+    ),
     deposed("empty-commit-without-round", "a deposed leader commits a stale UPDATE of no rows"),
     deposed("advisory-lock-without-round", "a deposed leader grants an advisory lock to a writer"),
-    deposed("step-before-applied", "a statement misses a commit that a follower has shown"),
+    deposed("statement-before-applied", "a statement misses a commit that a follower has shown"),
+    waiting("sleep-in-decide", "an autocommit statement sleeps in decide, and delays all writes"),
+    waiting("sleep-keeps-its-permits", "statements in pg_sleep keep others from running"),
+    waiting("commit-waits-for-statements", "a commit keeps its locks behind long statements"),
+    waiting("rollback-waits-for-statements", "ROLLBACK TO keeps its locks behind long statements"),
+    waiting("promotion-without-drain", "a promotion aborts the open transactions"),
+    waiting("idle-transaction-stops-requests", "sign-ins wait forever for an idle transaction"),
     bounded("disk-of-leader-decides", "a leader with free space lets the majority's disks fill"),
     bounded("fullest-disk-decides", "one nearly full follower stops the writes of all nodes"),
     bounded("disk-writes-uncounted", "writes fill the disks before the next report of free space"),
@@ -203,9 +221,9 @@ pub const BUGS: &[PlantedBug] = &[
     lagging("discards-overlap", "two voters discard their states at the same time"),
     lagging("discard-forgets-vote", "a node discards its log and its vote with its state"),
     hidden("mark-unlocked", "a command writes a marked table without waiting for the mark"),
-    hidden("hidden-write-counts-as-read", "validation uses a step's revision, not the commit's"),
+    hidden("hidden-write-counts-as-read", "validation uses a batch's revision, not the commit's"),
     hidden("hidden-rows-visible", "readers see the rows of an open transaction"),
-    hidden("feed-skips-hidden-steps", "a subscriber inside a range misses its earlier steps"),
+    hidden("feed-skips-hidden-steps", "a subscriber inside a range misses its earlier batches"),
     hidden("truncate-without-events", "the feed misses the rows that TRUNCATE deletes"),
     hidden("history-inside-range", "a read of an earlier revision shows a part of a transaction"),
     hidden("snapshot-without-marks", "a snapshot has the rows of a range, but not its mark"),
@@ -244,39 +262,9 @@ pub const BUGS: &[PlantedBug] = &[
         "single_node_rebuilds_its_state_after_reclaiming_space",
     ),
     tested(
-        "sleep-in-decide",
-        "an autocommit statement sleeps in decide, and delays all other writes",
-        "a_command_never_sleeps_in_decide",
-    ),
-    tested(
-        "sleep-keeps-its-permits",
-        "statements in pg_sleep keep others from running",
-        "a_sleeping_step_lets_another_one_run",
-    ),
-    tested(
         "parked-queries-unlimited",
         "every unread cursor keeps a thread and a snapshot",
         "parked_queries_are_limited_and_delay_no_other_query",
-    ),
-    tested(
-        "commit-waits-for-steps",
-        "a commit keeps its locks while it queues behind long statements",
-        "commits_and_rollbacks_do_not_wait_for_running_steps",
-    ),
-    tested(
-        "rollback-waits-for-steps",
-        "a rollback to a savepoint keeps its locks while it queues behind long statements",
-        "commits_and_rollbacks_do_not_wait_for_running_steps",
-    ),
-    tested(
-        "promotion-without-drain",
-        "a promotion aborts the open transactions instead of waiting for them",
-        "no_transaction_fails_across_promotions",
-    ),
-    tested(
-        "idle-transaction-stops-requests",
-        "an idle transaction is never ended, although sign-ins wait for its locks",
-        "only_requests_and_the_definitions_of_other_roles_are_obstructed",
     ),
     run(
         "lease-too-long",

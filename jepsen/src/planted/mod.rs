@@ -54,7 +54,7 @@ pub enum BugTrap {
         /// The first seed.
         seed: u64,
     },
-    /// A unit test, for what the simulation does not have, such as RocksDB's files and sleeps.
+    /// A unit test, for what the simulation does not have, such as RocksDB's files and the API.
     Test {
         /// The name of the test's function.
         name: &'static str,

@@ -298,11 +298,11 @@ impl HostedConnection {
         // An empty request asks whether the transaction's locks are still valid.
         let is_empty = interactive.action.is_none() && interactive.savepoints.is_empty();
         let is_writing =
-            interactive.is_write || self.has_writes() || planted!("step-read-without-round");
+            interactive.is_write || self.has_writes() || planted!("statement-read-without-round");
         let starts_with_round = is_empty || !is_writing;
         let index = if starts_with_round {
             self.context.confirm_leadership(request.supported_term).await?.index
-        } else if planted!("step-before-applied") {
+        } else if planted!("statement-before-applied") {
             0
         } else {
             // A follower may have shown a committed entry that this node has not applied yet.
@@ -329,7 +329,7 @@ impl HostedConnection {
             return Err(ConnectionFailure::Cancelled);
         }
         let needs_round = if is_refused {
-            !planted!("step-error-without-round")
+            !planted!("statement-error-without-round")
         } else {
             self.transaction.as_ref().is_some_and(|transaction| transaction.has_advisory_call())
                 && !planted!("advisory-lock-without-round")

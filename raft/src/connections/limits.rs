@@ -10,9 +10,7 @@ pub const UNLIMITED_TIME: Duration = Duration::from_secs(365 * 86_400);
 
 /// The maximum number of connections that have a transaction or hold session-level locks.
 pub(super) const LEASES_MAX: u32 = 8_000;
-/// The maximum number of requests that run on threads at once. Further ones wait, as for a lock.
-pub(super) const RUNNING_REQUESTS_MAX: usize = 256;
-/// How many of those can belong to one login role.
+/// How many of the requests that run on threads can belong to one login role.
 pub(super) const ROLE_REQUESTS_MAX: usize = 64;
 /// How many long requests of one login role have their turn on the CPU at once: one per core.
 pub(super) static ROLE_TURNS_MAX: LazyLock<usize> =
@@ -38,7 +36,7 @@ pub(super) const REQUEST_THREADS_MAX: usize = 16;
 /// The maximum number of separate threads for commits, which must not wait for slow statements.
 pub(super) const COMMIT_THREADS_MAX: usize = 4;
 /// After this time, a thread no longer counts against those two limits, so that long statements
-/// cannot block all others. [`RUNNING_REQUESTS_MAX`] bounds their number.
+/// cannot block all others. The option `running_requests_max` bounds their number.
 pub(super) const THREAD_SLOT_TIME_MAX: Duration = Duration::from_millis(250);
 /// The maximum number of one login role's commits that run on threads at once. Deferred triggers
 /// can make them as slow as any statement.

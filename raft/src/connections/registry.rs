@@ -27,8 +27,8 @@ use super::hosted::HostedConnection;
 use super::limits::{
     COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LEASES_MAX, LISTED_LOCKS_MAX, OBSTRUCTIONS_AGE_MAX,
     REQUEST_THREADS_MAX, ROLE_COMMITS_MAX, ROLE_COPIES_MAX, ROLE_REQUEST_BYTES_MAX,
-    ROLE_REQUESTS_MAX, ROLE_SLEEPING_REQUESTS_MAX, ROLE_TURNS_MAX, RUNNING_REQUESTS_MAX,
-    SLEEPING_REQUESTS_MAX, STREAMED_COPIES_MAX,
+    ROLE_REQUESTS_MAX, ROLE_SLEEPING_REQUESTS_MAX, ROLE_TURNS_MAX, SLEEPING_REQUESTS_MAX,
+    STREAMED_COPIES_MAX,
 };
 
 /// The low bits of a ticket are a counter, and the others are the term. A term has one leader
@@ -62,14 +62,14 @@ pub(crate) struct ConnectionHost {
 }
 
 impl ConnectionHost {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(running_requests_max: usize) -> Self {
         Self {
             current: watch::Sender::default(),
             last_epoch: Mutex::default(),
             claims: LockClaims::default(),
             copy_sources: CopySources::default(),
             last_id: AtomicU64::new(0),
-            running_requests: Arc::new(Semaphore::new(RUNNING_REQUESTS_MAX)),
+            running_requests: Arc::new(Semaphore::new(running_requests_max)),
             sleeping_requests: Arc::new(Semaphore::new(SLEEPING_REQUESTS_MAX)),
             streamed_copies: Arc::new(Semaphore::new(STREAMED_COPIES_MAX)),
             request_threads: Semaphore::new(REQUEST_THREADS_MAX),

@@ -84,6 +84,9 @@ pub struct Options {
     pub session_window_max: usize,
     /// The maximum total size of those commands.
     pub session_window_bytes_max: usize,
+    /// The maximum number of requests of interactive transactions that run on threads at once.
+    /// Further ones wait, as for a lock.
+    pub running_requests_max: usize,
     /// How far a replica may be behind, in entries, to be made the leader.
     pub promotion_lag_max: u64,
     /// How long a promotion waits for a replica that is a little behind.
@@ -143,6 +146,7 @@ impl Options {
             intake_bytes_max: 128 << 20,
             session_window_max: 4_096,
             session_window_bytes_max: 64 << 20,
+            running_requests_max: 256,
             promotion_lag_max: 100,
             promotion_catch_up: Duration::from_secs(5),
             build_batch_documents_max: 1_000,

@@ -65,6 +65,7 @@ pub(crate) struct ProposerContext {
     pub(crate) entries_in_flight_max: usize,
     pub(crate) intake_max: usize,
     pub(crate) intake_bytes_max: usize,
+    pub(crate) running_requests_max: usize,
 }
 
 /// Hands commands to the proposer. Cheap to clone.
@@ -95,7 +96,7 @@ impl Proposer {
         let (control, controls) = mpsc::channel(16);
         let depth =
             PipelineDepth::new(context.entries_in_flight_min, context.entries_in_flight_max);
-        let host = Arc::new(ConnectionHost::new());
+        let host = Arc::new(ConnectionHost::new(context.running_requests_max));
         let proposer = Self { sender, control, host: host.clone() };
         tokio::spawn(ProposerLoop { context, tasks, controls, depth, host, barred: None }.run());
         proposer

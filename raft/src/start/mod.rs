@@ -493,6 +493,7 @@ impl StartingNode {
             entries_in_flight_max: options.entries_in_flight_max,
             intake_max: options.intake_max,
             intake_bytes_max: options.intake_bytes_max,
+            running_requests_max: options.running_requests_max,
         });
         let window =
             SubmitWindow::new(options.session_window_max, options.session_window_bytes_max);

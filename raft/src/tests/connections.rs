@@ -91,11 +91,11 @@ async fn wait_for_waiters(leader: &GroupMember, count: i64) {
     until("the waiters", || (waiters.get() == count).then_some(())).await;
 }
 
-/// Takes all but `free_count` of the permits for running steps, as long statements would.
-fn occupy_steps(leader: &GroupMember, free_count: usize) -> OwnedSemaphorePermit {
-    let steps = leader.node.consensus.proposer.host().running_requests.clone();
-    let count = u32::try_from(steps.available_permits() - free_count).unwrap();
-    steps.try_acquire_many_owned(count).unwrap()
+/// Takes all but `free_count` of the permits for running requests, as long statements would.
+fn occupy_permits(leader: &GroupMember, free_count: usize) -> OwnedSemaphorePermit {
+    let permits = leader.node.consensus.proposer.host().running_requests.clone();
+    let count = u32::try_from(permits.available_permits() - free_count).unwrap();
+    permits.try_acquire_many_owned(count).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,10 +110,10 @@ async fn a_command_never_sleeps_in_decide() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sleeping_step_lets_another_one_run() {
+async fn a_sleeping_statement_lets_another_one_run() {
     let group = start_group(1, |_| {}).await;
     let member = group.node(1);
-    let _occupied = occupy_steps(member, 1);
+    let _occupied = occupy_permits(member, 1);
     let mut sleeper = member.handle.open_connection(1);
     let mut other = member.handle.open_connection(2);
     let request =
@@ -139,7 +139,7 @@ async fn a_sleeping_step_lets_another_one_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commits_and_rollbacks_do_not_wait_for_running_steps() {
+async fn commits_and_rollbacks_do_not_wait_for_running_statements() {
     let group = start_group(1, |_| {}).await;
     let member = group.node(1);
     // The commit of so many rows needs a thread.
@@ -154,7 +154,7 @@ async fn commits_and_rollbacks_do_not_wait_for_running_steps() {
     run(&mut writer, INCREMENT).await.unwrap();
     run(&mut aborted, "select 1").await.unwrap();
 
-    let _occupied = occupy_steps(member, 0);
+    let _occupied = occupy_permits(member, 0);
     let changes = [Change::Create(true), Change::RollBackTo(0)];
     let savepoints = changes.map(|it| proto::SavepointChange { change: Some(it) }).to_vec();
     let request =

@@ -49,6 +49,7 @@ async fn proposer_abandons_entries_in_flight_when_replication_stops() {
         entries_in_flight_max: node.options.entries_in_flight_max,
         intake_max: node.options.intake_max,
         intake_bytes_max: node.options.intake_bytes_max,
+        running_requests_max: 1,
     });
 
     member.disk.sync_ms.store(SYNC_MS, Ordering::Relaxed);

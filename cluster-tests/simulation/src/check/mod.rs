@@ -177,6 +177,8 @@ pub struct SimCoverage {
     pub portals_resumed: u64,
     /// Results whose transaction was lost after the first rows.
     pub results_lost: u64,
+    /// Scenarios of the `waits` workload that have passed.
+    pub waits_checked: u64,
     /// Large writes that were applied, and those among them that needed a second or a third run.
     pub large_writes: u64,
     pub large_writes_in_run_2: u64,

@@ -33,7 +33,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// A batch has one probe for each combination of an opening and a statement.
 const BATCH_PROBES: usize = ProbeOpening::ALL.len() * ProbeStatement::ALL.len();
 
-fn build_definitions(catalog_revision: u64) -> Op {
+pub(super) fn build_definitions(catalog_revision: u64) -> Op {
     let collection = proto::CreateCollection { name: PROBES.to_owned(), ..Default::default() };
     let sql = proto::ChangeSql {
         catalog_revision,

@@ -179,6 +179,13 @@ fn deposed_leaders_confirm_no_stale_result() {
     }
 }
 
+#[test]
+fn waiting_transactions_harm_no_others() {
+    let summary = run(1, 4, &["--workload=waits"]);
+    assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), (&summary.failed, &summary.unknown));
+    assert_eq!(summary.seen["waits_checked"], 4 * 5, "{}", summary.text());
+}
+
 /// Each of the six scenarios runs twice.
 #[test]
 fn followers_catch_up_within_the_budget_of_the_log() {

@@ -64,7 +64,7 @@ impl TransactionWork for InteractiveRequest {
     /// others.
     fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>> {
         // A rollback to a savepoint releases locks, so it must not wait for long statements.
-        if self.action.is_none() && !planted!("rollback-waits-for-steps") {
+        if self.action.is_none() && !planted!("rollback-waits-for-statements") {
             return Vec::new();
         }
         let of_leader = &connection.context.node.consensus.proposer.host().running_requests;
@@ -99,7 +99,7 @@ impl TransactionWork for CommitPreparation {
 
     /// A commit releases locks, so it must not wait for the permits of long statements.
     fn list_limits(&self, connection: &HostedConnection) -> Vec<Arc<Semaphore>> {
-        if planted!("commit-waits-for-steps") {
+        if planted!("commit-waits-for-statements") {
             return vec![
                 connection.context.node.consensus.proposer.host().running_requests.clone(),
             ];

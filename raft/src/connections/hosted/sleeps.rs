@@ -2,12 +2,15 @@
 //! `pg_sleep`, it exchanges its permits for those of *sleeping* requests. A long request of a login
 //! role also blocks its thread between its [turns](super::turns).
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::decide::{StatementSleeper, StatementThread};
+use aerodb_engine::decide::{StatementSleeper, StatementThread, pause_if_simulated};
 use aerodb_engine::planted;
 use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
+use futures::FutureExt;
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +37,19 @@ impl RequestPermits {
             self.held.extend(limit.clone().acquire_owned().await.ok());
         }
     }
+}
+
+/// Blocks the thread until `future` completes. Returns `None` if a simulation crashes the node.
+fn block_on<T>(runtime: &Handle, future: impl Future<Output = Option<T>>) -> Option<T> {
+    let mut future = pin!(future);
+    while let Some(flow) = pause_if_simulated() {
+        flow.continue_value()?;
+        let _context = runtime.enter();
+        if let Some(output) = future.as_mut().now_or_never() {
+            return output;
+        }
+    }
+    runtime.block_on(future)
 }
 
 /// The thread of one attempt.
@@ -71,7 +87,7 @@ impl StatementThread for AttemptThread {
             tokio::time::sleep(duration).await;
             running.acquire().await;
         });
-        host.runtime.block_on(waking).ok_or_else(SqlError::interrupted_sleep)
+        block_on(&host.runtime, waking).ok_or_else(SqlError::interrupted_sleep)
     }
 
     fn give_way(&self) {
